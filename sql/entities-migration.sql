@@ -136,7 +136,7 @@ BEGIN
     END IF;
     COMMIT;
 END $$;
-CREATE PROCEDURE tenure_entity_commit_with_jobs_0a66c625(INOUT stale json, names text[], epochs bigint[], number bigint, is_recorded boolean,
+CREATE PROCEDURE tenure_entity_commit_with_jobs_3518abbf(INOUT stale json, names text[], epochs bigint[], number bigint, is_recorded boolean,
     state_kinds text[], state_keys bytea[], state_versions bigint[], state_data bytea[],
     deleted_kinds text[], deleted_keys bytea[],
     reply_kinds text[], reply_keys bytea[], reply_ids bytea[], reply_types text[], reply_ttls float8[],
@@ -213,7 +213,7 @@ BEGIN
             unnest(added_attempts), unnest(added_errors), unnest(added_unfinished), unnest(added_scheduled)
         ON CONFLICT (id) DO NOTHING;
     END IF;
-    settings := tenure_job_admit_1af650a1(app_, ids, queues, ranks, delays, times, secrets, data, modules, header_texts, lock_keys, entities, dues, capacities);
+    settings := tenure_job_admit_889ddf3d(app_, ids, queues, ranks, delays, times, secrets, data, modules, header_texts, lock_keys, entities, dues, capacities);
     COMMIT;
 END $$;
 CREATE FUNCTION tenure_entity_check_epochs(names text[], epochs bigint[]) RETURNS TABLE (stale json) LANGUAGE plpgsql STABLE
@@ -246,6 +246,27 @@ BEGIN
         WHERE kind = r.kind AND key = r.key AND request_id = r.id LIMIT 1
     ) hit WHERE ttl > 0;
 END $$;
+CREATE FUNCTION tenure_entity_load_ab766395(text[], bytea[], text[], bytea[], bytea[]) RETURNS TABLE (kind text, key bytea, data bytea, version bigint, name bytea, message_type text, ttl float8) LANGUAGE plpgsql STABLE
+    SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
+#variable_conflict use_column
+BEGIN
+    IF pg_is_in_recovery() THEN
+        RAISE read_only_sql_transaction USING MESSAGE = 'the server is a standby';
+    END IF;
+    RETURN QUERY 
+    SELECT e.kind, e.key, hit.* FROM unnest($1::text[], $2::bytea[]) e (kind, key), LATERAL (
+        SELECT data, version, NULL::bytea, NULL::text, NULL::float8 FROM tenure_entity_states
+        WHERE kind = e.kind AND key = e.key
+        UNION ALL
+        SELECT id, NULL, reminder, NULL, CASE WHEN error = '' THEN due END FROM tenure_entity_messages
+        WHERE kind = e.kind AND key = e.key AND reminder IS NOT NULL OFFSET 0
+    ) hit
+    UNION ALL
+    SELECT r.kind, r.key, hit.* FROM unnest($3::text[], $4::bytea[], $5::bytea[]) r (kind, key, id), LATERAL (
+        SELECT data, NULL::bigint, request_id, message_type, expires - date_part('epoch', now()) AS ttl FROM tenure_entity_replies
+        WHERE kind = r.kind AND key = r.key AND request_id = r.id LIMIT 1
+    ) hit WHERE ttl > 0;
+END $$;
 CREATE FUNCTION tenure_entity_due(text[], float8, bigint, text[], bytea[]) RETURNS TABLE (seq bigint, id bytea, partition text, kind text, key bytea, message_type text, data bytea, due float8,
     reminder bytea, every float8, attempts bigint, error text, unfinished bigint, scheduled float8) LANGUAGE plpgsql STABLE
     SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
@@ -270,6 +291,25 @@ BEGIN
         NULL, NULL
     ORDER BY due, seq;
 END $$;
+CREATE FUNCTION tenure_entity_due_for_aed9c8ff(text[], text[], bytea[], float8, bigint) RETURNS TABLE (seq bigint, id bytea, partition text, kind text, key bytea, message_type text, data bytea, due float8,
+    reminder bytea, every float8, attempts bigint, error text, unfinished bigint, scheduled float8) LANGUAGE plpgsql STABLE
+    SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
+#variable_conflict use_column
+BEGIN
+    IF pg_is_in_recovery() THEN
+        RAISE read_only_sql_transaction USING MESSAGE = 'the server is a standby';
+    END IF;
+    RETURN QUERY 
+    SELECT m.* FROM unnest($1::text[], $2::text[], $3::bytea[]) e (name, its_kind, its_key), LATERAL (
+        (SELECT seq, id, partition, kind, key, message_type, data, due, reminder, every, attempts, error, unfinished, scheduled FROM tenure_entity_messages
+        WHERE partition = e.name AND due = 0 AND kind = its_kind AND key = its_key AND reminder IS NULL
+        ORDER BY seq LIMIT $5)
+        UNION ALL
+        (SELECT * FROM (SELECT seq, id, partition, kind, key, message_type, data, due, reminder, every, attempts, error, unfinished, scheduled FROM tenure_entity_messages
+            WHERE kind = its_kind AND key = its_key AND reminder IS NOT NULL OFFSET 0) reminders
+        WHERE due <= $4 ORDER BY due, seq LIMIT $5)
+    ) m ORDER BY reminder IS NOT NULL, due, seq;
+END $$;
 CREATE FUNCTION tenure_entity_backlog(float8, bigint) RETURNS TABLE (pending bigint, dead bigint) LANGUAGE plpgsql STABLE
     SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 #variable_conflict use_column
@@ -290,7 +330,7 @@ FOR command IN
         SELECT 'TABLE tenure_entity_hosts', relowner, relacl FROM pg_class WHERE oid = 'tenure_entity_states'::regclass
         UNION ALL
         SELECT 'ROUTINE ' || added.oid::regprocedure, proowner, coalesce(proacl, acldefault('f', proowner))
-        FROM pg_proc, (SELECT oid FROM pg_proc WHERE proname IN ('tenure_entity_lock_timeout', 'tenure_entity_renew', 'tenure_entity_commit_batch', 'tenure_entity_commit_with_jobs_0a66c625', 'tenure_entity_check_epochs', 'tenure_entity_load', 'tenure_entity_due', 'tenure_entity_backlog')
+        FROM pg_proc, (SELECT oid FROM pg_proc WHERE proname IN ('tenure_entity_lock_timeout', 'tenure_entity_renew', 'tenure_entity_commit_batch', 'tenure_entity_commit_with_jobs_3518abbf', 'tenure_entity_check_epochs', 'tenure_entity_load', 'tenure_entity_load_ab766395', 'tenure_entity_due', 'tenure_entity_due_for_aed9c8ff', 'tenure_entity_backlog')
     AND pronamespace = (SELECT relnamespace FROM pg_class WHERE oid = 'tenure_entity_meta'::regclass)) added WHERE pg_proc.oid = 'tenure_entity_acquire'::regproc
     )
     SELECT format('ALTER %s OWNER TO %s', object, owner::regrole) FROM copies

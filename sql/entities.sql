@@ -61,7 +61,7 @@ CREATE TABLE tenure_entity_hosts (id text COLLATE "C" PRIMARY KEY, renewed bigin
     missing name[]; command text; path text := current_setting('search_path');
     timeout text := current_setting('lock_timeout');
 BEGIN IF ARRAY(SELECT format FROM tenure_entity_meta) = '{2}' THEN
-missing := ARRAY(SELECT name FROM unnest('{tenure_entity_meta_pkey,tenure_entity_partitions_pkey,tenure_entity_states_pkey,tenure_entity_replies_pkey,tenure_entity_replies_by_expiry,tenure_entity_messages_pkey,tenure_entity_messages_by_partition,tenure_entity_messages_by_due,tenure_entity_reminders,tenure_entity_hosts_pkey,tenure_entity_lock_timeout,tenure_entity_renew,tenure_entity_commit_batch,tenure_entity_commit_with_jobs_0a66c625,tenure_entity_check_epochs,tenure_entity_load,tenure_entity_due,tenure_entity_backlog}'::name[]) name, (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_entity_meta')) store (schema)
+missing := ARRAY(SELECT name FROM unnest('{tenure_entity_meta_pkey,tenure_entity_partitions_pkey,tenure_entity_states_pkey,tenure_entity_replies_pkey,tenure_entity_replies_by_expiry,tenure_entity_messages_pkey,tenure_entity_messages_by_partition,tenure_entity_messages_by_due,tenure_entity_reminders,tenure_entity_hosts_pkey,tenure_entity_lock_timeout,tenure_entity_renew,tenure_entity_commit_batch,tenure_entity_commit_with_jobs_3518abbf,tenure_entity_check_epochs,tenure_entity_load,tenure_entity_load_ab766395,tenure_entity_due,tenure_entity_due_for_aed9c8ff,tenure_entity_backlog}'::name[]) name, (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_entity_meta')) store (schema)
     WHERE coalesce((SELECT indisvalid FROM pg_index JOIN pg_class c ON c.oid = indexrelid
             WHERE relname = name AND relnamespace = schema),
         EXISTS (SELECT FROM pg_proc WHERE proname = name AND pronamespace = schema LIMIT 1 OFFSET 0)
@@ -240,8 +240,8 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_entity_commit_with_jobs_0a66c625' = ANY (missing) THEN
-CREATE PROCEDURE tenure_entity_commit_with_jobs_0a66c625(INOUT stale json, names text[], epochs bigint[], number bigint, is_recorded boolean,
+IF 'tenure_entity_commit_with_jobs_3518abbf' = ANY (missing) THEN
+CREATE PROCEDURE tenure_entity_commit_with_jobs_3518abbf(INOUT stale json, names text[], epochs bigint[], number bigint, is_recorded boolean,
     state_kinds text[], state_keys bytea[], state_versions bigint[], state_data bytea[],
     deleted_kinds text[], deleted_keys bytea[],
     reply_kinds text[], reply_keys bytea[], reply_ids bytea[], reply_types text[], reply_ttls float8[],
@@ -318,7 +318,7 @@ BEGIN
             unnest(added_attempts), unnest(added_errors), unnest(added_unfinished), unnest(added_scheduled)
         ON CONFLICT (id) DO NOTHING;
     END IF;
-    settings := tenure_job_admit_1af650a1(app_, ids, queues, ranks, delays, times, secrets, data, modules, header_texts, lock_keys, entities, dues, capacities);
+    settings := tenure_job_admit_889ddf3d(app_, ids, queues, ranks, delays, times, secrets, data, modules, header_texts, lock_keys, entities, dues, capacities);
     COMMIT;
 END $$;
 END IF;
@@ -356,6 +356,29 @@ BEGIN
     ) hit WHERE ttl > 0;
 END $$;
 END IF;
+IF 'tenure_entity_load_ab766395' = ANY (missing) THEN
+CREATE FUNCTION tenure_entity_load_ab766395(text[], bytea[], text[], bytea[], bytea[]) RETURNS TABLE (kind text, key bytea, data bytea, version bigint, name bytea, message_type text, ttl float8) LANGUAGE plpgsql STABLE
+    SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
+#variable_conflict use_column
+BEGIN
+    IF pg_is_in_recovery() THEN
+        RAISE read_only_sql_transaction USING MESSAGE = 'the server is a standby';
+    END IF;
+    RETURN QUERY 
+    SELECT e.kind, e.key, hit.* FROM unnest($1::text[], $2::bytea[]) e (kind, key), LATERAL (
+        SELECT data, version, NULL::bytea, NULL::text, NULL::float8 FROM tenure_entity_states
+        WHERE kind = e.kind AND key = e.key
+        UNION ALL
+        SELECT id, NULL, reminder, NULL, CASE WHEN error = '' THEN due END FROM tenure_entity_messages
+        WHERE kind = e.kind AND key = e.key AND reminder IS NOT NULL OFFSET 0
+    ) hit
+    UNION ALL
+    SELECT r.kind, r.key, hit.* FROM unnest($3::text[], $4::bytea[], $5::bytea[]) r (kind, key, id), LATERAL (
+        SELECT data, NULL::bigint, request_id, message_type, expires - date_part('epoch', now()) AS ttl FROM tenure_entity_replies
+        WHERE kind = r.kind AND key = r.key AND request_id = r.id LIMIT 1
+    ) hit WHERE ttl > 0;
+END $$;
+END IF;
 IF 'tenure_entity_due' = ANY (missing) THEN
 CREATE FUNCTION tenure_entity_due(text[], float8, bigint, text[], bytea[]) RETURNS TABLE (seq bigint, id bytea, partition text, kind text, key bytea, message_type text, data bytea, due float8,
     reminder bytea, every float8, attempts bigint, error text, unfinished bigint, scheduled float8) LANGUAGE plpgsql STABLE
@@ -382,6 +405,27 @@ BEGIN
     ORDER BY due, seq;
 END $$;
 END IF;
+IF 'tenure_entity_due_for_aed9c8ff' = ANY (missing) THEN
+CREATE FUNCTION tenure_entity_due_for_aed9c8ff(text[], text[], bytea[], float8, bigint) RETURNS TABLE (seq bigint, id bytea, partition text, kind text, key bytea, message_type text, data bytea, due float8,
+    reminder bytea, every float8, attempts bigint, error text, unfinished bigint, scheduled float8) LANGUAGE plpgsql STABLE
+    SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
+#variable_conflict use_column
+BEGIN
+    IF pg_is_in_recovery() THEN
+        RAISE read_only_sql_transaction USING MESSAGE = 'the server is a standby';
+    END IF;
+    RETURN QUERY 
+    SELECT m.* FROM unnest($1::text[], $2::text[], $3::bytea[]) e (name, its_kind, its_key), LATERAL (
+        (SELECT seq, id, partition, kind, key, message_type, data, due, reminder, every, attempts, error, unfinished, scheduled FROM tenure_entity_messages
+        WHERE partition = e.name AND due = 0 AND kind = its_kind AND key = its_key AND reminder IS NULL
+        ORDER BY seq LIMIT $5)
+        UNION ALL
+        (SELECT * FROM (SELECT seq, id, partition, kind, key, message_type, data, due, reminder, every, attempts, error, unfinished, scheduled FROM tenure_entity_messages
+            WHERE kind = its_kind AND key = its_key AND reminder IS NOT NULL OFFSET 0) reminders
+        WHERE due <= $4 ORDER BY due, seq LIMIT $5)
+    ) m ORDER BY reminder IS NOT NULL, due, seq;
+END $$;
+END IF;
 IF 'tenure_entity_backlog' = ANY (missing) THEN
 CREATE FUNCTION tenure_entity_backlog(float8, bigint) RETURNS TABLE (pending bigint, dead bigint) LANGUAGE plpgsql STABLE
     SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
@@ -398,7 +442,7 @@ END IF;
 FOR command IN
     WITH copies (object, owner, acl) AS (
         SELECT object, proowner, CASE WHEN is_routine THEN coalesce(proacl, acldefault('f', proowner)) END
-        FROM (SELECT proowner, proacl FROM pg_proc WHERE proname = ANY (ARRAY['tenure_entity_lock_timeout', 'tenure_entity_renew', 'tenure_entity_commit_batch', 'tenure_entity_commit_with_jobs_0a66c625', 'tenure_entity_check_epochs', 'tenure_entity_load', 'tenure_entity_due', 'tenure_entity_backlog', '']::name[])
+        FROM (SELECT proowner, proacl FROM pg_proc WHERE proname = ANY (ARRAY['tenure_entity_lock_timeout', 'tenure_entity_renew', 'tenure_entity_commit_batch', 'tenure_entity_commit_with_jobs_3518abbf', 'tenure_entity_check_epochs', 'tenure_entity_load', 'tenure_entity_load_ab766395', 'tenure_entity_due', 'tenure_entity_due_for_aed9c8ff', 'tenure_entity_backlog', '']::name[])
             AND proname <> ALL (missing) AND pronamespace = (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_entity_meta')) ORDER BY oid LIMIT 1) model,
             (SELECT 'ROUTINE ' || oid::regprocedure, true FROM pg_proc
             WHERE proname = ANY (missing) AND pronamespace = (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_entity_meta'))

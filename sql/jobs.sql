@@ -101,7 +101,7 @@ DECLARE
     missing name[]; command text; path text := current_setting('search_path');
     timeout text := current_setting('lock_timeout');
 BEGIN IF ARRAY(SELECT format FROM tenure_job_meta) = '{1}' THEN
-missing := ARRAY(SELECT name FROM unnest('{tenure_job_meta_pkey,tenure_job_queues_pkey,tenure_job_queues_by_id,tenure_job_counts_pkey,tenure_job_workers_pkey,tenure_jobs_pkey,tenure_jobs_by_queue,tenure_jobs_by_time,tenure_jobs_failed,tenure_jobs_delayed,tenure_jobs_kept,tenure_jobs_by_message,tenure_jobs_by_unique_key,tenure_jobs_by_lock_key,tenure_job_lock_timeout,tenure_job_next_holder_42b87a33,tenure_job_note_skipped_13446965,tenure_job_place_0d39f01e,tenure_job_insert_65016408,tenure_job_all_or_none_dd14b99d,tenure_job_admit_1af650a1,tenure_job_first_full_56df1b84,tenure_job_declare_e274f893,tenure_job_configure_526ee15a,tenure_job_apps_9843af38,tenure_job_now_3372911f,tenure_job_queue_ids_3a6a0a96,tenure_job_queues_4b56224f,tenure_job_delete_queue_a0f5d234,tenure_job_get_b135b3b2,tenure_job_queue_of_failed_6f2fe738,tenure_job_page_274d2bcb,tenure_job_retry_6f7bb907,tenure_job_discard_e1583cce,tenure_job_clean_up_cdff9c5a,tenure_job_copy_327a9014,tenure_job_hold_stored_64a92340,tenure_job_held_7d9bd0fb,tenure_job_release_held_2e0c62b3,tenure_job_drop_held_f24841d5,tenure_job_find_dad5f525,tenure_job_newest_09b14301,tenure_job_cancel_522537f8,tenure_job_cancelled_a5433afc,tenure_job_has_room_08563e1c,tenure_job_pause_4efcb6b6,tenure_job_overview_00063dbe,tenure_job_reserve_0e17e4f8,tenure_job_enqueue_lines_1c0a842f,tenure_job_enqueue_dcdab883,tenure_job_count_running_48b3b9b2,tenure_job_join_895c7ea5,tenure_job_exchange_96bd7bbb,tenure_job_survey_0a871b8e,tenure_job_beat_b4487533,tenure_job_leave_8c11cae0}'::name[]) name, (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_job_meta')) store (schema)
+missing := ARRAY(SELECT name FROM unnest('{tenure_job_meta_pkey,tenure_job_queues_pkey,tenure_job_queues_by_id,tenure_job_counts_pkey,tenure_job_workers_pkey,tenure_jobs_pkey,tenure_jobs_by_queue,tenure_jobs_by_time,tenure_jobs_failed,tenure_jobs_delayed,tenure_jobs_kept,tenure_jobs_by_message,tenure_jobs_by_unique_key,tenure_jobs_by_lock_key,tenure_job_lock_timeout,tenure_job_next_holder_42b87a33,tenure_job_note_skipped_13446965,tenure_job_place_0d39f01e,tenure_job_insert_65016408,tenure_job_all_or_none_dd14b99d,tenure_job_admit_889ddf3d,tenure_job_first_full_56df1b84,tenure_job_declare_e274f893,tenure_job_configure_526ee15a,tenure_job_apps_9843af38,tenure_job_now_3372911f,tenure_job_queue_ids_3a6a0a96,tenure_job_queues_4b56224f,tenure_job_delete_queue_cc4b20cd,tenure_job_get_b135b3b2,tenure_job_queue_of_failed_6f2fe738,tenure_job_page_274d2bcb,tenure_job_retry_6f7bb907,tenure_job_discard_b57261a8,tenure_job_clean_up_cdff9c5a,tenure_job_copy_327a9014,tenure_job_hold_stored_64a92340,tenure_job_held_7d9bd0fb,tenure_job_release_held_2e0c62b3,tenure_job_drop_held_f24841d5,tenure_job_find_dad5f525,tenure_job_newest_09b14301,tenure_job_cancel_2660d5ca,tenure_job_cancelled_a5433afc,tenure_job_has_room_08563e1c,tenure_job_pause_4efcb6b6,tenure_job_overview_00063dbe,tenure_job_reserve_0e17e4f8,tenure_job_enqueue_lines_1c0a842f,tenure_job_enqueue_dcdab883,tenure_job_count_running_48b3b9b2,tenure_job_join_d28881e4,tenure_job_exchange_30e69d35,tenure_job_survey_0a871b8e,tenure_job_beat_b91fab1f,tenure_job_leave_14f5280c}'::name[]) name, (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_job_meta')) store (schema)
     WHERE coalesce((SELECT indisvalid FROM pg_index JOIN pg_class c ON c.oid = indexrelid
             WHERE relname = name AND relnamespace = schema),
         EXISTS (SELECT FROM pg_proc WHERE proname = name AND pronamespace = schema LIMIT 1 OFFSET 0)
@@ -480,10 +480,10 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_admit_1af650a1' = ANY (missing) THEN
-CREATE FUNCTION tenure_job_admit_1af650a1(app_ text, ids text[], queues text[], ranks bigint[], delays float8[], times float8[], secrets text[], data bytea[], modules text[], header_texts text[], lock_keys text[], entities bytea[], dues float8[], capacities bigint[]) RETURNS boolean LANGUAGE plpgsql
+IF 'tenure_job_admit_889ddf3d' = ANY (missing) THEN
+CREATE FUNCTION tenure_job_admit_889ddf3d(app_ text, ids text[], queues text[], ranks bigint[], delays float8[], times float8[], secrets text[], data bytea[], modules text[], header_texts text[], lock_keys text[], entities bytea[], dues float8[], capacities bigint[]) RETURNS boolean LANGUAGE plpgsql
     VOLATILE AS $$
-DECLARE clock float8 := date_part('epoch', clock_timestamp()); next record;
+DECLARE clock float8 := date_part('epoch', clock_timestamp()); next record; placed float8[];
 BEGIN
     FOR next IN SELECT DISTINCT ON (name) * FROM unnest(queues, capacities) wanted (name, capacity) LOOP
         IF NOT EXISTS (SELECT FROM tenure_job_queues WHERE app = app_ AND name = next.name) THEN
@@ -495,11 +495,12 @@ BEGIN
         END IF;
     END LOOP;
     clock := date_part('epoch', clock_timestamp());
+    placed := ARRAY(SELECT CASE WHEN lock_key IS NULL AND due IS NULL THEN clock + delay + (place - 1) * 1e-06::float8 ELSE tenure_job_place_0d39f01e(app_, lock_key, due, delay, clock, (place - 1) * 1e-06::float8) END FROM unnest(ids, queues, ranks, delays, times, secrets, data, modules, header_texts, lock_keys, entities, dues) WITH ORDINALITY job (id, queue, rank, delay, scheduled_at, secret, arguments, module, headers, lock_key, entity, due, place));
     INSERT INTO tenure_jobs (app, id, queue, state, rank, at, enqueued_at, scheduled_at, secret, arguments,
             module, headers, lock_key, entity, unique_key)
         SELECT app_, id, queue,
             CASE WHEN coalesce(due > clock, delay > 0) THEN 0 WHEN lock_key IS NULL THEN 1
-                ELSE 4 END, rank, CASE WHEN lock_key IS NULL AND due IS NULL THEN clock + delay + (place - 1) * 1e-06::float8 ELSE tenure_job_place_0d39f01e(app_, lock_key, due, delay, clock, (place - 1) * 1e-06::float8) END, clock,
+                ELSE 4 END, rank, placed[place], clock,
             CASE WHEN due > clock THEN due WHEN due IS NULL THEN coalesce(scheduled_at, clock + delay)
                 ELSE coalesce(scheduled_at, clock) END,
             secret, arguments, module, headers, lock_key, entity, NULL
@@ -662,8 +663,8 @@ BEGIN
         FROM tenure_job_workers WHERE app = app_ AND abs(clock - beat_at) < ttl ORDER BY joined_at, id))::text);
 END $$;
 END IF;
-IF 'tenure_job_delete_queue_a0f5d234' = ANY (missing) THEN
-CREATE PROCEDURE tenure_job_delete_queue_a0f5d234(INOUT reply bytea, app_ text, queue_ text, ttl float8, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+IF 'tenure_job_delete_queue_cc4b20cd' = ANY (missing) THEN
+CREATE PROCEDURE tenure_job_delete_queue_cc4b20cd(INOUT reply bytea, app_ text, queue_ text, ttl float8, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); jobs tid[]; n bigint; most bigint; reported text[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];
 BEGIN
@@ -680,10 +681,11 @@ BEGIN
     jobs := ARRAY(SELECT ctid FROM tenure_jobs WHERE app = app_ AND state = 6 AND queue = queue_ ORDER BY state, queue, rank, at, id FOR UPDATE);
     SELECT array_agg(id) FILTER (WHERE entity IS NOT NULL) INTO reported FROM tenure_jobs WHERE ctid = ANY (jobs);
         IF reported <> '{}' AND to_regclass('tenure_entity_meta') IS NOT NULL THEN
-            INSERT INTO tenure_entity_messages (id, partition, kind, key, message_type, due, attempts, error, data)
+            INSERT INTO tenure_entity_messages
+                (id, partition, kind, key, message_type, due, attempts, error, scheduled, data)
             SELECT uuid_send(gen_random_uuid()),
                 kind || '/' || mod(parts[1]::numeric, (SELECT partitions FROM tenure_entity_meta WHERE id > '')),
-                kind, decode(parts[3], 'hex'), 'tenure:JobEnded', 0, 0, '',
+                kind, decode(parts[3], 'hex'), 'tenure:JobEnded', 0, 0, '', clock,
                 decode('95', 'hex') || decode('c6', 'hex') || int4send(octet_length(textsend(wanted.id))) || textsend(wanted.id) || decode('c6', 'hex') || int4send(octet_length(textsend(queue))) || textsend(queue)
                     || set_byte('0', 0, state) || decode('c6', 'hex') || int4send(octet_length(textsend(attempt))) || textsend(attempt) || decode('c6', 'hex') || int4send(octet_length(result)) || result
             FROM unnest(reported) wanted (id), LATERAL (
@@ -830,8 +832,8 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_discard_e1583cce' = ANY (missing) THEN
-CREATE PROCEDURE tenure_job_discard_e1583cce(INOUT reply bytea, app_ text, queue_ text, is_failed boolean, id_ text, started float8, most bigint, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+IF 'tenure_job_discard_b57261a8' = ANY (missing) THEN
+CREATE PROCEDURE tenure_job_discard_b57261a8(INOUT reply bytea, app_ text, queue_ text, is_failed boolean, id_ text, started float8, most bigint, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); jobs tid[]; n bigint; reported text[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];
 BEGIN
@@ -877,10 +879,11 @@ BEGIN
         END LOOP;
         SELECT array_agg(id) FILTER (WHERE entity IS NOT NULL) INTO reported FROM tenure_jobs WHERE ctid = ANY (jobs);
         IF reported <> '{}' AND to_regclass('tenure_entity_meta') IS NOT NULL THEN
-            INSERT INTO tenure_entity_messages (id, partition, kind, key, message_type, due, attempts, error, data)
+            INSERT INTO tenure_entity_messages
+                (id, partition, kind, key, message_type, due, attempts, error, scheduled, data)
             SELECT uuid_send(gen_random_uuid()),
                 kind || '/' || mod(parts[1]::numeric, (SELECT partitions FROM tenure_entity_meta WHERE id > '')),
-                kind, decode(parts[3], 'hex'), 'tenure:JobEnded', 0, 0, '',
+                kind, decode(parts[3], 'hex'), 'tenure:JobEnded', 0, 0, '', clock,
                 decode('95', 'hex') || decode('c6', 'hex') || int4send(octet_length(textsend(wanted.id))) || textsend(wanted.id) || decode('c6', 'hex') || int4send(octet_length(textsend(queue))) || textsend(queue)
                     || set_byte('0', 0, state) || decode('c6', 'hex') || int4send(octet_length(textsend(attempt))) || textsend(attempt) || decode('c6', 'hex') || int4send(octet_length(result)) || result
             FROM unnest(reported) wanted (id), LATERAL (
@@ -1271,8 +1274,8 @@ BEGIN
     END LOOP;
 END $$;
 END IF;
-IF 'tenure_job_cancel_522537f8' = ANY (missing) THEN
-CREATE PROCEDURE tenure_job_cancel_522537f8(INOUT reply bytea, app_ text, queue_ text, ids text[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+IF 'tenure_job_cancel_2660d5ca' = ANY (missing) THEN
+CREATE PROCEDURE tenure_job_cancel_2660d5ca(INOUT reply bytea, app_ text, queue_ text, ids text[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); id_ text; next record; ended text[]; rest text[]; n bigint := 0; has_passed boolean := false;
     reported text[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];
@@ -1297,10 +1300,11 @@ BEGIN
             RETURNING id, lock_key, entity)
         SELECT array_agg(id), array_agg(DISTINCT lock_key), array_agg(id) FILTER (WHERE entity IS NOT NULL) INTO ended, keys, reported FROM cancelled;
         IF reported <> '{}' AND to_regclass('tenure_entity_meta') IS NOT NULL THEN
-            INSERT INTO tenure_entity_messages (id, partition, kind, key, message_type, due, attempts, error, data)
+            INSERT INTO tenure_entity_messages
+                (id, partition, kind, key, message_type, due, attempts, error, scheduled, data)
             SELECT uuid_send(gen_random_uuid()),
                 kind || '/' || mod(parts[1]::numeric, (SELECT partitions FROM tenure_entity_meta WHERE id > '')),
-                kind, decode(parts[3], 'hex'), 'tenure:JobEnded', 0, 0, '',
+                kind, decode(parts[3], 'hex'), 'tenure:JobEnded', 0, 0, '', clock,
                 decode('95', 'hex') || decode('c6', 'hex') || int4send(octet_length(textsend(wanted.id))) || textsend(wanted.id) || decode('c6', 'hex') || int4send(octet_length(textsend(queue))) || textsend(queue)
                     || set_byte('0', 0, state) || decode('c6', 'hex') || int4send(octet_length(textsend(attempt))) || textsend(attempt) || decode('c6', 'hex') || int4send(octet_length(result)) || result
             FROM unnest(reported) wanted (id), LATERAL (
@@ -1718,8 +1722,8 @@ BEGIN
     RETURN n;
 END $$;
 END IF;
-IF 'tenure_job_join_895c7ea5' = ANY (missing) THEN
-CREATE PROCEDURE tenure_job_join_895c7ea5(INOUT reply bytea, app_ text, me bigint, epoch_ bigint, name_ text, queues_ text[], threads_ bigint, ids text[], tokens bigint[],
+IF 'tenure_job_join_d28881e4' = ANY (missing) THEN
+CREATE PROCEDURE tenure_job_join_d28881e4(INOUT reply bytea, app_ text, me bigint, epoch_ bigint, name_ text, queues_ text[], threads_ bigint, ids text[], tokens bigint[],
     ttl float8, own_connections bigint, limits text, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); returned bigint := 0; lost bytea; i integer; queue_ text; most bigint; room bigint; reported text[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];
@@ -1751,10 +1755,11 @@ BEGIN
         AND owner = me AND runs IS DISTINCT FROM tokens[array_position(ids, id)] AND is_cancelled RETURNING id, lock_key, entity)
         SELECT keys || array_agg(lock_key), array_agg(id) FILTER (WHERE entity IS NOT NULL) INTO keys, reported FROM ended;
         IF reported <> '{}' AND to_regclass('tenure_entity_meta') IS NOT NULL THEN
-            INSERT INTO tenure_entity_messages (id, partition, kind, key, message_type, due, attempts, error, data)
+            INSERT INTO tenure_entity_messages
+                (id, partition, kind, key, message_type, due, attempts, error, scheduled, data)
             SELECT uuid_send(gen_random_uuid()),
                 kind || '/' || mod(parts[1]::numeric, (SELECT partitions FROM tenure_entity_meta WHERE id > '')),
-                kind, decode(parts[3], 'hex'), 'tenure:JobEnded', 0, 0, '',
+                kind, decode(parts[3], 'hex'), 'tenure:JobEnded', 0, 0, '', clock,
                 decode('95', 'hex') || decode('c6', 'hex') || int4send(octet_length(textsend(wanted.id))) || textsend(wanted.id) || decode('c6', 'hex') || int4send(octet_length(textsend(queue))) || textsend(queue)
                     || set_byte('0', 0, state) || decode('c6', 'hex') || int4send(octet_length(textsend(attempt))) || textsend(attempt) || decode('c6', 'hex') || int4send(octet_length(result)) || result
             FROM unnest(reported) wanted (id), LATERAL (
@@ -1805,8 +1810,8 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_exchange_96bd7bbb' = ANY (missing) THEN
-CREATE PROCEDURE tenure_job_exchange_96bd7bbb(INOUT reply bytea, app_ text, me bigint, epoch_ bigint, ids text[], tokens bigint[],
+IF 'tenure_job_exchange_30e69d35' = ANY (missing) THEN
+CREATE PROCEDURE tenure_job_exchange_30e69d35(INOUT reply bytea, app_ text, me bigint, epoch_ bigint, ids text[], tokens bigint[],
     other_ids text[], other_tokens bigint[], other_delays float8[], other_failures text[], other_results bytea[],
     other_keeps float8[], other_keys text[],
     queues text[], states bigint[], rooms bigint[], limits bigint[],
@@ -1884,10 +1889,11 @@ BEGIN
         END LOOP;
     END IF;
     IF reported <> '{}' AND to_regclass('tenure_entity_meta') IS NOT NULL THEN
-            INSERT INTO tenure_entity_messages (id, partition, kind, key, message_type, due, attempts, error, data)
+            INSERT INTO tenure_entity_messages
+                (id, partition, kind, key, message_type, due, attempts, error, scheduled, data)
             SELECT uuid_send(gen_random_uuid()),
                 kind || '/' || mod(parts[1]::numeric, (SELECT partitions FROM tenure_entity_meta WHERE id > '')),
-                kind, decode(parts[3], 'hex'), 'tenure:JobEnded', 0, 0, '',
+                kind, decode(parts[3], 'hex'), 'tenure:JobEnded', 0, 0, '', clock,
                 decode('95', 'hex') || decode('c6', 'hex') || int4send(octet_length(textsend(wanted.id))) || textsend(wanted.id) || decode('c6', 'hex') || int4send(octet_length(textsend(queue))) || textsend(queue)
                     || set_byte('0', 0, state) || decode('c6', 'hex') || int4send(octet_length(textsend(attempt))) || textsend(attempt) || decode('c6', 'hex') || int4send(octet_length(result)) || result
             FROM unnest(reported) wanted (id), LATERAL (
@@ -2067,8 +2073,8 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_beat_b4487533' = ANY (missing) THEN
-CREATE PROCEDURE tenure_job_beat_b4487533(INOUT reply bytea, app_ text, me bigint, had_error boolean, max_gap float8, ttl float8, elapsed float8, limits text,
+IF 'tenure_job_beat_b91fab1f' = ANY (missing) THEN
+CREATE PROCEDURE tenure_job_beat_b91fab1f(INOUT reply bytea, app_ text, me bigint, had_error boolean, max_gap float8, ttl float8, elapsed float8, limits text,
     finished_queues text[], amounts bigint[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); since float8; is_member boolean; dead record; n bigint; rescued bigint := 0; step float8; joined float8;
@@ -2106,10 +2112,11 @@ BEGIN
         AND owner = dead.id AND is_cancelled RETURNING id, lock_key, entity)
         SELECT keys || array_agg(lock_key), array_agg(id) FILTER (WHERE entity IS NOT NULL) INTO keys, reported FROM ended;
         IF reported <> '{}' AND to_regclass('tenure_entity_meta') IS NOT NULL THEN
-            INSERT INTO tenure_entity_messages (id, partition, kind, key, message_type, due, attempts, error, data)
+            INSERT INTO tenure_entity_messages
+                (id, partition, kind, key, message_type, due, attempts, error, scheduled, data)
             SELECT uuid_send(gen_random_uuid()),
                 kind || '/' || mod(parts[1]::numeric, (SELECT partitions FROM tenure_entity_meta WHERE id > '')),
-                kind, decode(parts[3], 'hex'), 'tenure:JobEnded', 0, 0, '',
+                kind, decode(parts[3], 'hex'), 'tenure:JobEnded', 0, 0, '', clock,
                 decode('95', 'hex') || decode('c6', 'hex') || int4send(octet_length(textsend(wanted.id))) || textsend(wanted.id) || decode('c6', 'hex') || int4send(octet_length(textsend(queue))) || textsend(queue)
                     || set_byte('0', 0, state) || decode('c6', 'hex') || int4send(octet_length(textsend(attempt))) || textsend(attempt) || decode('c6', 'hex') || int4send(octet_length(result)) || result
             FROM unnest(reported) wanted (id), LATERAL (
@@ -2162,8 +2169,8 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_leave_8c11cae0' = ANY (missing) THEN
-CREATE PROCEDURE tenure_job_leave_8c11cae0(INOUT reply bytea, app_ text, me bigint, finished_queues text[], amounts bigint[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+IF 'tenure_job_leave_14f5280c' = ANY (missing) THEN
+CREATE PROCEDURE tenure_job_leave_14f5280c(INOUT reply bytea, app_ text, me bigint, finished_queues text[], amounts bigint[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); returned bigint; reported text[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];
 BEGIN
@@ -2187,10 +2194,11 @@ BEGIN
         AND owner = me AND is_cancelled RETURNING id, lock_key, entity)
         SELECT keys || array_agg(lock_key), array_agg(id) FILTER (WHERE entity IS NOT NULL) INTO keys, reported FROM ended;
         IF reported <> '{}' AND to_regclass('tenure_entity_meta') IS NOT NULL THEN
-            INSERT INTO tenure_entity_messages (id, partition, kind, key, message_type, due, attempts, error, data)
+            INSERT INTO tenure_entity_messages
+                (id, partition, kind, key, message_type, due, attempts, error, scheduled, data)
             SELECT uuid_send(gen_random_uuid()),
                 kind || '/' || mod(parts[1]::numeric, (SELECT partitions FROM tenure_entity_meta WHERE id > '')),
-                kind, decode(parts[3], 'hex'), 'tenure:JobEnded', 0, 0, '',
+                kind, decode(parts[3], 'hex'), 'tenure:JobEnded', 0, 0, '', clock,
                 decode('95', 'hex') || decode('c6', 'hex') || int4send(octet_length(textsend(wanted.id))) || textsend(wanted.id) || decode('c6', 'hex') || int4send(octet_length(textsend(queue))) || textsend(queue)
                     || set_byte('0', 0, state) || decode('c6', 'hex') || int4send(octet_length(textsend(attempt))) || textsend(attempt) || decode('c6', 'hex') || int4send(octet_length(result)) || result
             FROM unnest(reported) wanted (id), LATERAL (
@@ -2225,7 +2233,7 @@ END IF;
 FOR command IN
     WITH copies (object, owner, acl) AS (
         SELECT object, proowner, CASE WHEN is_routine THEN coalesce(proacl, acldefault('f', proowner)) END
-        FROM (SELECT proowner, proacl FROM pg_proc WHERE proname = ANY (ARRAY['tenure_job_lock_timeout', 'tenure_job_next_holder_42b87a33', 'tenure_job_note_skipped_13446965', 'tenure_job_place_0d39f01e', 'tenure_job_insert_65016408', 'tenure_job_all_or_none_dd14b99d', 'tenure_job_admit_1af650a1', 'tenure_job_first_full_56df1b84', 'tenure_job_declare_e274f893', 'tenure_job_configure_526ee15a', 'tenure_job_apps_9843af38', 'tenure_job_now_3372911f', 'tenure_job_queue_ids_3a6a0a96', 'tenure_job_queues_4b56224f', 'tenure_job_delete_queue_a0f5d234', 'tenure_job_get_b135b3b2', 'tenure_job_queue_of_failed_6f2fe738', 'tenure_job_page_274d2bcb', 'tenure_job_retry_6f7bb907', 'tenure_job_discard_e1583cce', 'tenure_job_clean_up_cdff9c5a', 'tenure_job_copy_327a9014', 'tenure_job_hold_stored_64a92340', 'tenure_job_held_7d9bd0fb', 'tenure_job_release_held_2e0c62b3', 'tenure_job_drop_held_f24841d5', 'tenure_job_find_dad5f525', 'tenure_job_newest_09b14301', 'tenure_job_cancel_522537f8', 'tenure_job_cancelled_a5433afc', 'tenure_job_has_room_08563e1c', 'tenure_job_pause_4efcb6b6', 'tenure_job_overview_00063dbe', 'tenure_job_reserve_0e17e4f8', 'tenure_job_enqueue_lines_1c0a842f', 'tenure_job_enqueue_dcdab883', 'tenure_job_count_running_48b3b9b2', 'tenure_job_join_895c7ea5', 'tenure_job_exchange_96bd7bbb', 'tenure_job_survey_0a871b8e', 'tenure_job_beat_b4487533', 'tenure_job_leave_8c11cae0', 'tenure_confirm_1']::name[])
+        FROM (SELECT proowner, proacl FROM pg_proc WHERE proname = ANY (ARRAY['tenure_job_lock_timeout', 'tenure_job_next_holder_42b87a33', 'tenure_job_note_skipped_13446965', 'tenure_job_place_0d39f01e', 'tenure_job_insert_65016408', 'tenure_job_all_or_none_dd14b99d', 'tenure_job_admit_889ddf3d', 'tenure_job_first_full_56df1b84', 'tenure_job_declare_e274f893', 'tenure_job_configure_526ee15a', 'tenure_job_apps_9843af38', 'tenure_job_now_3372911f', 'tenure_job_queue_ids_3a6a0a96', 'tenure_job_queues_4b56224f', 'tenure_job_delete_queue_cc4b20cd', 'tenure_job_get_b135b3b2', 'tenure_job_queue_of_failed_6f2fe738', 'tenure_job_page_274d2bcb', 'tenure_job_retry_6f7bb907', 'tenure_job_discard_b57261a8', 'tenure_job_clean_up_cdff9c5a', 'tenure_job_copy_327a9014', 'tenure_job_hold_stored_64a92340', 'tenure_job_held_7d9bd0fb', 'tenure_job_release_held_2e0c62b3', 'tenure_job_drop_held_f24841d5', 'tenure_job_find_dad5f525', 'tenure_job_newest_09b14301', 'tenure_job_cancel_2660d5ca', 'tenure_job_cancelled_a5433afc', 'tenure_job_has_room_08563e1c', 'tenure_job_pause_4efcb6b6', 'tenure_job_overview_00063dbe', 'tenure_job_reserve_0e17e4f8', 'tenure_job_enqueue_lines_1c0a842f', 'tenure_job_enqueue_dcdab883', 'tenure_job_count_running_48b3b9b2', 'tenure_job_join_d28881e4', 'tenure_job_exchange_30e69d35', 'tenure_job_survey_0a871b8e', 'tenure_job_beat_b91fab1f', 'tenure_job_leave_14f5280c', 'tenure_confirm_1']::name[])
             AND proname <> ALL (missing) AND pronamespace = (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_job_meta')) ORDER BY oid LIMIT 1) model,
             (SELECT 'ROUTINE ' || oid::regprocedure, true FROM pg_proc
             WHERE proname = ANY (missing) AND pronamespace = (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_job_meta'))

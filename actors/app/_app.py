@@ -188,7 +188,7 @@ class App:
                 warning and sets `JobAttempt.is_cancelled`. For a hard limit, add `process`.
             backoff: The delay before each retry. By default it doubles from 1 s to 300 s.
             concurrency: The most attempts that one process runs at a time.
-            capacity: The most unfinished jobs. Beyond it, `enqueue` waits.
+            capacity: The most unfinished jobs. Beyond it, `enqueue` waits, but an entity's turn does not.
             loop: The event loop of an `async def`. Defaults to the app's.
             process: Run a `def` in a child process that imports the app. At `timeout` it gets a `TimeoutError`, and 5 s
                 later it is killed. If the child dies, only that attempt fails.

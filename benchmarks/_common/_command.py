@@ -49,6 +49,20 @@ def parse_figures(
     return options, [figure for figure in figures if figure.name in selected]
 
 
+def parse_with_baseline(
+    common: argparse.ArgumentParser, argv: Sequence[str] | None, figures: Sequence[Figure]
+) -> tuple[argparse.Namespace, list[Figure]]:
+    """Like `parse_figures`, with `--baseline` added. Without that, it omits the figures that end in `_vs_baseline`."""
+    common.add_argument("--baseline", type=Path, metavar="FOLDER", help="also compare with this checkout of Tenure")
+    options, selected = parse_figures(common, argv, figures)
+    if options.baseline is None:
+        return options, [figure for figure in selected if not figure.name.endswith("_vs_baseline")]
+    options.baseline = options.baseline.resolve()
+    if not (options.baseline / "actors" / "app").is_dir():
+        common.error(f"{options.baseline} is not a checkout of Tenure that has actors.app")
+    return options, selected
+
+
 def size(options: argparse.Namespace) -> tuple[int, float]:
     """Return the number of rounds and the case size relative to a full run."""
     rounds, scale = _QUICK if options.quick else _FULL

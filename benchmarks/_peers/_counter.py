@@ -45,6 +45,11 @@ WORKLOADS = {
     "read_256": Workload(256, 256, reads=True),
     "read_single": Workload(1, 1, reads=True),
 }
+WORKFLOWS = {
+    f"{store}_steps_{count}": Workload(count, count, postgres=store == "postgres")
+    for store in ("sqlite", "postgres")
+    for count in (1, 100)
+}
 
 
 @contextmanager

@@ -1,4 +1,4 @@
-"""`python -m benchmarks.entities [--quick] [--only KEY ...] [--json FILE]`: a durable counter in Tenure and in casty.
+"""`python -m benchmarks.entities [--only KEY ...] [--baseline FOLDER]`: a durable counter in Tenure and in casty.
 
 It compares the CPU time of client and database together, and needs Linux. See `README.md`.
 """
@@ -13,6 +13,7 @@ from typing import Final
 from benchmarks._common import _command
 from benchmarks._common._harness import interleave
 from benchmarks._common._results import Figure, document, table
+from benchmarks._peers._counter import WORKFLOWS, WORKLOADS
 from benchmarks.entities._cases import latency_cases, run_fresh, throughput_cases
 from benchmarks.tubes._tables import ExtraRatio, ExtraValue
 
@@ -37,6 +38,8 @@ def _latencies(store: str) -> Iterator[Figure]:
         ("outside", "ms for send_sync without a running app", None),
     ):
         yield ExtraValue(f"{store}_{name}_ms", text, f"latency.{store}_{name}", "", target, key="latency_ms")
+        case, ratio = f"latency.{store}_{name}", f"{text} / the baseline's"
+        yield ExtraRatio(f"{store}_{name}_ms_vs_baseline", ratio, case, f"baseline_{case}", 1.1, key="latency_ms")
     text, cases = "database work with 1,000 subscribers / with 2", f"latency.{store}_topic"
     yield ExtraRatio(f"{store}_topic_work", text, f"{cases}_1000", f"{cases}_2", 1.2, key="database_work")
 
@@ -65,19 +68,25 @@ FIGURES: Final = (
     ExtraValue("churn_gc_pause", "longest collection (CPU seconds)", "tenure.churn", "", None, key="longest_pause"),
     *_latencies("sqlite"),
     *_latencies("postgres"),
+    *(
+        Figure(
+            f"{name}_cost_vs_baseline", "CPU time / the baseline's", f"tenure.{name}", f"baseline.{name}", 1.1, "cost"
+        )
+        for name in WORKLOADS | WORKFLOWS
+    ),
 )
 
 
 def main(argv: Sequence[str] | None = None) -> int:
     """Run the benchmark and report the results. Returns 0 even if a target is missed."""
     parser = _command.parser("entities", "Measure durable entities against casty.")
-    options, figures = _command.parse_figures(parser, argv, FIGURES)
+    options, figures = _command.parse_with_baseline(parser, argv, FIGURES)
     rounds, scale = _command.size(options)
     names = {name for figure in figures for name in (figure.ours, figure.theirs)}
     left_out: dict[str, str] = {}
     with ExitStack() as stack:
-        cases = throughput_cases(stack, names, quick=options.quick, left_out=left_out)
-        cases += latency_cases(stack, names, left_out)
+        cases = throughput_cases(stack, names, quick=options.quick, baseline=options.baseline, left_out=left_out)
+        cases += latency_cases(stack, names, options.baseline, left_out)
         results = interleave(cases, rounds, scale=scale, progress=_command.progress)
     peaks: dict[int, float] = {}
     for name, (case, full_size) in FRESH_CASES.items():

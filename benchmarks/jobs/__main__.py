@@ -10,7 +10,6 @@ import sys
 import tempfile
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack
-from pathlib import Path
 from typing import Final
 
 import attrs
@@ -163,13 +162,8 @@ def fsync_cost(count: int = 500) -> dict[str, float]:
 def main(argv: Sequence[str] | None = None) -> int:
     """Run the benchmark and report the results. Returns 1 if a case of Tenure fails, but 0 if it misses a target."""
     parser = _command.parser("jobs", "Measure jobs from enqueue to acknowledgment.", "one round of smaller cases")
-    parser.add_argument("--baseline", type=Path, metavar="FOLDER", help="also compare with this checkout of Tenure")
-    options, figures = _command.parse_figures(parser, argv, FIGURES)
-    baseline = options.baseline and options.baseline.resolve()
-    if baseline is None:
-        figures = [one for one in figures if not one.name.endswith("_vs_baseline")]
-    elif not (baseline / "actors" / "app").is_dir():
-        parser.error(f"{baseline} is not a checkout of Tenure that has actors.app")
+    options, figures = _command.parse_with_baseline(parser, argv, FIGURES)
+    baseline = options.baseline
     rounds, scale = options.rounds or (1 if options.quick else 3), options.scale or (0.5 if options.quick else 1.0)
     wanted = {name for one in figures for name in (one.ours, one.theirs)}
     wanted |= {f"{store}.{workload}" for store in STORES for workload in wanted}

@@ -53,6 +53,7 @@ class EndMessage(NamedTuple):
     id: bytes
     recipient: Recipient
     data: bytes
+    time: float
 
 
 class JobEnd(NamedTuple):

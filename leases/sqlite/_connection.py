@@ -5,7 +5,9 @@ from __future__ import annotations
 import errno
 import sqlite3
 from contextlib import ExitStack, closing, contextmanager
-from typing import TYPE_CHECKING
+from functools import cache
+from itertools import chain
+from typing import TYPE_CHECKING, Any, Final
 
 from leases._errors import NotAStore
 
@@ -16,6 +18,8 @@ from ._locks import FileLocks
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator, Sequence
     from pathlib import Path
+
+_MAX_ROWS: Final = 256 if sqlite3.sqlite_version_info >= (3, 32) else 64  # Older versions allow 999 parameters.
 
 
 class GuardedConnection:
@@ -115,3 +119,24 @@ def _file_locks(path: Path) -> FileLocks | None:
         if error.errno in (errno.EACCES, errno.EPERM, errno.EROFS):  # SQLite may still be able to read the file.
             return None
         raise
+
+
+def execute_rows(connection: sqlite3.Connection, template: str, rows: Sequence[tuple[Any, ...]]) -> list[Any]:
+    """Run a statement for many rows at a time, for which it has `{}`, and return all result rows.
+
+    `executemany` would release the GIL for each row, and a busy event loop takes 5 ms to yield it again. Row counts
+    are powers of two so that the prepared statements fit in the connection's cache.
+    """
+    results: list[Any] = []
+    start = 0
+    while remaining := len(rows) - start:
+        count = min(1 << remaining.bit_length() - 1, _MAX_ROWS)
+        parameters = rows[start] if count == 1 else [*chain.from_iterable(rows[start : start + count])]
+        results += connection.execute(_statement(template, count, len(rows[0])), parameters).fetchall()
+        start += count
+    return results
+
+
+@cache
+def _statement(template: str, rows: int, columns: int) -> str:
+    return template.format(",".join([f"({','.join('?' * columns)})"] * rows))

@@ -205,7 +205,7 @@ async def urgent_jobs(driver):
 
 @scenario("sqlite", "postgresql", processes=2)
 async def blocked_job_types(driver):
-    """One type has a backlog of slow jobs. Another is unserved and full, and callers and outboxes wait for it."""
+    """One type has a backlog of slow jobs. Another is unserved and full, so callers wait, and turns exceed it."""
     driver.configure(is_app=True)
     await driver.start(*WORKER, unserved=(SMALL_JOB,))
     await driver.call(*(driver.job(DEF_JOB, "block", 6) for _ in range(3 * CONCURRENCY[DEF_JOB])))

@@ -164,8 +164,6 @@ class Excuses:
     def holds(self, work, caller=None):
         """Yield the periods in which `work` may wait. With a `caller`, they are those of the call."""
         is_put = caller is not None and work.role == "worker"
-        if _is_from_turn(self._history, work):  # It first waits in the outbox, as a message to an entity does.
-            yield from self.holds(work.derive("credit", "Account"))
         for each in self.faults + self.blocks:
             process = self._history.processes.get(each.process)
             recovered = each.end + (0 if each.kind == "block" else RECOVERY)
@@ -223,12 +221,6 @@ class Excuses:
             if not outage.process and outage.start < expiry and fault.start < outage.end:
                 expiry = max(expiry, outage.end + ttl)
         return expiry
-
-
-def _is_from_turn(history, work):
-    """Return whether `work` is a job that an entity enqueued in its turn."""
-    origins = history.calls_of.get(work.id.removesuffix("/job"), ())
-    return work.operation == "job" and any(each.work.enqueues for each in origins)
 
 
 def blocks_loop(execution):

@@ -3,7 +3,8 @@
 Invariants:
 
 - Turns run one at a time, in the order of `queued`. A call leaves that queue either for the committer or back to its
-  source, and each accepted call ends with exactly one `finish` or `retry`.
+  source, and each accepted call ends with exactly one `finish` or `retry`. Only an overdue reminder changes that order;
+  see `_overdue`.
 - The state in memory may be ahead of the store, but no result is. Every result goes through the committer, even an
   error or the reply of a turn that wrote nothing, because it may depend on an earlier turn that has not committed.
 - The serialized bytes are the state. Each turn gets a new state object, so an entity gives the same answers whether or
@@ -60,7 +61,9 @@ from ._call import Call
 from ._committer import Turn
 from ._effects import TurnEffects
 from ._isolation import MAX_BLAME
+from ._overdue import DueTimes
 from ._replies import Replies
+from ._wakeup import Wakeup
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -77,6 +80,8 @@ if TYPE_CHECKING:
 
 GENERATED_ID_MARGIN: Final = 60.0
 """Seconds to keep the reply for a generated request ID after the request's deadline, when retries have stopped."""
+RECHECK_INTERVAL: Final = 0.1
+"""Seconds after which a call that waits for a reminder notices a handover, its timeout or its cancellation."""
 
 
 class EntityActor(Actor[Call], PubliclyNamed):
@@ -91,8 +96,12 @@ class EntityActor(Actor[Call], PubliclyNamed):
 
     @handles(Call)
     async def run_turn(self, call: Call) -> None:
-        if (rest := start_in_fresh_context(self.activation.run_turn(call))) is not None:
-            await rest
+        queued = self.activation.queued
+        while queued and queued[0] is call:  # It may have been given back, or have been moved forward.
+            if (rest := start_in_fresh_context(self.activation.run_turn(call))) is not None:
+                await rest
+            if queued and queued[0] is call and (earlier := await self.activation.find_earlier(call)) is not None:
+                await self.run_turn(earlier)
 
 
 class _Rejected(Exception):
@@ -110,7 +119,7 @@ class Activation:
     """
 
     __slots__ = (
-        "_baseline", "_current", "_instance", "_is_loaded", "_reminders", "_replies", "_state", "_table",
+        "_baseline", "_current", "_due", "_instance", "_is_loaded", "_reminders", "_replies", "_state", "_table",
         "_type", "_uncommitted", "cell", "entity", "is_closed", "partition", "queued",
     )  # fmt: skip
 
@@ -130,6 +139,7 @@ class Activation:
         self._is_loaded = False
         self._state: StoredState | None = None
         self._reminders: Mapping[bytes, bytes] = {}
+        self._due: DueTimes | None = None
         self._instance: Entity[Any, Any] | None = None
         self._baseline = b""
         """The serialized state that a reload would produce. A turn that ends with another one writes it."""
@@ -138,7 +148,7 @@ class Activation:
         """Free the state after the actor has ended. Others, such as the dashboard, may still refer to its cell."""
         self.cell = None  # The cell refers to this object.
         self._is_loaded = False
-        self._instance = self._state = None
+        self._instance = self._state = self._due = None
         self._baseline, self._reminders = b"", {}
 
     @property
@@ -153,6 +163,10 @@ class Activation:
     def submit(self, call: Call) -> None:
         self.partition.calls += 1
         self.queued.append(call)
+        if call.stored is None:
+            call.arrived = self._table.context.clock.now()
+        elif self._due is not None and self._due.changed is not None:
+            self._due.changed.set()
         if call.request_id is not None:
             self.replies.acquire(call.request_id)
         if call.may_run_inline and self._can_run_inline(call):
@@ -164,6 +178,7 @@ class Activation:
         """Return whether the actor is idle and the turn needs no wait. Running it inline saves a task switch."""
         return (
             self._is_loaded
+            and (self._due is None or call.arrived < self._due.first)
             and (call.request_id is None or self.replies[call.request_id].found_nothing)
             and self.cell is not None
             and self.cell.mailbox.waiter is not None
@@ -251,15 +266,17 @@ class Activation:
     # -- turns
 
     async def run_turn(self, call: Call) -> None:
-        """Handle `call` and pass the outcome to the committer. If cancelled, the call stays in `queued`."""
-        if not self.queued or self.queued[0] is not call:  # It was given back while it was in the mailbox.
-            return
+        """Handle the first queued call, and pass the outcome to the committer.
+
+        The call stays in `queued` if this is cancelled, or if it must wait for a reminder.
+        """
         committer, partitions = self._table.committer, self._table.partitions
         turn = Turn(call, self.partition, self, self._turn_ended)
         try:
             if not call.is_abandoned and (not self._is_loaded or call.request_id is not None):
                 await self._load(call)
-            if call.blame:
+            is_held = self._due is not None and self._due.first <= call.arrived and not self._would_deadlock()
+            if call.blame and not is_held:
                 await self._isolate(call)
             while committer.is_full:
                 await committer.wait_for_commit()
@@ -272,6 +289,8 @@ class Activation:
             # Another host may have taken over, and already be running this turn.
             if now >= partitions.valid_until or self.is_closed or not partitions.admits(self.partition, call):
                 self.give_back_all()
+                return
+            if is_held:
                 return
             call.has_started = True
             if not self._is_handled(call, turn):
@@ -296,6 +315,39 @@ class Activation:
                 raise failure from None  # a cancellation, and what the handler raised meanwhile
             self._fail(call, turn, failure)
         self._commit(turn)
+
+    def _would_deadlock(self) -> bool:
+        """Return whether the reminder may have to wait for an isolated message, whose handler may be asking."""
+        return self._table.partitions.is_isolating and any(each.callers for each in self.queued)
+
+    async def find_earlier(self, call: Call) -> Call | None:
+        """Put a stored message in front of `call`, which an overdue reminder holds, and return it.
+
+        Otherwise ask the dispatcher for one, and return None after a while.
+        """
+        due = self._due
+        assert due is not None
+        overdue, stored = due.due_at(call.arrived), [each for each in self.queued if each.stored is not None]
+        for earlier in stored:
+            if earlier.stored is not None and (call.stored is None or earlier.stored.id in overdue):
+                self.queued.remove(earlier)
+                self.queued.appendleft(earlier)
+                return earlier
+        if self._uncommitted:  # The store may not have the reminder yet.
+            await self.wait_committed()
+            return None
+        self._table.overdue[self.entity] = self.partition, due, overdue
+        for each in stored:  # An entity has one delivery at a time, so this one must end first.
+            self.queued.remove(each)
+            self.queued.appendleft(each)
+            self._give_back()
+        if not stored:
+            self._table.context.wake_dispatcher()
+            due.changed = changed = Wakeup()
+            with trio.move_on_after(RECHECK_INTERVAL):
+                await changed.wait()
+            due.changed = None
+        return None
 
     def _run_inline(self, call: Call) -> None:
         assert self.cell is not None
@@ -333,6 +385,8 @@ class Activation:
         if call.stored is not None:
             cause = error.cause if isinstance(error, TurnFailed) else error
             context.on_message_error(cause)
+            if self._due is not None:
+                self._due.forget([call.stored.id])
             text = describe_error(cause) + (f", raised at {line}" if (line := application_line(cause)) else "")
             turn.failed = (failed(call.stored, text, context.clock.now(), context.settings.max_attempts),)
 
@@ -352,6 +406,7 @@ class Activation:
             stored = (await self._wait(self._table.loader.start(self.partition, self.entity))).stored
             if stored is not None:
                 self._state, self._reminders = stored.state, stored.reminders
+                self._due = DueTimes(stored.due) if stored.due else None
             self._is_loaded = True
         if call.request_id is not None:
             await self._wait(self.replies[call.request_id])
@@ -466,7 +521,9 @@ class Activation:
         """Make a successful turn the basis for the next one. Nothing here can fail."""
         turn.result, turn.added, turn.consumed, turn.jobs = result, effects.added, effects.consumed, effects.jobs
         turn.size = effects.size + len(result)
-        self._reminders = effects.reminders
+        if self._reminders is not effects.reminders:
+            self._reminders, self._due = effects.reminders, self._due or DueTimes({})
+            self._due.follow(turn, self._table.context.clock.now())
         if state != self._baseline or effects.default_state is not None:
             self._state = None if state == effects.default_state else StoredState(self._type.version, state)
             self._baseline = self._type.default_data if self._state is None else state

@@ -29,7 +29,8 @@ if TYPE_CHECKING:
     from ._committer import GroupCommitter
     from ._context import EntityContext
     from ._loader import Loader
-    from ._partitions import PartitionTable
+    from ._overdue import DueTimes
+    from ._partitions import Partition, PartitionTable
 
 PASSIVATIONS_PER_STEP: Final = 100
 
@@ -57,6 +58,8 @@ class ActivationTable:
         self.request_index = RequestIndex(context)
         self.committer = committer
         self.isolation = Isolation(partitions)
+        self.overdue: dict[EntityId, tuple[Partition, DueTimes, set[bytes]]] = {}
+        """The committed reminders for which calls are waiting, until the dispatcher takes them."""
         self._supervision = supervision
         supervision.on_child_gone_(self._actor_ended)
         # An entity must not inherit the context variables of the request that activates it.

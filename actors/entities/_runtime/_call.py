@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from math import inf
 from typing import TYPE_CHECKING, ClassVar, Final, Protocol, TypeAlias
 
 from lifecycle._util._struct import Struct
@@ -43,10 +44,13 @@ class Call(Struct, eq=False):
     callers: tuple[EntityId, ...] = ()
     """The entities whose turns wait for this call, outermost first."""
     is_awaited: bool = False
-    """Whether a turn waits for this call, or for a later one of the same key."""
+    """Whether a turn waits for this call, or for a later one of the same key. For a stored message: whether a call
+    waits for its delivery."""
     trace: TracedMessage | None = None
     stored: StoredMessage | None = None
     """The reminder or outbox message that this call delivers, with this attempt counted."""
+    arrived: float = -inf
+    """The owner's wall-clock time at which a request reached the entity, or at which a stored message was sent."""
     has_started: bool = False
     may_run_inline: bool = False
     """Whether the caller is on the stack, and offers to call `run_inline` as soon as the call is accepted."""

@@ -10,7 +10,7 @@ from collections import defaultdict
 from contextlib import contextmanager
 from functools import partial
 from itertools import takewhile
-from math import inf
+from math import inf, nextafter
 from typing import TYPE_CHECKING, Final, final
 
 import trio
@@ -56,10 +56,13 @@ class Deliveries:
         self._running = 0
         self._has_ended = Wakeup()
 
-    async def deliver(self, partition: Partition, messages: Sequence[StoredMessage]) -> bool:
-        """Deliver the first of a recipient's due messages, and as many more as possible. Return False for a refusal."""
+    async def deliver(self, partition: Partition, messages: Sequence[StoredMessage], is_awaited: bool) -> bool:
+        """Deliver the first of a recipient's due messages, and as many more as possible. Return False for a refusal.
+
+        `is_awaited` means that a call waits for them, which a handover or shutdown lets finish.
+        """
         context, first = self._context, messages[0]
-        if not self._may_start(partition):
+        if not self._may_start(partition, is_awaited):
             return False
         if first.kind in context.relays:
             with self._holding(partition):
@@ -75,20 +78,22 @@ class Deliveries:
             with self._holding(partition):
                 return await self._move_jobs(partition, messages)
         if first.unfinished < SUSPECT:
-            return await self._run(partition, [*takewhile(lambda each: each.unfinished < SUSPECT, messages)])
+            ordinary = [*takewhile(lambda each: each.unfinished < SUSPECT, messages)]
+            return await self._run(partition, ordinary, is_awaited)
         if first.unfinished > SUSPECT:
             with self._holding(partition):
                 outcome = failed(first, None, context.clock.now(), context.settings.max_attempts)
                 return await self._committer.write(partition, failed=[outcome])
         async with self._isolation_by_kind[first.kind], self._isolation:
             try:
+                self._partitions.is_isolating = True
                 if first.attempts + 1 >= context.settings.max_attempts:  # No other message may make it a dead letter.
                     self._partitions.exclusive_message = first.id
                     while self._running:
                         await self._has_ended.wait()
-                return await self._run(partition, [first])
+                return await self._run(partition, [first], is_awaited)
             finally:
-                self._partitions.exclusive_message = None
+                self._partitions.is_isolating, self._partitions.exclusive_message = False, None
 
     async def _move_jobs(self, partition: Partition, messages: Sequence[StoredMessage]) -> bool:
         """Move jobs from the outbox of an earlier release or its export into their table, with one commit."""
@@ -104,8 +109,8 @@ class Deliveries:
                 break
         return await self._committer.write(partition, failed=rejected, consumed=[*jobs], jobs=[*jobs.values()])
 
-    def _may_start(self, partition: Partition) -> bool:
-        return partition.is_serving and not self._partitions.is_leaving
+    def _may_start(self, partition: Partition, is_awaited: bool = False) -> bool:
+        return not partition.is_closed if is_awaited else partition.is_serving and not self._partitions.is_leaving
 
     @contextmanager
     def _holding(self, partition: Partition) -> Generator[None, None, None]:
@@ -116,8 +121,9 @@ class Deliveries:
         finally:
             self._partitions.call_ended(partition)
 
-    async def _run(self, partition: Partition, messages: list[StoredMessage]) -> bool:
-        if not self._may_start(partition) or self._partitions.exclusive_message not in (None, messages[0].id):
+    async def _run(self, partition: Partition, messages: list[StoredMessage], is_awaited: bool) -> bool:
+        exclusive = self._partitions.exclusive_message
+        if not self._may_start(partition, is_awaited) or exclusive not in (None, messages[0].id):
             return False
         self._running += 1
         try:
@@ -126,7 +132,7 @@ class Deliveries:
                 # The messages were read in this epoch, so they must not run in the next one.
                 if not await self._committer.write(partition, updated=counted) or partition.is_closed:
                     return False
-                unstarted = await _Turns().run(self._local, counted)
+                unstarted = await _Turns().run(self._local, counted, is_awaited)
                 if unstarted:
                     await self._committer.write(partition, updated=[each for each in messages if each.id in unstarted])
                 return not unstarted
@@ -143,9 +149,15 @@ class _Turns:
         self._pending = 0
         self._done = trio.Event()
 
-    async def run(self, local: ActivationTable, messages: Sequence[StoredMessage]) -> set[bytes]:
+    async def run(self, local: ActivationTable, messages: Sequence[StoredMessage], is_awaited: bool) -> set[bytes]:
         """Handle the messages in order, and return the IDs of those whose handler did not start."""
         calls = [Call((m.kind, m.key), m.partition, m.message_type, m.data, self, inf, stored=m) for m in messages]
+        now = local.context.clock.now()
+        for message, call in zip(messages, calls, strict=True):
+            call.is_awaited = is_awaited
+            if message.reminder is None and message.scheduled is not None:
+                # The sender's clock may be ahead. On a virtual clock, a message from the due time itself is not late.
+                call.arrived = nextafter(min(message.scheduled, now), -inf)
         self._pending = len([*takewhile(lambda call: local.submit(call) is None, calls)])
         if self._pending:
             await self._done.wait()

@@ -31,6 +31,7 @@ POLL_INTERVAL: Final = 1.0
 REFUSAL_DELAY: Final = 0.1
 
 PAGE_SIZE: Final = 256
+OVERDUE_PER_READ: Final = 32
 # The limits for each entity type.
 MAX_IN_FLIGHT: Final = 8192
 MAX_RECIPIENTS: Final = 512
@@ -67,6 +68,7 @@ class Dispatcher:
         self._context = local.context
         self._partitions = local.partitions
         self._deliveries = Deliveries(local.context, local)
+        self._overdue = local.overdue
         self._in_flight = {kind: _InFlight() for kind in local.context.kinds}
         self._backlogged: dict[EntityId, str] = {}
         self._next_backlog_scan = -inf
@@ -105,7 +107,11 @@ class Dispatcher:
     async def _dispatch(self, nursery: trio.Nursery) -> float:
         """Start the next deliveries, and return the wall-clock time at which to look again."""
         partitions, next_poll = self._partitions, self._context.clock.now() + POLL_INTERVAL
-        if partitions.is_leaving or partitions.has_lost_store or partitions.exclusive_message is not None:
+        if partitions.has_lost_store or partitions.exclusive_message is not None:
+            return next_poll
+        if self._overdue:
+            await self._dispatch_overdue(nursery)
+        if partitions.is_leaving:
             return next_poll
         # The store scans all due messages of a skipped recipient, so draining a backlog would take quadratic time.
         # Therefore, read the partition of a busy, backlogged recipient only once per poll interval.
@@ -119,6 +125,35 @@ class Dispatcher:
         times = [await self._dispatch_page(nursery, kinds, omitted) for kinds in groups.values()]
         return min(*times, inf, next_poll if self._backlogged else inf)
 
+    async def _dispatch_overdue(self, nursery: trio.Nursery) -> None:
+        """Deliver the messages of entities whose calls wait for a reminder, whatever the limits; see `_overdue`."""
+        idle = [entity for entity in self._overdue if entity not in self._in_flight[entity[0]].recipients]
+        taken = [(entity, self._overdue.pop(entity)) for entity in idle]
+        for start in range(0, len(taken), OVERDUE_PER_READ):
+            now = self._context.clock.now()
+            waiting = {
+                entity: (partition, due, ids)
+                for entity, (partition, due, ids) in taken[start : start + OVERDUE_PER_READ]
+                if not partition.is_closed and ids & due.due_at(inf)
+            }
+            if not waiting:
+                continue
+            limit, names = PAGE_SIZE // len(waiting), {entity: each[0].name for entity, each in waiting.items()}
+            groups = _by_recipient(await self._context.store.due_for(names, now, limit))
+            for entity, (partition, due, ids) in waiting.items():
+                group = groups.get(entity, [])
+                if not any(each.reminder is not None for each in group):  # They have failed without running here.
+                    due.forget(ids)
+                else:
+                    self._start(nursery, partition, group, is_awaited=True)
+
+    def _start(
+        self, nursery: trio.Nursery, partition: Partition, group: list[StoredMessage], *, is_awaited: bool = False
+    ) -> None:
+        entity = group[0].kind, group[0].key
+        self._count(entity, group, 1).recipients[entity] = None
+        nursery.start_soon(self._deliver, entity, partition, group, is_awaited)
+
     async def _dispatch_page(self, nursery: trio.Nursery, kinds: Collection[str], omitted: Collection[str]) -> float:
         context, kind_of = self._context, self._context.partition_names
         serving = {
@@ -130,14 +165,11 @@ class Dispatcher:
             return inf
         skip = [entity for kind in kinds for entity in self._in_flight[kind].recipients]
         messages, next_due = await context.store.due(list(serving), context.clock.now(), PAGE_SIZE, skip)
-        is_full, by_recipient = len(messages) >= PAGE_SIZE, dict["EntityId", list["StoredMessage"]]()
-        for message in messages:
-            by_recipient.setdefault((message.kind, message.key), []).append(message)
-        for entity, group in by_recipient.items():
+        is_full = len(messages) >= PAGE_SIZE
+        for entity, group in _by_recipient(messages).items():
             if is_full and len(group) >= BACKLOG_MESSAGES:
                 self._backlogged[entity] = group[0].partition
-            self._count(entity, group, 1).recipients[entity] = None
-            nursery.start_soon(self._deliver, entity, serving[group[0].partition], group)
+            self._start(nursery, serving[group[0].partition], group)
         if is_full:
             self._in_flight[Counter(each.kind for each in messages).most_common(1)[0][0]].has_backlog = True
             return -inf
@@ -145,8 +177,10 @@ class Dispatcher:
             self._in_flight[kind].has_backlog = False
         return next_due
 
-    async def _deliver(self, entity: EntityId, partition: Partition, messages: list[StoredMessage]) -> None:
-        if not await self._deliveries.deliver(partition, messages):
+    async def _deliver(
+        self, entity: EntityId, partition: Partition, messages: list[StoredMessage], is_awaited: bool
+    ) -> None:
+        if not await self._deliveries.deliver(partition, messages, is_awaited):
             await trio.sleep(REFUSAL_DELAY)
         del self._count(entity, messages, -1).recipients[entity]
         self._backlogged.pop(entity, None)
@@ -157,3 +191,10 @@ class Dispatcher:
         in_flight.messages += sign * len(messages)
         in_flight.size += sign * sum(len(each.data) for each in messages)
         return in_flight
+
+
+def _by_recipient(messages: Sequence[StoredMessage]) -> dict[EntityId, list[StoredMessage]]:
+    groups: dict[EntityId, list[StoredMessage]] = {}
+    for message in messages:
+        groups.setdefault((message.kind, message.key), []).append(message)
+    return groups

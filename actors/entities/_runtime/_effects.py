@@ -100,7 +100,7 @@ class TurnEffects(Struct):
     def tell(self, cls: object, key: str, msg: object) -> None:
         recipient, encoded = self.context.type_of(cls), encode_text("An entity key", key, MAX_KEY_BYTES)
         message_type, data = recipient.encode_message(encoded, msg)
-        self._add(self._message(recipient.name, encoded, message_type.name, data))
+        self._add(self._message(recipient.name, encoded, message_type.name, data, self.context.clock.now()))
 
     def publish(self, channel: str, payload: Payload) -> None:
         kind = f"{CHANNEL_PREFIX}{channel}"
@@ -144,9 +144,11 @@ class TurnEffects(Struct):
         self.reminders = {}
         return state
 
-    def _message(self, kind: str, key: bytes, message_type: str, data: bytes) -> StoredMessage:
+    def _message(
+        self, kind: str, key: bytes, message_type: str, data: bytes, sent: float | None = None
+    ) -> StoredMessage:
         partition = partition_of(kind, key, self.context.settings.partitions)
-        return StoredMessage(self.context.new_id(), partition, kind, key, message_type, data)
+        return StoredMessage(self.context.new_id(), partition, kind, key, message_type, data, scheduled=sent)
 
     def _add(self, message: StoredMessage) -> None:
         self._count(len(message.data))

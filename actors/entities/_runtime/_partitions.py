@@ -63,6 +63,8 @@ class PartitionTable:
         self.is_store_slow = False
         """Whether the store has left the current renewal unanswered while the event loop was running."""
         self.is_leaving = False
+        self.is_isolating = False
+        """Whether a stored message that has repeatedly been interrupted is running, so that others of its kind wait."""
         self.exclusive_message: bytes | None = None
         """The ID of a stored message that must run while no other does."""
         self.on_close: Callable[[Activation], None] = lambda _: None
@@ -89,7 +91,9 @@ class PartitionTable:
         return not any(partition.calls for partition in self.open.values())
 
     def admits(self, partition: Partition, call: Call) -> bool:
-        if call.stored is not None and (self.is_leaving or self.exclusive_message not in (None, call.stored.id)):
+        if call.stored is not None and (
+            (self.is_leaving and not call.is_awaited) or self.exclusive_message not in (None, call.stored.id)
+        ):
             return False
         if partition.draining_since == inf:
             return True

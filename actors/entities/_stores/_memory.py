@@ -117,8 +117,8 @@ class MemoryEntityClient:
 
     def add_job_end(self, end: EndMessage) -> None:
         """Store a message of the job table at once. In a real database, the two share a transaction."""
-        id, to, data = end
-        message = StoredMessage(id, to.partition(self.partitions), to.kind, to.key, JOB_ENDED, data)
+        id, to, data, time = end
+        message = StoredMessage(id, to.partition(self.partitions), to.kind, to.key, JOB_ENDED, data, scheduled=time)
         self._tables.commit({}, WriteBatch({}, {}, {id: message}, {}, []), 0.0)
         self._store.changes_.notify()
 
@@ -159,6 +159,10 @@ class MemoryEntityClient:
     ) -> tuple[list[StoredMessage], float]:
         names, skip = set(partitions), set(skip)
         return await self._call("due", lambda: self._tables.due(names, now, limit, skip))
+
+    async def due_for(self, partitions: Mapping[EntityId, str], now: float, limit: int) -> list[StoredMessage]:
+        entities = [*partitions]
+        return await self._call("due", lambda: [m for each in entities for m in self._tables.due_for(each, now, limit)])
 
     async def purge_replies(self, limit: int) -> int:
         return await self._call("purge", lambda: self._tables.purge_replies(limit, self._store._now()), write=True)
@@ -226,7 +230,9 @@ class MemoryTables:
         for entity in entities:
             state, names = self._states.get(entity), self._reminders.get(entity, {})
             if state is not None or names:
-                found[entity] = StoredEntity(state, {name: message_id for message_id, name in names.items()})
+                reminders = (self._messages[message_id][1] for message_id in names)
+                due = {m.id: m.due for m in reminders if m.due is not None and not m.error}
+                found[entity] = StoredEntity(state, {name: message_id for message_id, name in names.items()}, due)
         stored = {request: self._replies[request] for request in requests if request in self._replies}
         return found, {key: replace(reply, keep_for=end - clock) for key, (end, reply) in stored.items() if end > clock}
 
@@ -276,6 +282,12 @@ class MemoryTables:
 
         timed, future = self._count_due(IMMEDIATELY), self._count_due(max(now, IMMEDIATELY))
         return [*page(0, timed), *page(timed, future)], index[future][0] if future < len(index) else inf
+
+    def due_for(self, entity: EntityId, now: float, limit: int) -> list[StoredMessage]:
+        immediate = (m for _, _, m in islice(self._messages_by_due, self._count_due(IMMEDIATELY)) if m.reminder is None)
+        reminders = (self._messages[message_id] for message_id in self._reminders.get(entity, ()))
+        due = sorted((m.due, sequence, m) for sequence, m in reminders if m.due is not None and m.due <= now)
+        return [*islice((m for m in immediate if (m.kind, m.key) == entity), limit), *(m for _, _, m in due[:limit])]
 
     def purge_replies(self, limit: int, clock: float) -> int:
         expired = [request for expires, request in self._replies_by_expiry[:limit] if expires <= clock]

@@ -37,6 +37,8 @@ class StoredEntity(Struct, frozen=True, gc=False):
     state: StoredState | None
     reminders: dict[bytes, bytes]
     """The message ID of each reminder, by name. Includes dead letters."""
+    due: dict[bytes, float] = {}  # noqa: RUF012 (msgspec copies it)
+    """The due time of each reminder that has not failed, by message ID."""
 
 
 class StoredReply(Struct, frozen=True, gc=False):
@@ -71,7 +73,8 @@ class StoredMessage(Struct, frozen=True, gc=False):
     unfinished: int = 0
     """The attempts that have recorded no outcome, because they are running or their process died."""
     scheduled: float | None = None
-    """The time for which a reminder was set, once a retry has changed `due`."""
+    """The time for which a reminder was set, once a retry has changed `due`. For a message to an entity, the time at
+    which it was sent, unless it has failed or is from a release up to 0.3.0."""
 
 
 class WriteBatch(Struct):
@@ -187,6 +190,13 @@ class EntityStore(Protocol):
         The list has up to `limit` messages that are due `IMMEDIATELY`, in insertion order, followed by up to `limit`
         others by due time, so that neither group starves the other. The next due time may be that of any partition,
         and is `inf` if there is none.
+        """
+        ...
+
+    async def due_for(self, partitions: Mapping[EntityId, str], now: float, limit: int) -> list[StoredMessage]:
+        """Return, for each entity, up to `limit` messages that are due `IMMEDIATELY`, and up to `limit` due reminders.
+
+        The former come first, in insertion order, and the reminders are sorted by due time.
         """
         ...
 

@@ -20,8 +20,8 @@ _JOB: Final = f"""
         CASE WHEN state < {FAILED} THEN {CANCELLED} ELSE state END, attempts, result
     FROM tenure_jobs WHERE rowid = ? AND notify IS NOT NULL AND is_failed IS NOT 1"""
 _INSERT: Final = f"""
-    INSERT INTO tenure_entity_messages (id, partition, kind, key, message_type, due, attempts, error, data)
-    VALUES (?, ?, ?, ?, '{MESSAGE_TYPE}', 0, 0, '', ?)"""
+    INSERT INTO tenure_entity_messages (id, partition, kind, key, message_type, due, attempts, error, data, scheduled)
+    VALUES (?, ?, ?, ?, '{MESSAGE_TYPE}', 0, 0, '', ?, ?)"""
 
 
 def report_ends(tx: JobTransaction, rowids: Iterable[int]) -> None:
@@ -35,6 +35,6 @@ def report_ends(tx: JobTransaction, rowids: Iterable[int]) -> None:
         recipient = Recipient.decode(entity)
         if execute("SELECT 1 FROM sqlite_master WHERE name = 'tenure_entity_meta'").fetchall():
             [(partitions,)] = execute("SELECT partitions FROM tenure_entity_meta")
-            execute(_INSERT, (message_id, recipient.partition(partitions), recipient.kind, recipient.key, data))
+            execute(_INSERT, (message_id, recipient.partition(partitions), recipient.kind, recipient.key, data, tx.now))
         else:
-            tx.ends += (EndMessage(message_id, recipient, data),)
+            tx.ends += (EndMessage(message_id, recipient, data, tx.now),)

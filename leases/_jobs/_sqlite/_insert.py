@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
     from ._transaction import JobTransaction
 
-_HAS_ROOM: Final = " AND waiting + scheduled + running < capacity"
+HAS_ROOM: Final = " AND waiting + scheduled + running < capacity"
 # Without room, the queue is NULL, and the row is ignored like a repeat. A SELECT would need a temporary table, and a
 # function such as nullif a statement journal.
 _TEMPLATE: Final = f"""
@@ -26,7 +26,7 @@ _TEMPLATE: Final = f"""
         app, lock_key, enqueued_at, queue, id, rank, at, scheduled_at, secret, module, trace, unique_key, arguments,
         notify, state, holds)
     VALUES (?1, CASE WHEN ?2 != '' THEN ?2 END, ?3, (
-        SELECT id FROM tenure_job_queues WHERE app = ?1 AND name = ?4{_HAS_ROOM}
+        SELECT id FROM tenure_job_queues WHERE app = ?1 AND name = ?4{HAS_ROOM}
             AND (SELECT format FROM tenure_job_meta) = {FORMAT}
     ), ?5, ?6, {{}}, ?8, ?9, ?10, ?11, CASE WHEN ?12 != '' THEN ?12 END, ?13, CASE WHEN ?14 != '' THEN ?14 END,
         {{}}, {{}})"""
@@ -46,6 +46,8 @@ _AFTER_TIES: Final = f"""(
     )
     SELECT max(max(next), {LAST_BLOCKED_BY.format(f"?7 + {CLOCK_STEP}")} + {2 * TICK}) FROM ties)"""
 _INSERT_AT: Final = _TEMPLATE.format(_AFTER_TIES, SCHEDULED, 0)
+INSERTS: Final = _INSERT_READY, _INSERT_DELAYED, _INSERT_LOCKED, _INSERT_AT
+"""What `insert_statement` chooses from."""
 
 _EXISTS: Final = "SELECT 1 FROM tenure_jobs WHERE app = ? AND id = ?"
 
@@ -82,13 +84,12 @@ def hint_for(job: NewJob) -> str | None:
     return None if job.may_be_delayed else job.queue
 
 
-def insert(tx: JobTransaction, jobs: Sequence[NewJob], *, ignores_capacity: bool = False) -> list[str]:
+def insert(tx: JobTransaction, jobs: Sequence[NewJob]) -> list[str]:
     """See `JobStore.insert`."""
     execute = tx.connection.execute
     refused: list[str] = []
     for job in jobs:
-        sql, parameters = insert_statement(tx.app, job, tx.now, tx.take_at())
-        statement = sql.replace(_HAS_ROOM, "") if ignores_capacity else sql, parameters
+        statement = insert_statement(tx.app, job, tx.now, tx.take_at())
         if not execute(*statement).rowcount and not execute(_EXISTS, (tx.app, job.id)).fetchone():
             ensure_queue(tx, job.queue, job.capacity)
             if not execute(*statement).rowcount:
@@ -96,11 +97,6 @@ def insert(tx: JobTransaction, jobs: Sequence[NewJob], *, ignores_capacity: bool
                 continue
         tx.hint(hint_for(job))  # also for a repeat, whose first call may have sent no hint
     return refused
-
-
-def admit(tx: JobTransaction, jobs: Sequence[NewJob]) -> None:
-    """See `JobStore.admit_in_memory`."""
-    insert(tx, jobs, ignores_capacity=True)
 
 
 def insert_all(tx: JobTransaction, jobs: Sequence[NewJob]) -> Inserted:

@@ -12,6 +12,7 @@ from leases._jobs._protocol import ignore_step
 from leases._jobs._values import Inserted, Survey
 
 from . import _admin, _claims, _insert, _transfers, _workers
+from ._admit import admit
 from ._control import SqliteControl
 from ._transaction import STEP
 
@@ -65,7 +66,7 @@ class SqliteJobStore:
             self._tables.on_end = add
 
     def admit_in_memory(self, jobs: Sequence[NewJob]) -> None:
-        self._executor.run_now("enqueue", _insert.admit, jobs)
+        self._executor.run_now("enqueue", admit, jobs)
 
     async def announce_admitted(self, hints: Collection[str | None]) -> None:
         if self._send is not None:

@@ -22,10 +22,8 @@ KEY = "k \0 \ud800 é"
 
 
 async def stored(bank, job, *actions, key="a", **options):
-    """Let an entity enqueue jobs, and return their ids once they have left its outbox."""
-    ids = await bank.ref(key).ask(Start(job, [*actions], **options))
-    await eventually(partial(getattr(bank, job).get, ids[-1]))
-    return ids
+    """Let an entity enqueue jobs, and return their ids."""
+    return await bank.ref(key).ask(Start(job, [*actions], **options))
 
 
 async def test_each_job_reports_its_result_or_its_last_error_once(any_url):

@@ -224,7 +224,7 @@ class Ask(Request[None]):
 
 
 @pytest.mark.parametrize("count", [3, pytest.param(600, marks=pytest.mark.slow)])
-async def test_a_full_queue_holds_up_no_other_job_in_the_outbox(simulation, count):
+async def test_a_full_queue_holds_up_no_other_job_of_an_entity(simulation, count):
     app, done = App("shop", store=SIMULATED), Counter()
 
     async def record():

@@ -231,33 +231,38 @@ CHECK_EPOCHS: Final = _function(
     f"SELECT json_agg(f.name) FROM {_FENCES} WHERE (SELECT epoch {_CURRENT}) IS NULL",
 )
 
-# One statement, so that states, reminders and replies come from one snapshot.
-LOAD: Final = _function(
-    "tenure_entity_load",
+_LOAD_SIGNATURE: Final = (
     "text[], bytea[], text[], bytea[], bytea[]",
     "kind text, key bytea, data bytea, version bigint, name bytea, message_type text, ttl float8",
-    f"""
+)
+# One statement, so that states, reminders and replies come from one snapshot. `{}` is the last column of a reminder.
+_LOAD: Final = f"""
     SELECT e.kind, e.key, hit.* FROM unnest($1::text[], $2::bytea[]) e (kind, key), LATERAL (
         SELECT data, version, NULL::bytea, NULL::text, NULL::float8 FROM tenure_entity_states
         WHERE kind = e.kind AND key = e.key
         UNION ALL
-        SELECT id, NULL, reminder, NULL, NULL FROM tenure_entity_messages
+        SELECT id, NULL, reminder, NULL, {{}} FROM tenure_entity_messages
         WHERE kind = e.kind AND key = e.key AND reminder IS NOT NULL OFFSET 0
     ) hit
     UNION ALL
     SELECT r.kind, r.key, hit.* FROM unnest($3::text[], $4::bytea[], $5::bytea[]) r (kind, key, id), LATERAL (
         SELECT data, NULL::bigint, request_id, message_type, expires - {NOW} AS ttl FROM tenure_entity_replies
         WHERE kind = r.kind AND key = r.key AND request_id = r.id LIMIT 1
-    ) hit WHERE ttl > 0""",
+    ) hit WHERE ttl > 0"""
+_function("tenure_entity_load", *_LOAD_SIGNATURE, _LOAD.format("NULL"))  # Releases up to 0.3.0 call it.
+LOAD: Final = _function(
+    "tenure_entity_load", *_LOAD_SIGNATURE, _LOAD.format("CASE WHEN error = '' THEN due END"), has_checksum=True
 )
 
+_MESSAGE_ROW: Final = """\
+seq bigint, id bytea, partition text, kind text, key bytea, message_type text, data bytea, due float8,
+    reminder bytea, every float8, attempts bigint, error text, unfinished bigint, scheduled float8"""
 _FIRST_DUE_AFTER: Final = "(SELECT due FROM tenure_entity_messages WHERE due > {} ORDER BY due LIMIT 1)"
 # Searching by partition makes the cost independent of the backlog of other nodes. The last row has the next due time.
 DUE: Final = _function(
     "tenure_entity_due",
     "text[], float8, bigint, text[], bytea[]",
-    """seq bigint, id bytea, partition text, kind text, key bytea, message_type text, data bytea, due float8,
-    reminder bytea, every float8, attempts bigint, error text, unfinished bigint, scheduled float8""",
+    _MESSAGE_ROW,
     f"""
     SELECT page.* FROM (VALUES ('-infinity'::float8, 0::float8), (0, $2::float8)) span (after, until), LATERAL (
         SELECT m.* FROM unnest($1::text[]) p (name), LATERAL (
@@ -273,6 +278,23 @@ DUE: Final = _function(
     SELECT NULL, NULL, NULL, NULL, NULL, NULL, NULL, {_FIRST_DUE_AFTER.format("$2")}, NULL, NULL, NULL, NULL,
         NULL, NULL
     ORDER BY due, seq""",
+)
+
+DUE_FOR: Final = _function(
+    "tenure_entity_due_for",
+    "text[], text[], bytea[], float8, bigint",
+    _MESSAGE_ROW,
+    f"""
+    SELECT m.* FROM unnest($1::text[], $2::text[], $3::bytea[]) e (name, its_kind, its_key), LATERAL (
+        (SELECT seq, {MESSAGE_COLUMNS} FROM tenure_entity_messages
+        WHERE partition = e.name AND due = 0 AND kind = its_kind AND key = its_key AND reminder IS NULL
+        ORDER BY seq LIMIT $5)
+        UNION ALL
+        (SELECT * FROM (SELECT seq, {MESSAGE_COLUMNS} FROM tenure_entity_messages
+            WHERE kind = its_kind AND key = its_key AND reminder IS NOT NULL OFFSET 0) reminders
+        WHERE due <= $4 ORDER BY due, seq LIMIT $5)
+    ) m ORDER BY reminder IS NOT NULL, due, seq""",
+    has_checksum=True,
 )
 
 BACKLOG: Final = _function(

@@ -124,19 +124,20 @@ class PostgresEntityStore:
     ) -> tuple[dict[EntityId, StoredEntity], dict[RequestKey, StoredReply]]:
         parameters = [*entity_arrays(entities), *request_arrays(requests)]
         rows = decode_rows(await self._pool.run("load", _routines.LOAD, parameters))
-        states: dict[EntityId, StoredState] = {}
-        reminders: dict[EntityId, dict[bytes, bytes]] = {}
+        found: dict[EntityId, StoredEntity] = {}
         replies: dict[RequestKey, StoredReply] = {}
-        for kind, key, data, version, name, message_type, keep_for in rows:
+        for kind, key, data, version, name, message_type, seconds in rows:
+            if message_type is not None:
+                replies[kind, key, name] = StoredReply(message_type, data, seconds)
+                continue
+            entity = found.setdefault((kind, key), StoredEntity(None, {}))
             if version is not None:
-                states[kind, key] = StoredState(version, data)
-            elif keep_for is not None:
-                replies[kind, key, name] = StoredReply(message_type, data, keep_for)
+                found[kind, key] = StoredEntity(StoredState(version, data), entity.reminders, entity.due)
             else:
-                reminders.setdefault((kind, key), {})[name] = data
-        return {
-            each: StoredEntity(states.get(each), reminders.get(each, {})) for each in [*states, *reminders]
-        }, replies
+                entity.reminders[name] = data
+                if seconds is not None:
+                    entity.due[data] = seconds
+        return found, replies
 
     async def request_ids(self, limits: Mapping[EntityId, int]) -> dict[EntityId, list[bytes]]:
         await trio.lowlevel.checkpoint()
@@ -182,6 +183,11 @@ class PostgresEntityStore:
         rows = decode_rows(await self._pool.run("due", _routines.DUE, parameters))
         *messages, upcoming = [StoredMessage(*row[1:]) for row in rows]
         return messages, inf if upcoming.due is None else upcoming.due
+
+    async def due_for(self, partitions: Mapping[EntityId, str], now: float, limit: int) -> list[StoredMessage]:
+        parameters = [text_array(partitions.values()), *entity_arrays(partitions), double(now), bigint(limit)]
+        rows = decode_rows(await self._pool.run("due", _routines.DUE_FOR, parameters))
+        return [StoredMessage(*row[1:]) for row in rows]
 
     async def purge_replies(self, limit: int) -> int:
         script = script_settings(self._url.timeout) + _routines.PURGE.format(limit)

@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-import sqlite3
 import time
-from functools import cache
-from itertools import chain
 from math import inf
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
@@ -15,9 +12,10 @@ from msgspec import json
 from actors.entities._stores._common import MESSAGE_COLUMNS
 from actors.entities._stores._metadata import FORMAT, SELECT_METADATA
 from actors.entities._stores._protocol import IMMEDIATELY, Owners, StoredEntity, StoredMessage, StoredReply, StoredState
+from leases._jobs._sqlite._admit import admit
 from leases._jobs._sqlite._file import begin
-from leases._jobs._sqlite._insert import admit
 from leases.sqlite._clock import uptime
+from leases.sqlite._connection import execute_rows
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -27,8 +25,6 @@ if TYPE_CHECKING:
     from leases._jobs._values import NewJob
 
 Rows: TypeAlias = "Sequence[tuple[Any, ...]]"
-
-_MAX_ROWS: Final = 256 if sqlite3.sqlite_version_info >= (3, 32) else 64  # Older versions allow 999 parameters.
 
 # `{}` stands for a list of rows. CROSS JOIN makes that list the outer loop.
 _MOVE_EPOCHS: Final = "REPLACE INTO tenure_entity_partitions VALUES {}"
@@ -40,7 +36,7 @@ _STALE: Final = """SELECT column1 FROM (VALUES {})
     WHERE column2 IS NOT (SELECT epoch FROM tenure_entity_partitions WHERE name = column1)"""
 _LOAD_STATES: Final = """SELECT kind, key, version, data FROM (VALUES {})
     CROSS JOIN tenure_entity_states ON kind = column1 AND key = column2"""
-_LOAD_REMINDERS: Final = """SELECT kind, key, reminder, id FROM (VALUES {})
+_LOAD_REMINDERS: Final = """SELECT kind, key, reminder, id, CASE WHEN error = '' THEN due END FROM (VALUES {})
     CROSS JOIN tenure_entity_messages ON kind = column1 AND key = column2 WHERE reminder IS NOT NULL"""
 _LOAD_REPLIES: Final = """SELECT kind, key, request_id, message_type, data, expires FROM (VALUES {})
     CROSS JOIN tenure_entity_replies ON kind = column1 AND key = column2 AND request_id = column3"""
@@ -80,6 +76,10 @@ _DUE: Final = f"""SELECT {MESSAGE_COLUMNS} FROM tenure_entity_messages WHERE seq
     WHERE partition IN (SELECT value FROM json_each(:partitions)) AND due > :after AND due <= :until
         AND (:skip = '[]' OR kind || '/' || hex(key) NOT IN (SELECT value FROM json_each(:skip)))
     ORDER BY due, seq LIMIT :limit) ORDER BY due, seq"""
+_IMMEDIATE_FOR: Final = f"""SELECT {MESSAGE_COLUMNS} FROM tenure_entity_messages
+    WHERE partition = ? AND due = 0 AND +kind = ? AND +key = ? AND reminder IS NULL ORDER BY seq LIMIT ?"""
+_REMINDERS_FOR: Final = f"""SELECT {MESSAGE_COLUMNS} FROM tenure_entity_messages
+    WHERE kind = ? AND key = ? AND reminder IS NOT NULL AND +due <= ? ORDER BY +due, +seq LIMIT ?"""
 _EXPIRED: Final = "SELECT rowid FROM tenure_entity_replies WHERE expires <= ? LIMIT ?"
 _BACKLOG: Final = """SELECT
     (SELECT count(*) FROM (SELECT 1 FROM tenure_entity_messages WHERE due <= :now LIMIT :limit)),
@@ -105,8 +105,8 @@ def renew(connection: Connection, renewal: Renewal) -> tuple[Rows, Owners]:
             epoch, owner = before.partitions.get(name, (0, ""))
             if epoch == expected and (owner == renewal.host or owner not in before.hosts):
                 moves.append((name, max(epoch + 1, 2), successor))  # The epoch 1 identifies a process of format 1.
-        _execute(connection, _MOVE_EPOCHS, [(name, epoch) for name, epoch, _ in moves])
-        _execute(connection, _MOVE_OWNERS, [(name, successor, 0) for name, _, successor in moves])
+        execute_rows(connection, _MOVE_EPOCHS, [(name, epoch) for name, epoch, _ in moves])
+        execute_rows(connection, _MOVE_OWNERS, [(name, successor, 0) for name, _, successor in moves])
     if renewal.info is None:
         execute("DELETE FROM tenure_entity_hosts WHERE id = ?", (renewal.host,))
     return metadata, read()
@@ -117,14 +117,17 @@ def load(
 ) -> tuple[dict[EntityId, StoredEntity], dict[RequestKey, StoredReply]]:
     found = {
         (kind, key): StoredEntity(StoredState(version, data), {})
-        for kind, key, version, data in _execute(connection, _LOAD_STATES, entities)
+        for kind, key, version, data in execute_rows(connection, _LOAD_STATES, entities)
     }
-    for kind, key, name, message_id in _execute(connection, _LOAD_REMINDERS, entities):
-        found.setdefault((kind, key), StoredEntity(None, {})).reminders[name] = message_id
+    for kind, key, name, message_id, due_at in execute_rows(connection, _LOAD_REMINDERS, entities):
+        entity = found.setdefault((kind, key), StoredEntity(None, {}))
+        entity.reminders[name] = message_id
+        if due_at is not None:
+            entity.due[message_id] = due_at
     now = time.time()
     return found, {
         (kind, key, request_id): StoredReply(message_type, data, expires - now)
-        for kind, key, request_id, message_type, data, expires in _execute(connection, _LOAD_REPLIES, requests)
+        for kind, key, request_id, message_type, data, expires in execute_rows(connection, _LOAD_REPLIES, requests)
         if expires > now
     }
 
@@ -175,15 +178,15 @@ def commit(
 
     `jobs` has the store's uid, the app and its jobs.
     """
-    if stale := _execute(connection, _STALE, epochs):
+    if stale := execute_rows(connection, _STALE, epochs):
         return [name for (name,) in stale]
     if number:
-        recorded = _execute(connection, _LAST_COMMITS, [(name,) for name, _ in epochs])
-        _execute(connection, _RECORD, [(name, "", number) for name, _ in epochs])
+        recorded = execute_rows(connection, _LAST_COMMITS, [(name,) for name, _ in epochs])
+        execute_rows(connection, _RECORD, [(name, "", number) for name, _ in epochs])
         if any(last >= number for (last,) in recorded):
             return []
     for template, rows in writes:
-        _execute(connection, template, rows)
+        execute_rows(connection, template, rows)
     if jobs is not None:
         uid, app, new_jobs = jobs
         admit(begin(connection, uid, app), new_jobs)
@@ -208,6 +211,14 @@ def due(
     return messages, inf if next_due is None else next_due
 
 
+def due_for(connection: Connection, partitions: Mapping[EntityId, str], now: float, limit: int) -> list[StoredMessage]:
+    rows: list[Any] = []
+    for entity, partition in partitions.items():
+        rows += connection.execute(_IMMEDIATE_FOR, (partition, *entity, limit))
+        rows += connection.execute(_REMINDERS_FOR, (*entity, now, limit))
+    return [StoredMessage(*row) for row in rows]
+
+
 def purge_replies(connection: Connection, limit: int) -> int:
     statement = f"DELETE FROM tenure_entity_replies WHERE rowid IN ({_EXPIRED})"
     return connection.execute(statement, (time.time(), limit)).rowcount
@@ -216,24 +227,3 @@ def purge_replies(connection: Connection, limit: int) -> int:
 def backlog(connection: Connection, now: float, limit: int) -> tuple[int, int]:
     pending, dead = connection.execute(_BACKLOG, {"now": now, "limit": limit}).fetchone()
     return pending, dead
-
-
-def _execute(connection: Connection, template: str, rows: Rows) -> list[Any]:
-    """Run a statement for many rows at a time, and return all result rows.
-
-    `executemany` would release the GIL for each row, and a busy event loop takes 5 ms to yield it again. Row counts
-    are powers of two so that the prepared statements fit in the connection's cache.
-    """
-    results: list[Any] = []
-    start = 0
-    while remaining := len(rows) - start:
-        count = min(1 << remaining.bit_length() - 1, _MAX_ROWS)
-        parameters = rows[start] if count == 1 else [*chain.from_iterable(rows[start : start + count])]
-        results += connection.execute(_statement(template, count, len(rows[0])), parameters).fetchall()
-        start += count
-    return results
-
-
-@cache
-def _statement(template: str, rows: int, columns: int) -> str:
-    return template.format(",".join([f"({','.join('?' * columns)})"] * rows))

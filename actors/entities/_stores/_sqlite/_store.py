@@ -81,6 +81,9 @@ class SqliteEntityStore:
         names = [*without_skipped_channels(partitions, skip)]
         return await self._file.run_sql_("due", _queries.due, names, now, limit, [*skip])
 
+    async def due_for(self, partitions: Mapping[EntityId, str], now: float, limit: int) -> list[StoredMessage]:
+        return await self._file.run_sql_("due", _queries.due_for, {**partitions}, now, limit)
+
     async def purge_replies(self, limit: int) -> int:
         return await self._file.run_sql_("purge", _queries.purge_replies, limit, write=True)
 

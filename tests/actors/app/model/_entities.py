@@ -15,7 +15,6 @@ from actors import ActorCrashed, ActorError, Backoff, Request, SystemStopped, ha
 from actors.app import App, JobEnded
 from actors.entities import Entity
 from actors.node import NotDelivered
-from leases import LeasesError
 from tests.actors.app._support import SIMULATED, start
 
 from ._plan import DURATION, PROFILES
@@ -80,13 +79,12 @@ def _build():
             if msg.action == "roll back":
                 raise KeyError(msg.number)
             if msg.action == "cancelled":
-                self.remind(id, Cancel(id), every=3)
+                self.remind(id, Cancel(id), after=3)
             return len(self.state.requests)
 
         @handles(Cancel)
         async def cancel(self, msg):
-            with suppress(LeasesError):
-                await work.cancel(msg.id)
+            await work.cancel(msg.id)  # An error of the store fails the turn, so the reminder is retried.
 
         @handles(JobEnded)
         def ended(self, msg):

@@ -48,7 +48,7 @@ LARGE_ARGUMENTS = Situation(
 FULL_QUEUE = Situation(
     "The queue is full",
     "Waits for room",
-    entity="Returns the id",
+    entity="Stores the job",
     connection=Raises(EnqueueFailed, "is full.*not stored"),
     testing=Raises(EnqueueFailed, "is full.*not stored"),
 )

@@ -168,18 +168,12 @@ class Route:
     def enqueue_many(self, calls):
         return self.call(self.batch(calls))
 
-    def call(self, call):
-        """Make a call, and return its value or raise its error. An entity's job has then left the outbox."""
-        value = self._call(call)
-        if self.name.caller == "entity" and call.method == "enqueue":
-            eventually(partial(getattr(self.shop, call.target).get_sync, value))
-        return value
-
     def start(self, call):
-        """Make a call in the background, and return a future. It does not wait for an entity's outbox."""
-        return self._threads.submit(self._call, call)
+        """Make a call in the background, and return a future."""
+        return self._threads.submit(self.call, call)
 
-    def _call(self, call):
+    def call(self, call):
+        """Make a call, and return its value or raise its error."""
         (caller, _, spelling), deployment = self.name, self.deployment
         items = call.args[0] if call.target == "app" else [call]
         self._used |= {each.target for each in items if isinstance(each, Call)} - {"counter"}

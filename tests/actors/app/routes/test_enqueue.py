@@ -14,7 +14,7 @@ import trio
 from actors import InvalidSetting
 
 from ._differences import BATCH, DUE_JOB, FULL_QUEUE, LARGE_ARGUMENTS, ROLLBACK, UNIQUE
-from ._routes import eventually, on
+from ._routes import on
 from ._shop import CAPACITY, Order, Transaction
 
 TEXT = "tab\t line\n nul\0 quote' %s :a $1 \\ é 😀"
@@ -157,11 +157,11 @@ def test_a_job_for_a_full_queue_is_stored_when_there_is_room(route):
     with route.expecting(FULL_QUEUE):
         if route.expected(FULL_QUEUE) == "Waits for room":
             assert not wait([call], MOMENT).done
+            assert "extra" not in route.labels("small")
         else:
-            call.result()
-        assert "extra" not in route.labels("small")
+            assert route.shop.small.get_sync(call.result()).state == "waiting"
         route.shop.small.cancel_sync(fillers.pop())
-        assert eventually(lambda: route.shop.small.get_sync(call.result())).arguments == {"label": "extra"}
+        assert route.shop.small.get_sync(call.result()).arguments == {"label": "extra"}
     assert len(route.shop.small.list_sync("waiting")) == CAPACITY
 
 

@@ -167,7 +167,7 @@ async def test_any_bytes_are_valid_keys_and_names(store):
     added = [message(n, (kind, key), f"{kind}/0", due=1.0, reminder=key[:MAX_NAME_BYTES]) for n, key in enumerate(keys)]
     assert not await store.commit(epochs, batch(states, replies, added))
     entities, found = await store.load(list(states), list(replies))
-    assert entities == {(kind, m.key): StoredEntity(states[kind, m.key], {m.reminder: m.id}) for m in added}
+    assert entities == {(kind, m.key): StoredEntity(states[kind, m.key], {m.reminder: m.id}, {m.id: 1}) for m in added}
     assert {request: replace(reply, keep_for=600) for request, reply in found.items()} == replies
     assert (await store.due(list(epochs), 1, 99, list(states)[::2]))[0] == added[1::2]
 
@@ -217,6 +217,23 @@ async def test_due_limits_immediate_and_timed_messages_separately(store, epochs)
     assert (await store.backlog(20, 99), await store.backlog(20, 2)) == ((6, 1), (2, 1))
 
 
+async def test_due_for_returns_the_messages_and_due_reminders_of_each_entity(store, epochs):
+    immediate = [message(9, scheduled=7.5), message(8), message(7)]
+    reminders = [message(n, due=due, reminder=b"%d" % n) for n, due in ((1, 20.0), (2, 0.0), (3, 10.0), (4, 50.0))]
+    others = [message(5, due=5.0), message(6, due=None, reminder=b"dead"), message(10, BOB, "Cart/1")]
+    await store.commit(epochs, batch(added=reminders + others + immediate))
+    assert await store.due_for({ALICE: "Cart/0"}, 30, 2) == immediate[:2] + reminders[1:3]
+    found = await store.due_for({ALICE: "Cart/0", BOB: "Cart/1", ("Cart", b""): "Cart/0"}, 20, 9)
+    assert [m for m in found if m.key == ALICE[1]] == [*immediate, *reminders[1:3], reminders[0]]
+    assert [m for m in found if m.key != ALICE[1]] == others[2:]
+
+
+async def test_load_omits_the_due_time_of_a_reminder_that_has_failed(store, epochs):
+    fresh, retried = message(1, due=5.0, reminder=b"a"), message(2, due=6.0, reminder=b"b", error="KeyError")
+    await store.commit(epochs, batch(added=[fresh, retried]))
+    assert (await store.load([ALICE], []))[0][ALICE].due == {fresh.id: 5}
+
+
 async def test_a_skipped_channel_does_not_hide_others(store, epochs):
     added = [message(n, (kind, b""), f"{kind}/2") for n, kind in enumerate(["channel:a", "channel:a/b"])]
     await store.commit(epochs, batch(added=added))
@@ -238,7 +255,7 @@ async def test_a_reminder_is_replaced_in_one_commit(store, epochs):
     old, new = message(1, due=5.0, reminder=b"expire"), message(2, due=9.0, reminder=b"expire")
     await store.commit(epochs, batch(added=[old]))
     await store.commit(epochs, batch(added=[new], consumed=[old]))
-    assert await store.load([ALICE], []) == ({ALICE: StoredEntity(None, {b"expire": new.id})}, {})
+    assert await store.load([ALICE], []) == ({ALICE: StoredEntity(None, {b"expire": new.id}, {new.id: 9})}, {})
     await store.commit(epochs, batch(consumed=[new]))
     assert await store.load([ALICE], []) == ({}, {})
 
