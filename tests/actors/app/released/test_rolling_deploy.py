@@ -30,15 +30,16 @@ def values(name, *children):
 
 
 class Deployment(ExitStack):
-    def __init__(self, url, release):
+    def __init__(self, url, release, program=_process):
         super().__init__()
         self.url, self.children, self.variables = url, [], {}
         self._folders = {"old": release, "new": ROOT}
+        self._program = program
 
     def spawn(self, version, *arguments):
         folder = self._folders[version]
         variables = environment() | self.variables | {"PYTHONPATH": str(folder)}
-        child = Child("-P", _process.__file__, self.url, *arguments, cwd=folder, env=variables)
+        child = Child("-P", self._program.__file__, self.url, *arguments, cwd=folder, env=variables)
         self.children.append(self.enter_context(child))
         return child
 
