@@ -7,6 +7,7 @@ import os
 import signal
 import subprocess
 import time
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar, Final
 
@@ -15,9 +16,12 @@ from django.apps import apps
 from django.core.management import CommandError
 from django.utils import autoreload
 
+from actors._errors import InvalidSetting
+from actors.cli._commands._log_level import LEVELS, configure_logging
 from actors.django._command import AppCommand
 from actors.django._framework import replace_pools
 from actors.django._project import JOB_PREFIX, configured_apps, module_apps
+from actors.django._sqlite_settings import warn_of_locking
 
 if TYPE_CHECKING:
     from argparse import ArgumentParser
@@ -59,6 +63,10 @@ class Command(AppCommand):
             logger = logging.getLogger("django")
             logger.setLevel(logging.NOTSET)
             logger.handlers[:] = [each for each in logger.handlers if each.name != "console"]
+        level = (options["log_level"] or os.environ.get("TENURE_LOG_LEVEL", "")).lower()
+        configure_logging(next((each for each in LEVELS if each == level), None))
+        with suppress(InvalidSetting):  # `tenure run` reports it.
+            warn_of_locking(app, app.served_(options["jobs"]))
         self.forward(target, options)
 
 
