@@ -390,7 +390,7 @@ class App:
         if (running := self.route_.started()) is not None and running.entities is not None:
             return running.entities.ref(cls, key)
         with no_fork:
-            from ._entities._request_jobs import OnDemandRef
+            from ._entities._on_demand_ref import OnDemandRef
 
         return OnDemandRef(self.route_, self.entity_settings_(), cls, key)
 

@@ -13,13 +13,14 @@ import msgspec
 
 from actors._core._current import current_cell
 from actors._errors import InvalidSetting
+from leases._jobs._control import run_blocking
 from leases._jobs._values import MAX_KEY_BYTES
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._environment import id_random, wall_time
 from lifecycle._util._validation import is_integer, is_number
 
 from ._client import _commands
-from ._client._base import async_caller
+from ._client._base import BLOCKING, async_caller
 from ._current import CURRENT, JobAttempt, call_as
 from ._queues import JobRequest
 from ._retry import MAX_DELAY
@@ -169,11 +170,11 @@ class Job(Generic[P, R_co]):
 
         One that has succeeded stays for `keep_result`, or else for up to an hour. A cancelled one stays for a week.
         """
-        return await self._route.run(f"{self.name}.get", partial(_commands.get, self._definition, id))
+        return await self._route.run(f"{self.name}.get", partial(_commands.get, self._definition, id), is_read=True)
 
     def get_sync(self, id: str) -> JobInfo | None:
         """Like `get`, but block."""
-        return self._route.run_blocking(f"{self.name}.get", partial(_commands.get, self._definition, id))
+        return self._route.run_blocking(f"{self.name}.get", partial(_commands.get, self._definition, id), is_read=True)
 
     @overload
     async def result(self: Job[..., Awaitable[T]], id: str, timeout: float | timedelta | None = 30.0) -> T: ...  # noqa: ASYNC109
@@ -198,10 +199,8 @@ class Job(Generic[P, R_co]):
     def result_sync(self, id: str, timeout: float | timedelta | None = 30.0) -> R_co: ...
     def result_sync(self, id: str, timeout: float | timedelta | None = 30.0) -> Any:
         """Like `result`, but block."""
-        client = self._route.blocking_client(f"{self.name}.result")
-        return client.call_blocking(
-            partial(_commands.result, self._route, self._definition, id, timeout, client.caller)
-        )
+        self._route.blocking_client(f"{self.name}.result")
+        return run_blocking(_commands.result, self._route, self._definition, id, timeout, BLOCKING)
 
     async def list(
         self, state: JobState | None = None, limit: int = 100, after: JobInfo | None = None
@@ -212,14 +211,14 @@ class Job(Generic[P, R_co]):
         page, pass the last item as `after`. A call that changes its state meanwhile can be missed.
         """
         command = partial(_commands.newest, self._definition, state, limit, after)
-        return await self._route.run(f"{self.name}.list", command)
+        return await self._route.run(f"{self.name}.list", command, is_read=True)
 
     def list_sync(
         self, state: JobState | None = None, limit: int = 100, after: JobInfo | None = None
     ) -> builtins.list[JobInfo]:
         """Like `list`, but block."""
         command = partial(_commands.newest, self._definition, state, limit, after)
-        return self._route.run_blocking(f"{self.name}.list", command)
+        return self._route.run_blocking(f"{self.name}.list", command, is_read=True)
 
     async def cancel(self, id: str) -> bool:
         """Cancel a call, and return whether it was unfinished. It is never retried.

@@ -84,7 +84,7 @@ async def serve(
         if registry.entities and jobs is not None and has_other_processes:
             from ._entities._request_jobs import request_jobs
 
-            requests = request_jobs(registry, lambda: app)
+            requests = request_jobs(registry, client.stores, lambda: app)
         queues, worker_of, engine = await _start_engine(
             stack, system, client, jobs, registry, [*requests, *registry.served_jobs(served)], settings.threads
         )

@@ -35,7 +35,7 @@ from ._stores._memory import MemoryEntityClient
 from ._stores._protocol import IMMEDIATELY
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Awaitable, Callable, Iterable
 
     from actors._core._cell import Cell
     from actors._core._message import Asked
@@ -133,10 +133,13 @@ class Entities:
         partitions = partitions_of(kind, context.settings.partitions)
         return (await context.store.due(partitions, IMMEDIATELY, limit, [(kind, key) for key in skipped]))[0]
 
-    async def serve_(self, request: StoredRequest, deadline: float, *, is_repeat: bool) -> bytes:
+    async def serve_(
+        self, request: StoredRequest, deadline: float, blame: int | None, record: Callable[[int], Awaitable[None]]
+    ) -> bytes:
         """Route the request of a process that hosts no entities, and return the reply. Raises like `EntityRef.ask`.
 
-        `is_repeat` means that a host has died with it.
+        `blame` is None unless a host has died with it, and then the highest value that such a host has recorded, or 0.
+        Before its handler starts here, `record` gets the blame that it will have if this process is lost.
         """
         entity, settings = (request.kind, request.key), self._context.settings
         if self._router.is_draining:
@@ -150,10 +153,15 @@ class Entities:
             deadline,
             request_id=request.request_id,
             has_generated_id=request.request_id.startswith(GENERATED_ID_PREFIX),
-            may_be_applied=is_repeat,
-            blame=BYSTANDER if is_repeat else 0,
+            may_be_applied=blame is not None,
+            has_strict_deadline=True,
+            blame=0 if blame is None else max(blame, BYSTANDER),
         )
-        return await self._router.request(call)
+        call.announce_stake = lambda stake: record(call.blame + stake)
+        try:
+            return await self._router.request(call)
+        finally:
+            call.announce_stake = None  # It forms a reference cycle.
 
     async def deliver_due_(self) -> None:
         """Wait until no reminder or outbox message is due. This process must be the only one on its store."""
@@ -227,7 +235,7 @@ class EntityRef(Generic[M_contra]):
 
         This is a checkpoint. Cancellation skips a queued request and rolls back a running handler (see
         `Request.shield`), but the turn may already have committed. In a process that does not run the app,
-        cancellation withdraws only a request that no host has taken; one that a host has taken can still apply.
+        a cancellation takes about 50 ms to reach the handler.
 
         Args:
             request_id: An idempotency key of 1 to 256 bytes, scoped to this entity. Repeating it within

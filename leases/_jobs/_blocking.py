@@ -1,4 +1,4 @@
-"""Use the job table with plain blocking calls, from any thread or greenlet, without an event loop or another thread.
+"""Use the job table with plain blocking calls, from any thread or greenlet, without an event loop.
 
 Invariants:
 - A caller waits only in calls that gevent patches, and looks them up when it waits, so it may patch at any time.
@@ -11,7 +11,11 @@ from __future__ import annotations
 import atexit
 import signal
 import threading
+import time
 from contextlib import contextmanager
+from contextvars import ContextVar
+from functools import cache
+from math import inf
 from typing import TYPE_CHECKING, Final, Protocol
 
 from leases._open import require_psycopg
@@ -26,6 +30,10 @@ if TYPE_CHECKING:
 
 MAX_STORES: Final = 16
 """Beyond this number, the oldest is closed. A test suite makes many apps."""
+_TIME_AFTER_IMPORTS: Final = 0.5
+"""Seconds of a `time_limit` that remain for the store, however long a process's first call has taken to reach it."""
+
+_CUTOFF: Final[ContextVar[Callable[[], float]]] = ContextVar("tenure_blocking_cutoff", default=lambda: inf)
 
 
 class BlockingStore(Protocol):
@@ -87,6 +95,22 @@ def close_stores(owner: object) -> None:
     with signals_blocked(), no_fork:
         for key in [key for key in _stores if key[1] is owner]:
             _stores.pop(key).close()
+
+
+@contextmanager
+def time_limit(seconds: float) -> Generator[None]:
+    """Make the calls of a block raise a store error instead of waiting past `seconds`. It replaces an outer limit."""
+    end = time.monotonic() + seconds
+    token = _CUTOFF.set(cache(lambda: max(end, time.monotonic() + min(seconds, _TIME_AFTER_IMPORTS))))
+    try:
+        yield
+    finally:
+        _CUTOFF.reset(token)
+
+
+def cutoff() -> float:
+    """Return the end of the current `time_limit` by `time.monotonic`, or `inf`."""
+    return _CUTOFF.get()()
 
 
 def _create(url: str, app: str) -> BlockingStore:

@@ -58,7 +58,7 @@ async def _connect(url: PostgresUrl, operation: str, waits: Waits, is_open: bool
         if is_open:
             raise StoreUnavailable(url.uid, operation, str(error)) from None
         raise StoreUrlInvalid(url.uid, str(error)) from None
-    timeout = servers.timeout or url.timeout
+    timeout = round(waits.limit(servers.timeout or url.timeout), 3)
     problems: list[list[str]] = []
     for server in servers.in_order(servers.listed):
         host = server.get("host") or server.get("hostaddr") or "the server"
@@ -88,11 +88,11 @@ async def _connect(url: PostgresUrl, operation: str, waits: Waits, is_open: bool
 
 @contextmanager
 def _noting_failure(waits: Waits, servers: Servers, *tried: Server) -> Generator[None]:
-    began = waits.now()
+    began, has_time = waits.now(), waits.limit(_SILENT_AFTER) > 0
     try:
         yield
     except BaseException as error:
-        if isinstance(error, Exception) or waits.now() - began >= _SILENT_AFTER:
+        if has_time and (isinstance(error, Exception) or waits.now() - began >= _SILENT_AFTER):
             servers.record(*tried, succeeded=False)
         raise
 

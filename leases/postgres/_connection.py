@@ -42,12 +42,16 @@ class StatementTimedOut(StatementFailed):
 
 
 class Waits:
-    """Waits on Trio. `BlockingWaits` overrides `now` and every coroutine."""
+    """Waits on Trio. `BlockingWaits` overrides every member."""
 
     now: Callable[[], float] = staticmethod(trio.current_time)
 
     def __init__(self, threads: trio.CapacityLimiter | None = None) -> None:
         self._threads = threads
+
+    def limit(self, seconds: float) -> float:
+        """Return the part of `seconds` that the caller still has. A Trio task has all, because it can be cancelled."""
+        return seconds
 
     async def checkpoint(self) -> None:
         await trio.lowlevel.checkpoint()

@@ -1,7 +1,8 @@
 """What every client of an app's jobs does, and the ways in which its caller can wait.
 
 Design: A client's work is written once, as coroutines. `Client.call` and `Client.call_blocking` take such a coroutine
-to the place where it runs: the event loop of the running app, or a thread, in which it never suspends.
+to the place where it runs: the event loop of the running app, or a thread, in which it never suspends. A time limit
+travels with the coroutine and is applied there, because nothing can cancel a thread.
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ from typing import TYPE_CHECKING, ClassVar, Final, TypeAlias, TypeVar
 
 import trio
 
+from leases._jobs._blocking import cutoff, time_limit
 from leases._jobs._control import run_blocking
 
 if TYPE_CHECKING:
@@ -31,6 +33,12 @@ Command: TypeAlias = "Callable[[JobControl], Awaitable[T]]"
 
 _ABANDONED: Final = ContextVar[threading.Event | None]("tenure_call_abandoned", default=None)
 """In the thread of an awaited call, an event that is set once its caller has gone."""
+_LAST_WAIT: Final = 0.5
+"""Seconds beyond a time limit for which an async caller waits for the client's own error, which says more."""
+
+
+class CallTimedOut(TimeoutError):
+    """A time limit has passed. Unlike the `TimeoutError` of an application's signal handler, it may be swallowed."""
 
 
 class Caller:
@@ -46,9 +54,17 @@ class Caller:
         if (abandoned := _ABANDONED.get()) is not None and abandoned.is_set():
             raise InterruptedError("the caller was cancelled")
 
+    async def limit(self, function: Callable[[], Awaitable[T]], seconds: float) -> T:
+        """Await `function()` here. After `seconds`, it raises `CallTimedOut` or a store error."""
+        with time_limit(seconds):
+            return await function()
+
     async def call(self, client: Client, function: Callable[[], Awaitable[T]], seconds: float = inf) -> T:
-        """Wait for a coroutine of `client`. A caller that can be cancelled gets `TimeoutError` after `seconds`."""
-        return client.call_blocking(function)
+        """Like `limit`, for a coroutine of `client`."""
+        limited = partial(client.caller.limit, function, seconds)
+        if self.is_async:
+            return await self.limit(partial(client.call, limited), seconds + _LAST_WAIT)
+        return client.call_blocking(limited)
 
     async def run(self, client: Client, feature: str, command: Command[T], seconds: float = inf) -> T:
         """Like `call`, for `Client.run`."""
@@ -64,10 +80,10 @@ class _OnTrio(Caller):
     async def sleep(self, seconds: float) -> None:
         await trio.sleep(seconds)
 
-    async def call(self, client: Client, function: Callable[[], Awaitable[T]], seconds: float = inf) -> T:
+    async def limit(self, function: Callable[[], Awaitable[T]], seconds: float) -> T:
         with trio.move_on_after(seconds):
-            return await client.call(function)
-        raise TimeoutError
+            return await function()
+        raise CallTimedOut
 
 
 class _OnAsyncio(Caller):
@@ -78,11 +94,14 @@ class _OnAsyncio(Caller):
 
         await asyncio.sleep(seconds)
 
-    async def call(self, client: Client, function: Callable[[], Awaitable[T]], seconds: float = inf) -> T:
+    async def limit(self, function: Callable[[], Awaitable[T]], seconds: float) -> T:
         import asyncio
 
-        async with asyncio.timeout(None if seconds == inf else seconds):
-            return await client.call(function)
+        try:
+            async with asyncio.timeout(None if seconds == inf else seconds):
+                return await function()
+        except TimeoutError:
+            raise CallTimedOut from None
 
 
 BLOCKING: Final = Caller()
@@ -101,6 +120,8 @@ class Client(ABC):
     """How a coroutine waits inside `call` and `call_blocking`."""
     ignores_connection: bool = False
     """Whether it stores a job at once, even if that has a `connection=`."""
+    clock_offset: float = 0.0
+    """Seconds by which the store's clock was at least ahead of `wall_time`, when a request to an entity last read it."""
 
     def __init__(self, registry: Registry, url: str) -> None:
         self.registry: Registry = registry
@@ -121,7 +142,9 @@ class Client(ABC):
 
     def call_blocking(self, function: Callable[[], Awaitable[T]]) -> T:
         """Like `call`, but block."""
-        return run_blocking(function)
+        if cutoff() == inf:
+            return run_blocking(function)
+        return run_blocking(BLOCKING.limit, function, inf)  # A signal handler has interrupted a call with a limit.
 
     @property
     def needs_this_thread(self) -> bool:

@@ -20,6 +20,8 @@ from lifecycle._util._durations import to_optional_seconds
 from lifecycle._util._environment import wall_time
 from lifecycle._util._validation import is_integer, is_number
 
+from ._base import CallTimedOut
+
 if TYPE_CHECKING:
     from datetime import timedelta
 
@@ -105,8 +107,8 @@ async def result(route: Route, job: JobDefinition, id: str, within: float | time
         problem: Exception | None = None
         look = partial(_find, job, id, with_arguments)
         try:
-            found = await caller.run(route.client(), feature, look, max(deadline - clock(), MIN_CALL_TIME))
-        except (LeasesError, TimeoutError) as error:
+            found = await route.read(route.client(), caller, feature, look, max(deadline - clock(), MIN_CALL_TIME))
+        except (LeasesError, CallTimedOut) as error:
             if isinstance(error, LeasesError) and error.is_permanent_:
                 raise
             problem, situation = error, "the store does not respond"

@@ -5,6 +5,7 @@ from __future__ import annotations
 from abc import abstractmethod
 from contextlib import contextmanager
 from functools import partial
+from math import inf
 from typing import TYPE_CHECKING, Any, ClassVar, TypeVar, final
 
 from actors._core._current import current_cell
@@ -13,7 +14,7 @@ from actors.aio._bridge import Bridge
 from actors.app._framework import Framework
 from actors.app._queues import needs_table
 from actors.app._settings import require_url
-from leases import StoreError
+from leases import StoreClosed, StoreError
 from leases._jobs._blocking import blocking_store, no_fork
 from leases._jobs._control import run_blocking
 from lifecycle._util._environment import PerProcess, simulated_environment
@@ -182,17 +183,28 @@ class Route:
 
     # ---------------------------------------------------------------- calls
 
-    async def run(self, method: str, command: Command[T]) -> T:
+    async def run(self, method: str, command: Command[T], *, is_read: bool = False) -> T:
         """Await a command from Trio or asyncio. `method` names the caller for errors."""
-        client = self.client()
-        await self.wait_for_earlier_turns(async_caller())
-        return await client.call(partial(client.run, f"{method}()", command))
+        return await self._run(self.client(), async_caller(), method, command, is_read)
 
-    def run_blocking(self, method: str, command: Command[T]) -> T:
+    def run_blocking(self, method: str, command: Command[T], *, is_read: bool = False) -> T:
         """Like `run`, but block. `method` is the name of the caller's async twin."""
-        client = self.blocking_client(method)
-        run_blocking(self.wait_for_earlier_turns, BLOCKING)
-        return client.call_blocking(partial(client.run, f"{method}()", command))
+        return run_blocking(self._run, self.blocking_client(method), BLOCKING, method, command, is_read)
+
+    async def _run(self, client: Client, caller: Caller, method: str, command: Command[T], is_read: bool) -> T:
+        await self.wait_for_earlier_turns(caller)
+        if is_read:
+            return await self.read(client, caller, f"{method}()", command)
+        return await caller.run(client, f"{method}()", command)
+
+    async def read(self, client: Client, caller: Caller, feature: str, command: Command[T], seconds: float = inf) -> T:
+        """Like `Caller.run`, for a command that changes nothing. If the app stops meanwhile, the next client runs it."""
+        try:
+            return await caller.run(client, feature, command, seconds)
+        except (SystemStopped, StoreClosed):
+            if (successor := self.client()) is client:
+                raise
+        return await caller.run(successor, feature, command, seconds)
 
     async def wait_for_earlier_turns(self, caller: Caller) -> None:
         """In an entity's turn, wait until its earlier turns have committed, so that their jobs exist."""
@@ -235,7 +247,7 @@ class Route:
     def find_blocking(self, method: str, id: str) -> JobDetails | None:
         """Return a job, even if it has not yet committed in the transaction of the web framework."""
         client = self.blocking_client(method)
-        found = client.call_blocking(partial(client.run, f"{method}()", lambda control: control.find(id)))
+        found = run_blocking(self.read, client, BLOCKING, f"{method}()", lambda control: control.find(id))
         if found is None and (connection := self._transaction(client)) is not None:
             return run_blocking(self._inserter_for(client).find, client, id, connection)
         return found

@@ -54,6 +54,8 @@ MAX_PAUSE: Final = 0.02
 """After an exchange that has emptied its queues, the next waits, so that a stream of jobs is claimed in batches."""
 CANCEL_POLL: Final = 1.0
 """A process that has jobs asks this often whether they have been cancelled."""
+REQUEST_CANCEL_POLL: Final = 0.05
+"""Likewise for requests to entities, whose handlers are short."""
 HEAD_START: Final = 0.1
 HEAD_START_FOR: Final = 60.0
 """After declining a job, a process lets the others look first when jobs of that queue come due. Hints do not wait."""
@@ -100,6 +102,7 @@ class Fetcher:
         self._sleep = trio.CancelScope()
         self._exchanged = trio.Event()
         self._survey_wanted = trio.Event()
+        self._has_requests = trio.Event()
 
     # ---------------------------------------------------------------- for the other parts of the engine
 
@@ -231,7 +234,7 @@ class Fetcher:
     async def __call__(self, inbox: Inbox[Never], /) -> None:
         self._is_closing, self._must_join = False, True
         message: object
-        async with running(self._listen, self._survey), trio.open_nursery() as nursery:
+        async with running(self._listen, self._survey, self._watch_requests), trio.open_nursery() as nursery:
             nursery.start_soon(self._run, retry := CallRetry(self._stores, "claim jobs and write their results"))
             async for message in inbox:
                 inbox.refuse(message)
@@ -269,15 +272,24 @@ class Fetcher:
             now = trio.current_time()
             if self._claims and now + survey.wait > checked_at + CANCEL_POLL:  # The next survey would be too late.
                 checked_at = now
-                await self._check_cancellations()
+                await self._check_cancellations([*self._claims])
             with trio.move_on_at(now + (min(survey.wait, HEAD_START) if deferred else survey.wait)):
                 await self._survey_wanted.wait()
                 # While jobs are waiting, surveys find little that the exchanges do not.
                 await trio.sleep_until(max(self._pause_until, now + (MAX_PAUSE if self._ready else PAUSE_PER_JOB)))
 
-    async def _check_cancellations(self) -> None:
+    async def _watch_requests(self) -> None:
+        while True:
+            await self._has_requests.wait()
+            await trio.sleep(REQUEST_CANCEL_POLL)
+            if ids := [id for id, claim in self._claims.items() if claim.slots.is_awaited]:
+                await self._check_cancellations(ids)
+            else:
+                self._has_requests = trio.Event()
+
+    async def _check_cancellations(self, ids: Sequence[str]) -> None:
         with suppress(LeasesError):  # The next survey reports an outage.
-            for id in await self._session.cancelled([*self._claims]):
+            for id in await self._session.cancelled(ids):
                 if (claim := self._claims.get(id)) is not None and claim.cancellation is None:
                     claim.slots.cancel(claim)
 
@@ -328,9 +340,12 @@ class Fetcher:
         return min(self._claimed_ahead.values(), default=inf)
 
     def _choose_suspect(self) -> Slots | None:
-        """Return a queue from which to claim a suspect, and take the process's isolation slot for that."""
-        slots = next(iter(allot(self._suspect, self._threads)), None)
-        return slots if slots is not None and self._process.acquire_isolation(self.wake) else None
+        """Return a queue from which to claim a suspect, and take the process's isolation slot for that.
+
+        A request needs no slot, because the owner of its entity isolates it.
+        """
+        queues = allot(self._suspect, self._threads)
+        return next((each for each in queues if each.is_awaited or self._process.acquire_isolation(self.wake)), None)
 
     # ---------------------------------------------------------------- calls
 
@@ -395,7 +410,7 @@ class Fetcher:
                 self._must_join = True
                 self._settlements[:0] = settlements
                 self._ready = dict.fromkeys(wanted) | self._ready
-            if suspect is not None and not claimed:
+            if suspect is not None and not (claimed or suspect.is_awaited):
                 self._process.release_isolation()
         if claimed is None:
             return
@@ -408,9 +423,11 @@ class Fetcher:
         self._exchanged.set()
         self._exchanged = trio.Event()
         if suspect is not None:
-            self._suspect.pop(suspect, None)
+            if not (claimed and suspect.is_awaited):
+                self._suspect.pop(suspect, None)
             self._deliver(suspect, claimed, 1, now)
-            self._isolated = self._claims[claimed[0].id] if claimed else self._isolated
+            if claimed and not suspect.is_awaited:
+                self._isolated = self._claims[claimed[0].id]
         elif wanted:
             self._distribute(claimed, granted, wanted, now)
         if claimed:
@@ -435,6 +452,8 @@ class Fetcher:
 
     def _deliver(self, slots: Slots, jobs: Sequence[ClaimedJob], granted: int, now: float) -> None:
         self._counters.of(slots.queue).claims += len(jobs)
+        if slots.is_awaited:
+            self._has_requests.set()
         for job in jobs:
             self._claims[job.id] = claim = Claim(job, slots)
             slots.waiting.append(claim)

@@ -234,7 +234,7 @@ class JobWorker(AttemptWorker[Claim]):
             note = printable(other_code_note(error)).encode()
             self._fetcher.settle(claim, Settlement(job.id, job.runs, "waiting", delay, result=note))
             return True
-        if job.crashes >= ISOLATE_AFTER:
+        if job.crashes >= ISOLATE_AFTER and not self._job.is_request:
             text = f"{RUNS_ISOLATED} A process that was blocked, cut off or stopped with a hung thread counts as one."
             self._stores.warnings.warning(f"isolated {job.id}", text, self._label(claim))
         return False

@@ -60,13 +60,17 @@ class Gateway(Actor[Invoke | AtStake | MessagesDue | PartitionsMoved]):
         later = self.context.later(msg)
         if not isinstance(ask, RemoteAsk):
             return later  # Hosts only ask.
+        now = trio.current_time()
+        if msg.deadline is not None and msg.deadline <= now:
+            later.set(Response(code="retry", details=("it reached its owner too late", repr(now))))
+            return later
         call = Call(
             (msg.kind, msg.key),
             partition_of(msg.kind, msg.key, shared.settings.partitions),
             msg.message_type,
             msg.data,
             self,
-            trio.current_time() + msg.timeout,
+            now + msg.timeout if msg.deadline is None else min(now + msg.timeout, msg.deadline),
             request_id=msg.request_id,
             has_generated_id=msg.has_generated_id,
             may_be_applied=msg.may_be_applied,

@@ -40,6 +40,8 @@ LINK_TIMEOUT: Final = 1.0
 """Seconds without a link after which a host counts as unreachable."""
 LAST_REPLY_TIMEOUT: Final = 0.5
 """Seconds for which replies may still arrive from a host that is no longer in the store."""
+CLOCK_READING_TTL: Final = 60.0
+"""Seconds for which a reading of another host's clock is used. Clocks drift by a few milliseconds in that time."""
 
 
 @final
@@ -137,6 +139,7 @@ class Peer:
         self.is_lost = False
         self._gateway: Ref[Any] | None = None
         self._unreachable_at = inf
+        self._clock_offset, self._clock_read_at = 0.0, -inf
         self.in_flight: dict[EntityId, dict[bytes, _ForwardedCall]] = {}
         """The attempts of each key by ID, in order."""
 
@@ -188,6 +191,16 @@ class Peer:
             if await self.notify(AtStake()):
                 self.is_only_cut_off = True
 
+    def note_clock(self, time: float) -> None:
+        """Take a reading of the host's clock. It is late, so it can only shorten a deadline."""
+        self._clock_read_at = trio.current_time()
+        self._clock_offset = time - self._clock_read_at
+
+    def _on_its_clock(self, deadline: float) -> float:
+        """Without a recent reading, return a time that has passed, so that the host responds with one."""
+        is_recent = trio.current_time() < self._clock_read_at + CLOCK_READING_TTL
+        return deadline + self._clock_offset if is_recent else -inf
+
     def blocker_of(self, _call: Call, /) -> None:
         return None
 
@@ -210,6 +223,7 @@ class Peer:
             attempt,
             next(reversed(self.in_flight.get(call.entity, ())), b""),
             call.blame,
+            self._on_its_clock(call.deadline) if call.has_strict_deadline else None,
         )
         box = self._gateway.mailbox_
         ask = _ForwardedCall(invoke, box.cell, call, self)
@@ -241,6 +255,8 @@ class _ForwardedCall(Ask):
         assert isinstance(value, Response)
         if not self.done:
             self.call.blame = max(self.call.blame, value.blame)
+        if value.code == "retry" and len(value.details) > 1:
+            self._peer.note_clock(float(value.details[1]))
         self._end(decode_result(self.call, value), value.may_be_applied)
 
     def fail(self, error: BaseException) -> None:

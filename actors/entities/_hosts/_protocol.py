@@ -46,6 +46,9 @@ class Invoke(Request[Response], _HostMessage):
 
     `attempt` is unique. `after` is the previous attempt for this key, if that is still in flight. Unless the receiver
     has accepted that one, it refuses this one, so that calls cannot overtake each other.
+
+    `deadline` is by the receiver's Trio clock. Unlike `timeout`, it does not move if the message is delayed. If it has
+    passed, the receiver refuses the call, with the time of its clock as the second of the `details`.
     """
 
     data: bytes
@@ -61,6 +64,7 @@ class Invoke(Request[Response], _HostMessage):
     attempt: bytes
     after: bytes
     blame: int = 0
+    deadline: float | None = None
 
 
 @attrs.frozen
@@ -73,7 +77,7 @@ class StoredRequest:
     data: bytes
     request_id: bytes
     timeout: float
-    """Seconds from the insert of the job."""
+    """Seconds from the insert of the job, or from its `scheduled_at` if that is earlier."""
     is_repeat: bool = False
     """Whether it replaces a job whose process has stopped responding."""
 

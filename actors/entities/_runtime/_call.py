@@ -40,6 +40,8 @@ class Call(Struct, eq=False):
     """Whether the ID was generated to make retries across a link safe. Its reply is then stored only briefly."""
     may_be_applied: bool = False
     """Whether an earlier attempt had an unknown outcome."""
+    has_strict_deadline: bool = False
+    """Whether its caller's next request can come through another host, so that only the deadline keeps their order."""
     callers: tuple[EntityId, ...] = ()
     """The entities whose turns wait for this call, outermost first."""
     is_awaited: bool = False
@@ -59,7 +61,7 @@ class Call(Struct, eq=False):
     stake: int = 0
     """The increment of a nonzero `blame` if the current owner is lost. It is 0 until the handler starts."""
     announce_stake: Callable[[int], Awaitable[None]] | None = None
-    """Sets `stake` in the process that forwarded the call."""
+    """Passes `stake` to what outlives this owner: the process that forwarded the call, or the store."""
     unanswered_by: Owner | None = None
     """The host that did not answer the latest attempt. Whether it was lost shows only when its TTL has passed."""
 

@@ -13,6 +13,7 @@ from leases.postgres._blocking import BlockingPool
 from leases.postgres._session import Session
 from leases.postgres._url import PostgresUrl
 
+from .._blocking import cutoff
 from .._control import run_blocking
 from .._values import Inserted
 from ._control import PostgresControl
@@ -75,7 +76,10 @@ class BlockingPostgres:
         return self._pool.check_process
 
     def _call(self, operation: str, start: Callable[[PostgresJobs], Coroutine[Any, Any, T]], deadline: float) -> T:
-        return self._pool.call(operation, lambda: run_blocking(start, self._jobs or run_blocking(self._open)), deadline)
+        def run() -> T:
+            return run_blocking(start, self._jobs or run_blocking(self._open))
+
+        return self._pool.call(operation, run, deadline, cutoff())
 
     async def _open(self) -> PostgresJobs:
         """Create missing tables. Later calls do not, because a restore may be under way. Callers can race here."""

@@ -15,7 +15,7 @@ import time
 from typing import TYPE_CHECKING, Any, Final, TypeVar, TypeVarTuple, cast, final
 
 from leases._errors import LeasesError, NotAStore, OutcomeUnknown, StoreUnavailable
-from leases._jobs._blocking import signals_blocked
+from leases._jobs._blocking import cutoff, signals_blocked
 from leases._jobs._values import Inserted
 from leases.sqlite._database import Database
 from leases.sqlite._error_mapping import is_locked, store_error
@@ -117,6 +117,7 @@ class BlockingSqlite:
 
     def run(self, call: _Call, deadline: float) -> object:
         """Return the result of the call's insert or function."""
+        deadline = min(deadline, cutoff())
         if self._open is None and is_inherited(self._url.path):
             return call_in_subprocess(self._url, self._app, call.operation, call, deadline)
         delay = _MIN_LOCK_RETRY

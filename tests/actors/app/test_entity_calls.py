@@ -13,7 +13,7 @@ from trio.to_thread import run_sync
 from actors import ActorCrashed, handles, open_system
 from actors.app import App
 from actors.entities import Entity, open_entities
-from actors.node import DeliveryUnknown, NotDelivered
+from actors.node import NotDelivered
 from actors.testing import run_simulation
 from leases import open_store
 from tests._postgres import sql
@@ -24,6 +24,7 @@ from ._accounts import Add, Echo, Line, accounts, eventually
 from ._support import SIMULATED, start, tenure, until
 
 APP = accounts(None).app
+TOKEN = b"a token for the tests"
 
 
 @pytest.fixture
@@ -145,10 +146,75 @@ def test_a_request_survives_one_dead_host_promptly_and_is_not_run_on_a_third(dea
             assert outcome[0] == 1
             assert outcome[1] < 12
         else:
-            assert isinstance(outcome[0], DeliveryUnknown)
+            assert isinstance(outcome[0], ActorCrashed)
+            assert outcome[1] < 30
             assert [len(each.turns) for each in banks] == [1, 1, 0]
 
     run_simulation(scenario, seeds=[0], check_replay=False)
+
+
+async def start_cluster(simulation, count):
+    """Return the hosts and their apps, once each owns its share of the entities."""
+    banks = [accounts(SIMULATED, address=f"host-{number}:7000", token=TOKEN, insecure=True) for number in range(count)]
+    hosts = [await start(simulation, f"host-{number}", bank.app) for number, bank in enumerate(banks)]
+    await trio.sleep(20)
+    return hosts, banks
+
+
+@pytest.mark.parametrize("skew", [-3600, 0, 3600])
+def test_a_forwarded_request_does_not_start_after_its_timeout(skew):
+    async def scenario(simulation):
+        hosts, banks = await start_cluster(simulation, 2)
+        hosts[0].set_clock_skew(skew)
+        await ask_from_another_host(simulation, Add(0), name="first")
+        await until(lambda: any(bank.turns for bank in banks))
+        owner, other = hosts if banks[0].turns else hosts[::-1]
+        await trio.sleep(1)
+        simulation.partition([owner], [other])
+        owner.pause()  # The other host takes the request.
+        _, outcome = await ask_from_another_host(simulation, Add(), timeout=1)
+        await trio.sleep(0.5)
+        other.pause()
+        owner.resume()
+        await until(lambda: outcome)
+        assert isinstance(outcome[0], trio.TooSlowError)
+        simulation.heal()
+        await trio.sleep(1)
+        other.resume()
+        await trio.sleep(10)
+        assert [each.count for bank in banks for each in bank.turns] == [0]
+
+    run_simulation(scenario, seeds=range(3), check_replay=False)
+
+
+@pytest.mark.parametrize("skew", [-3600, -4, 3600])
+def test_a_caller_with_a_wrong_clock_gets_its_whole_timeout(skew):
+    async def scenario(simulation):
+        async def main():
+            await trio.sleep(1)
+            replies.append(await accounts(SIMULATED).ref().ask(Add(sleep=2), timeout=5))
+
+        replies = []
+        await start_cluster(simulation, 2)
+        (await simulation.start_host("caller", main)).set_clock_skew(skew)
+        await until(lambda: replies)
+        assert replies == [1]
+
+    run_simulation(scenario, seeds=[0], check_replay=False)
+
+
+@pytest.mark.parametrize("patience", [0.001, 0.1, 0.25])
+def test_a_cancellation_rolls_back_a_short_handler(patience):
+    async def scenario(simulation):
+        await start_cluster(simulation, 2)
+        await trio.sleep(simulation.seed / 6)
+        await ask_from_another_host(simulation, Add(sleep=0.5), patience=patience)
+        await trio.sleep(5)
+        _, outcome = await ask_from_another_host(simulation, Add(0), name="next")
+        await until(lambda: outcome)
+        assert outcome[0] == 0
+
+    run_simulation(scenario, seeds=range(6), check_replay=False)
 
 
 async def test_an_app_with_only_entities_runs_under_a_role_that_cannot_create_the_job_tables(postgres, caplog):

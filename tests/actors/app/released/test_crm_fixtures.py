@@ -149,7 +149,7 @@ async def test_a_schedule_keeps_the_time_of_its_change(restored):
 async def test_the_response_to_an_outside_request_loads(restored):
     async with open_table(restored) as table:  # It has expired, so no call of the job store returns it.
         [(result,)] = await table.sql("SELECT result FROM tenure_jobs WHERE secret = 'request'")
-    assert request_job("Counter", lambda: None).decode_result("id", result) == Response(b"\x01")
+    assert request_job("Counter", None).decode_result("id", result) == Response(b"\x01")
 
 
 async def test_commands_mask_secrets_without_their_classes(restored, tenure):
