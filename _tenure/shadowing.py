@@ -1,6 +1,7 @@
 """Explain import errors that are caused by another module with the name of a Tenure package.
 
-The check runs only after an import fails. A program can have its own `transport.py` if it never needs Tenure's.
+The check runs after an import fails, or when a part that needs all packages is imported. A program can have its own
+`transport.py` if it never needs Tenure's.
 """
 
 from __future__ import annotations
@@ -28,7 +29,13 @@ def explain_shadowing() -> Generator[None, None, None]:
         raise
 
 
-def describe_shadowing() -> str:
+def require_all_packages() -> None:
+    """Raise `PackageShadowed` if importing one of Tenure's packages would find another module."""
+    if message := describe_shadowing(trust_imported=True):
+        raise PackageShadowed(message)
+
+
+def describe_shadowing(*, trust_imported: bool = False) -> str:
     """Name the modules that shadow a Tenure package. Returns "" if there are none."""
     from importlib.machinery import PathFinder
 
@@ -36,7 +43,8 @@ def describe_shadowing() -> str:
     messages: list[str] = []
     for name in PACKAGES:
         # Check both: `sys.path` may have changed since the import, and a failed import leaves no module.
-        for spec in (getattr(sys.modules.get(name), "__spec__", None), PathFinder.find_spec(name)):
+        imported = getattr(sys.modules.get(name), "__spec__", None)
+        for spec in (imported, None if imported and trust_imported else PathFinder.find_spec(name)):
             if spec is None or spec.origin is None:
                 continue
             if os.path.realpath(os.path.dirname(spec.origin)) != os.path.realpath(os.path.join(root, name)):

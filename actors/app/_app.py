@@ -17,6 +17,7 @@ from actors._workers._base import DEFAULT_BACKOFF
 from leases._jobs._blocking import no_fork
 from lifecycle._util._callables import call_target, name_of
 from lifecycle._util._durations import to_seconds
+from lifecycle._util._logs import get_logger
 from lifecycle._util._validation import is_number
 
 from ._client._route import Route
@@ -261,7 +262,7 @@ class App:
         options["hooks"] = self.registry_.hooks
         definition = JobDefinition(name=name_of(function) if name is None else name, function=function, **options)
         self.registry_.check_unused(definition.name)
-        self._check_stopped(definition.name)
+        self._prepare_for(definition.name)
         self.registry_.jobs[definition.name] = definition
         add_log_fields()
         self._settings.imports.record()
@@ -275,7 +276,7 @@ class App:
         cls = call_target(entity_type)
         if cls in self.registry_.entities:
             raise InvalidSetting(f"App {self.name!r} already has the entity type {name_of(cls)}")
-        self._check_stopped(name_of(cls))
+        self._prepare_for(name_of(cls))
         self.registry_.entities[cls] = partial(entity_type, *args, **kwargs)
         return entity_type
 
@@ -294,7 +295,7 @@ class App:
         topic = AppTopic[Any](self.route_, name, message_type)
         if name in self.registry_.topics:
             raise InvalidSetting(f"App {self.name!r} already has a topic named {name!r}. Import it from its module.")
-        self._check_stopped(name)
+        self._prepare_for(name)
         self.registry_.topics.append(name)
         return topic
 
@@ -313,7 +314,7 @@ class App:
         """
         name = check_name("actor", name_of(body) if name is None else name)
         self.registry_.check_unused(name)
-        self._check_stopped(name)
+        self._prepare_for(name)
         factory: Any = partial(body, **kwargs) if kwargs else body
         self.registry_.actors[name] = ActorDefinition(body, Child(factory, *args, name=name), singleton)
         return body
@@ -330,8 +331,7 @@ class App:
 
         Raises `InvalidSetting` if `hook` is async or takes other arguments.
         """
-        self._check_stopped(name_of(hook))
-        self.registry_.hooks.add_around_attempt(hook)
+        self.registry_.hooks.add_around_attempt(hook, is_late=self._prepare_for(name_of(hook)))
         self._settings.imports.record()
         return hook
 
@@ -344,13 +344,18 @@ class App:
 
         Raises `InvalidSetting` for another kind of function. If entering it fails, `open` raises `StartFailed`.
         """
-        self._check_stopped(name_of(hook))
+        self._prepare_for(name_of(hook))
         self.registry_.hooks.add_around_run(hook)
         return hook
 
-    def _check_stopped(self, name: str) -> None:
-        if self.route_.running() is not None:
-            raise InvalidSetting(f"Cannot register {name} while app {self.name!r} is running. Import its module first.")
+    def _prepare_for(self, name: str) -> bool:
+        """Get ready to register something. Return True, with a warning, if this process is already serving the app."""
+        if self.route_.running() is None and self.route_.fallback is None:
+            return False
+        text = "%s was registered after app %r had started, so this process does not run it. Import its module first."
+        get_logger("tenure.app").warning(text, name, self.name)
+        self.registry_.detach()
+        return True
 
     # ---------------------------------------------------------------- the running app
 
@@ -387,7 +392,8 @@ class App:
         return running.actors[found[0]]
 
     def _entity_ref(self, cls: Any, key: str) -> EntityRef[Any]:
-        if (running := self.route_.started()) is not None and running.entities is not None:
+        running = self.route_.started()
+        if running is not None and running.entities is not None and running.hosts(cls):
             return running.entities.ref(cls, key)
         with no_fork:
             from ._entities._on_demand_ref import OnDemandRef

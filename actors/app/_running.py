@@ -74,6 +74,7 @@ async def serve(
             stack.enter_context(noting_stop_signals())
         # The hooks are left last, so that a slow one cannot keep the results of jobs from being written.
         hooks = registry.hooks
+        hooks.start()
         entries = [await stack.enter_async_context(holding(system, hook, hooks.loop)) for hook in hooks.around_run]
         client = await stack.enter_async_context(open_channels(url, cluster=registry.name, system=system))
         leases = Leases(client.stores.control, client.stores.manager, client.stores.hub)
@@ -118,14 +119,14 @@ async def serve(
             children = cluster.member_children_()  # The channel client renews the leases and follows the watches.
             membership = await system.supervise(one_for_one(), *children, name=f"{registry.name} cluster")
             stack.push_async_callback(_end, membership.ref.stop)
-        if registry.entities:
+        if app.declared.entities:
             app.entities = await stack.enter_async_context(_hosting_entities(app, registry, settings, cluster, engine))
             if settings.on_message_error is not None:
                 app.entities.report_message_errors_(settings.on_message_error)
-        if registry.topics:
+        if app.declared.topics:
             from ._entities._topic_feed import TopicFeed
 
-            app.feeds = {name: TopicFeed(name, app, registry) for name in registry.topics}
+            app.feeds = {name: TopicFeed(name, app, registry) for name in app.declared.topics}
         supervision = await system.supervise(KEEP_RESTARTING, name="app")
         stack.push_async_callback(_end, supervision.ref.kill)  # After an error, before the stores close.
         try:
@@ -134,14 +135,14 @@ async def serve(
                 await pool.check(in_children)
             for name, feed in app.feeds.items():
                 await supervision.start(Child(feed, name=f"{name} topic"))
-            for name, actor in registry.actors.items():
+            for name, actor in app.declared.actors.items():
                 if not actor.is_singleton:
                     app.actors[name] = BridgedRef(await supervision.start(actor.child), app.bridge)
             # They stop in reverse order, so a long job does not delay a singleton's handover. Each may take the whole
             # shutdown timeout, and not only its share, before the actors that it uses stop.
             importer = None if engine is None else engine.importer
             scheduler = partial(Scheduler, queues, leases, channels, jobs, importer)
-            for name, body in _background_actors(registry, served, requests, worker, scheduler, leases):
+            for name, body in _background_actors(app.declared, served, requests, worker, scheduler, leases):
                 await supervision.start(Child(body, name=name, shutdown=system.within_))
         except (ActorStopped, SystemStopped):
             if not system.stopping.is_set():  # After a signal, the jobs that have started must be able to finish.
@@ -175,7 +176,7 @@ async def _hosting_entities(
 
     jobs = None if engine is None or app.jobs is None else TurnJobs(registry, app.jobs, engine.queues)
     relays = {registry.topic_outbox: TopicRelay(app.queues.client.stores)} if registry.topics else {}
-    services, types = AppServices(app.bridge, jobs, relays), registry.entities.values()
+    services, types = AppServices(app.bridge, jobs, relays), app.declared.entities.values()
     async with host_entities(app.system, types, app.url, cluster, {}, settings.entities, services) as entities:
         if app.jobs is not None:
             app.jobs.report_ends_to(partial(app.bridge.call_soon, entities.add_job_end_))

@@ -11,6 +11,10 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from ._backend import TaskBackend as TaskBackend
 else:
+    from _tenure.shadowing import require_all_packages
+
+    require_all_packages()  # Django imports the private modules itself, so no lazy export could explain their errors.
+
     from lifecycle._util._lazy import export_lazily
 
     export_lazily()

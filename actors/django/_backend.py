@@ -71,7 +71,9 @@ class TaskBackend(BaseTaskBackend):
         if after is not None:
             after = after.replace(tzinfo=after.tzinfo or timezone.get_default_timezone()).astimezone(UTC)
         extras = {"backend": self.alias != "default" and self.alias, "priority": int(task.priority), "run_after": after}
-        job = self._binding.jobs[task.queue_name].options(priority=int(task.priority), at=after)
+        jobs = self._binding.jobs
+        extras["queue"] = task.queue_name not in jobs and task.queue_name
+        job = (jobs.get(task.queue_name) or jobs["default"]).options(priority=int(task.priority), at=after)
         id = job.enqueue_sync(task.module_path, args, kwargs, now, **{name: x for name, x in extras.items() if x})
         result = new_result(task, id, args, kwargs, now)
         signals.task_enqueued.send(type(self), task_result=result)

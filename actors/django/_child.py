@@ -6,10 +6,10 @@ import os
 
 import django
 
+from ._discovery import discover
 from ._framework import replace_pools
-from ._project import discover
 
 if os.environ.get("DJANGO_SETTINGS_MODULE"):  # Otherwise a module of the app configures Django.
     django.setup()
-    discover()
+    discover(warn=False)  # The worker has warned.
     replace_pools()

@@ -10,7 +10,8 @@ from django.core.management import BaseCommand, CommandError
 
 from actors import cli
 
-from ._project import configured_apps, discover, module_apps
+from ._discovery import discover
+from ._project import configured_apps, module_apps
 
 if TYPE_CHECKING:
     from argparse import Action, ArgumentParser

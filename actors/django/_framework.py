@@ -2,11 +2,8 @@
 
 from __future__ import annotations
 
-import re
 import sys
-from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, final
-from urllib.parse import quote, unquote, urlencode, urlsplit
 
 from django.db import DEFAULT_DB_ALIAS, connections
 
@@ -14,16 +11,15 @@ from actors.app._client._on_demand import client_in_tests
 from actors.app._framework import Framework
 from lifecycle._util._parse import is_postgres_url
 
+from ._databases import is_same_place, store_of
 from ._project import configured_apps, is_testing
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Callable
 
 
 CONNECTION_AGE: Final = 600
 """Seconds for which a worker keeps a connection that would have been pooled."""
-
-_NOT_FOR_LIBPQ: Final = ("assume_role", "isolation_level", "pool", "prepare_threshold", "server_side_binding")
 
 
 @final
@@ -31,17 +27,16 @@ class Django(Framework):
     """See `Framework`."""
 
     def __init__(self) -> None:
-        self._store: tuple[dict[str, Any], str | None] = {}, None  # the last settings, and their URL
         self._is_shared: dict[tuple[str, str | None], bool] = {}
         self.replace_client = lambda chosen: client_in_tests(chosen) if is_testing() else chosen
 
     def store(self) -> str | None:
-        settings, (known, url) = connections.settings[DEFAULT_DB_ALIAS], self._store
-        if settings != known:
-            convert = {"postgresql": postgres_url, "sqlite": sqlite_url}.get(connections[DEFAULT_DB_ALIAS].vendor)
-            url = None if convert is None else convert(settings)
-            self._store = {**settings}, url
-        return url
+        return store_of(DEFAULT_DB_ALIAS)
+
+    def store_in_child(self, url: str) -> str:
+        """The worker's URL has the login that its engine supplied first, which may have expired."""
+        own = self.store() if is_postgres_url(url) else None
+        return own if own is not None and is_same_place(own, url) else url
 
     def required_store(self) -> str | None:
         return "embedded:" if is_testing() else None
@@ -82,32 +77,3 @@ def replace_pools() -> None:
             settings["CONN_HEALTH_CHECKS"] = True
             if pool is True or not any(map(callable, pool.values())):
                 settings.update(OPTIONS={**settings["OPTIONS"], "pool": False}, CONN_MAX_AGE=CONNECTION_AGE)
-
-
-def postgres_url(settings: Mapping[str, Any]) -> str:
-    """Return the store in the database of an entry of `DATABASES`."""
-    given = settings["OPTIONS"]
-    options = {
-        name: str(int(value) if isinstance(value, bool) else value)
-        for name, value in given.items()
-        if name not in _NOT_FOR_LIBPQ and isinstance(value, (str, int, Path))
-    }
-    if role := given.get("assume_role"):
-        escaped = re.sub(r"([\s\\])", r"\\\1", role)
-        options["options"] = f"{options.get('options', '')} -c role={escaped}".strip()
-    options |= {name.lower(): str(settings[name]) for name in ("USER", "PASSWORD", "HOST", "PORT") if settings[name]}
-    login = ":".join(quote(options.pop(name, ""), safe="") for name in ("user", "password")).removesuffix(":")
-    address = ""
-    if re.fullmatch(r"[\w.-]+", options.get("host", "")):  # not a socket, an IPv6 address or a list
-        address = f"{options.pop('host')}:{options.pop('port', '')}".removesuffix(":")
-    database, query = quote(settings["NAME"] or "", safe=""), urlencode(options, quote_via=quote)
-    return f"postgresql://{login and f'{login}@'}{address}/{database}{query and f'?{query}'}"
-
-
-def sqlite_url(settings: Mapping[str, Any]) -> str | None:
-    """Return a file beside that of an entry of `DATABASES`, whose write lock a transaction of Django may be holding."""
-    name = str(settings["NAME"])
-    if not name or ":memory:" in name or "mode=memory" in name:
-        return None
-    path = Path(unquote(urlsplit(name).path) if name.startswith("file:") else name).absolute()
-    return f"sqlite:{path.with_suffix(f'.tenure{path.suffix}')}"

@@ -2,25 +2,20 @@
 
 from __future__ import annotations
 
-import io
 import os
 import sys
 import threading
-from contextlib import redirect_stdout
+from collections.abc import Iterable
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from weakref import WeakKeyDictionary
 
 from django import conf
 from django.core.exceptions import ImproperlyConfigured
-from django.core.management import CommandError
-from django.db import DEFAULT_DB_ALIAS
-from django.utils.module_loading import autodiscover_modules, import_string
+from django.utils.module_loading import import_string
 
-from actors import cli
 from actors._errors import InvalidSetting
 from actors.app import App
-from actors.app._framework import Framework
 from actors.app._registry._imports import APPS
 
 if TYPE_CHECKING:
@@ -58,10 +53,13 @@ class Binding(NamedTuple):
 def bind(alias: str, params: Mapping[str, Any]) -> Binding:
     """Import the app of an entry of `TASKS`, and register its queues once. Raises `ImproperlyConfigured`."""
     entry, queues, options = f"TASKS[{alias!r}]", params.get("QUEUES", ["default"]), params.get("OPTIONS", {})
-    if not queues or isinstance(queues, str):
+    if isinstance(queues, str) or not isinstance(queues, Iterable):
         raise ImproperlyConfigured(f"QUEUES of {entry} must list the queues, as in ['default'] (got {queues!r})")
     _check_keys(f"OPTIONS of {entry}", options, ("app", "queues"))
-    _check_keys(f"The option 'queues' of {entry}", by_queue := options.get("queues", {}), queues)
+    by_queue = options.get("queues", {})
+    # To Django, an empty list allows any name. Those without options share the job of the default queue.
+    queues = queues or ["default", *(by_queue if hasattr(by_queue, "keys") else ())]
+    _check_keys(f"The option 'queues' of {entry}", by_queue, queues)
     path = options.get("app", "actors.django._default.app")
     try:
         app = import_string(path := path.replace(":", ".")) if isinstance(path, str) else None
@@ -121,11 +119,6 @@ def is_testing() -> bool:
     return hasattr(getattr(sys.modules.get("django.test.utils"), "_TestState", None), "saved_data")
 
 
-def discover() -> None:
-    """Import the modules `tasks` and `jobs` of each installed application."""
-    autodiscover_modules("tasks", "jobs")
-
-
 def module_apps() -> list[Binding]:
     """Return the apps that are global variables of imported modules, and have something to run."""
     found: list[Binding] = []
@@ -134,17 +127,3 @@ def module_apps() -> list[Binding]:
         if names and (app.registry_.jobs or app.registry_.actors or app.registry_.entities):
             found.append(Binding(app, f"{module}:{names[0]}", {}))
     return found
-
-
-def create_tables(*, using: str, verbosity: int = 1, stdout: Any = None, **_: object) -> None:
-    """After `migrate`, create or upgrade the tables of the apps whose store is Django's."""
-    framework = Framework.current
-    if using != DEFAULT_DB_ALIAS or is_testing() or (url := framework.store()) is None:
-        return
-    discover()
-    for target in {each.target for each in (*configured_apps().values(), *module_apps()) if each.app.store_() == url}:
-        with redirect_stdout(io.StringIO()) as output:
-            if cli.main(["migrate", target]):
-                raise CommandError("Cannot create or upgrade Tenure's tables; see the error above.")
-        if verbosity:
-            (stdout or sys.stdout).write(f"Tenure: {output.getvalue().partition(' Entities')[0]}\n")

@@ -3,23 +3,19 @@
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any
 
 from django import conf
 from django.db import DatabaseError, connections
-
-from lifecycle._util._logs import get_logger
 
 from ._project import configured_apps
 
 if TYPE_CHECKING:
     from actors.app import App
 
-_log: Final = get_logger("tenure.app")
 
-
-def warn_of_locking(app: App, served: frozenset[str] | None) -> None:
-    """Log the missing settings for a worker that serves these jobs of `app`, or all of them."""
+def locking_warning(app: App, served: frozenset[str] | None) -> str:
+    """Return a text about the missing settings, if any, for a worker that serves these jobs of `app`, or all."""
     writable = [each for each in connections.all() if each.vendor == "sqlite" and _is_writable_file(each)]
     steps = [
         f'In DATABASES["{each.alias}"]["OPTIONS"], set {json.dumps(missing)[1:-1]}.'
@@ -37,8 +33,7 @@ def warn_of_locking(app: App, served: frozenset[str] | None) -> None:
             }
             if queues and binding.app is app:
                 steps.append(f'In TASKS["{alias}"]["OPTIONS"], set "queues": {json.dumps(queues)}.')
-    if steps:
-        _log.warning('On SQLite, requests and tasks can fail with "database is locked". %s', " ".join(steps))
+    return " ".join(['On SQLite, requests and tasks can fail with "database is locked".', *steps]) if steps else ""
 
 
 def _is_writable_file(connection: Any) -> bool:

@@ -50,11 +50,12 @@ def run_task(
     backend: str = "default",
     priority: int = 0,
     run_after: datetime | None = None,
+    queue: str = "",
 ) -> Any:
-    """Run one attempt of the task with the dotted path `task`."""
+    """Run one attempt of the task with the dotted path `task`. `queue` is set if that has no job of its own."""
     job = current_job()
     try:
-        result = stored_result(job.id, job.name, task, args, kwargs, enqueued_at, backend, priority, run_after)
+        result = stored_result(job.id, job.name, task, args, kwargs, enqueued_at, backend, priority, run_after, queue)
     except ImportError as error:
         if (age := (datetime.now(UTC) - job.scheduled_at).total_seconds()) > DEPLOY_TIME:
             raise DoNotRetry(f"No worker could import the task {task} within {DEPLOY_TIME:g} s: {error}") from error
@@ -131,10 +132,10 @@ def new_result(task: Task, id: str, args: list[Any], kwargs: dict[str, Any], enq
 
 def stored_result(
     id: str, job: str, /, task: str, args: list[Any], kwargs: dict[str, Any], enqueued_at: datetime,
-    backend: str = "default", priority: int = 0, run_after: datetime | None = None,
+    backend: str = "default", priority: int = 0, run_after: datetime | None = None, queue: str = "",
 ) -> TaskResult:  # fmt: skip
     """Like `new_result`, from the name of a job and the arguments of `run_task`. Raises `ImportError`."""
-    queue, after = job.removeprefix(JOB_PREFIX), _for_django(run_after)
+    queue, after = queue or job.removeprefix(JOB_PREFIX), _for_django(run_after)
     found = replace(find_task(task), backend=backend, queue_name=queue, priority=priority, run_after=after)
     return new_result(found, id, args, kwargs, enqueued_at)
 

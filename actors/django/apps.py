@@ -24,8 +24,9 @@ class TenureConfig(AppConfig):
         Framework.current = Django()
 
     def ready(self) -> None:
-        """Register the queues, which is impossible once an app runs."""
-        from ._project import configured_apps, create_tables
+        """Register the queues, because an app serves only those that it has at its start."""
+        from ._migrate import create_tables
+        from ._project import configured_apps
 
         configured_apps()
         post_migrate.connect(create_tables, sender=self)

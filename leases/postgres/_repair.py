@@ -28,6 +28,10 @@ if TYPE_CHECKING:
     from ._pool import ConnectionPool
     from ._url import PostgresUrl
 
+LOST_ROW_ADVICE: Final = (
+    "restore the database from a backup, or run `tenure migrate URL` if all tables are empty"
+)
+
 _INDEX: Final = r"CREATE (?:UNIQUE )?INDEX (\w+)[^;]*;"
 _PRIMARY_KEY: Final = r"TABLE (\w+) (?=\()[^;]*?[(,]\s*(?:(\w+) [^,(;]*)?PRIMARY KEY( \(.*?\)(?: WITH \(.*?\))?)?"
 
@@ -53,6 +57,7 @@ class Repair:
     ) -> None:
         indexes = {name: (before or {}).get(name, "") + statements for name, statements in _indexes(tables)}
         self._indexes = indexes.keys()
+        self._meta, self._tables = meta, tables
         self._opened: set[object] = set()  # the logins of blocking pools, which a running process opens again and again
         parts = {**indexes, **routines}
         steps = "".join(f"IF '{name}' = ANY (missing) THEN\n{sql.strip()}\nEND IF;\n" for name, sql in parts.items())
@@ -84,6 +89,25 @@ PERFORM set_config('search_path', path, true), set_config('lock_timeout', timeou
 END IF; END;
 """
         """A PL/pgSQL block that repairs the store. It needs the `SCHEMA_LOCK`."""
+
+    def after_truncation(self, insert: str = "") -> str:
+        """Return a script that puts back the row of `meta` if all tables exist and are empty. `tables` may insert it.
+
+        Only an operator may run it: a restore with `psql` also begins with empty tables, and cannot be detected.
+        """
+        names = re.findall(r"CREATE (?:UNLOGGED )?TABLE (\w+)", self._tables)
+        insert = insert or re.findall(f"INSERT INTO {self._meta} .*;", self._tables)[0]
+        return f"""DO $refill$ BEGIN
+PERFORM pg_advisory_xact_lock({SCHEMA_LOCK});
+IF (SELECT count(*) FROM pg_tables WHERE schemaname = current_schema() AND tablename IN {tuple(names)!r}) < {len(names)}
+    OR EXISTS (SELECT FROM pg_stat_activity WHERE datname = current_database() AND application_name = 'pg_restore')
+    OR EXISTS (SELECT FROM pg_subscription_rel WHERE srrelid = to_regclass('{self._meta}')) THEN
+    RETURN;
+END IF;
+IF {" AND ".join(f"NOT EXISTS (SELECT FROM {name})" for name in names)} THEN
+    {insert}
+END IF;
+END $refill$;"""
 
     async def run(self, pool: ConnectionPool, url: PostgresUrl, select_tables: str) -> bool:
         """Create whatever the store lacks. Return False instead if it has no tables, by the query `select_tables`."""

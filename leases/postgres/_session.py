@@ -26,6 +26,7 @@ from . import _routines
 from ._binary import bigint, boolean, decode_rows
 from ._encoding import Reply
 from ._pool import ConnectionPool
+from ._repair import LOST_ROW_ADVICE
 from ._schema import CREATION, HAS_SCHEMA, MISSING_PRIVILEGES, REPAIR, SELECT_FORMAT, SELECT_SCHEMAS
 from ._settings import script_settings
 
@@ -321,6 +322,6 @@ class Session:
     async def _check_format(self) -> None:
         rows = decode_rows(await self.pool.run("open", SELECT_FORMAT, ()))
         if len(rows) != 1 or not isinstance(found := rows[0][0], int) or found < 1:
-            raise NotAStore(self.uid, "the table tenure_store must have one row; restore the database from a backup")
+            raise NotAStore(self.uid, f"the table tenure_store must have one row; {LOST_ROW_ADVICE}")
         if found > _routines.FORMAT:
             raise NewerFormat(self.uid, "tenure_store", found, _routines.FORMAT)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import re
-from typing import Final
+from typing import TYPE_CHECKING, Final
 from urllib.parse import quote, unquote
 
 import attrs
@@ -14,10 +14,14 @@ from psycopg.conninfo import conninfo_to_dict
 from lifecycle._util._parse import normalize_url
 from lifecycle._util._redact import has_password_option, redact
 
-from .._errors import LoginRefused, StoreUrlInvalid
+from .._errors import LoginRefused, StoreUnavailable, StoreUrlInvalid
 from .._net._credentials import Credentials
 from .._net._url import StoreUrl
+from ._logins import LOGINS
 from ._servers import Server, split_servers
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
 
 _ALIASES: Final = {"ca": "sslrootcert", "cert": "sslcert", "key": "sslkey"}
 _OWN_OPTIONS: Final = ("timeout", "listen", "password_file", "password_env")
@@ -54,10 +58,12 @@ class PostgresUrl:
     _credentials: Credentials | None = attrs.field(alias="credentials")
     listen: bool | None = None
     """Whether watches use `LISTEN`. By default they do unless there is a pooler."""
+    _next_url: Callable[[], str] | None = attrs.field(default=None, repr=False, eq=False, alias="next_url")
 
     @classmethod
     def parse(cls, url: str) -> PostgresUrl:
         """Raises `StoreUrlInvalid`, whose message never includes the password."""
+        next_url = LOGINS.get(url)
         scheme, _, rest = normalize_url(url).partition("://")
         shown, url = redact(url, brief=True), f"postgresql://{rest}"
         try:
@@ -70,7 +76,8 @@ class PostgresUrl:
             if sum(map(bool, (file, variable, parameters.get("password")))) > 1:
                 raise ValueError("give only one of a password, password-file= and password-env=")
             credentials = Credentials("", file or None, variable or None) if file or variable else None
-            return cls(_uid(url, parameters), timeout, split_servers(parameters), parameters, credentials, listen)
+            servers = split_servers(parameters)
+            return cls(_uid(url, parameters), timeout, servers, parameters, credentials, listen, next_url)
         except ValueError as error:
             problem = error.problem if isinstance(error, StoreUrlInvalid) else str(error)
         raise StoreUrlInvalid(shown, problem)
@@ -95,7 +102,17 @@ class PostgresUrl:
         return self._parameters.get(name, "")
 
     def parameters(self) -> dict[str, str]:
-        """Return the libpq parameters. It blocks to read the password, which can be rotated. Raises `LoginRefused`."""
+        """Return the libpq parameters. It blocks to get the password, which can be rotated.
+
+        Raises `LoginRefused`, `StoreUnavailable` and `StoreUrlInvalid`.
+        """
+        if self._next_url is not None:
+            try:
+                url = self._next_url()
+            except Exception as error:  # Its text may have a secret.
+                problem = f"getting the connection parameters raised {type(error).__name__}"
+                raise StoreUnavailable(self.uid, "connect", problem) from None
+            return self.parse(url)._parameters
         if self._credentials is None:
             return self._parameters
         try:

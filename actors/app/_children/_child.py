@@ -27,6 +27,7 @@ from actors.app._client._on_demand import on_demand
 from actors.app._current import CURRENT
 from actors.app._framework import Framework
 from actors.app._registry._imports import APPS, MAIN, MAIN_ALIAS, Imports
+from actors.app._settings import environment_variable
 from lifecycle._util._callables import name_of
 from lifecycle._util._parse import backend_of
 from lifecycle._util._tracebacks import TENURE
@@ -137,6 +138,8 @@ def load(setup: Setup, log_fd: int, calls_fd: int) -> Contents | ErrorReport:
         return Contents({}, [])
     route: Route = app.route_
     registry, url = route.registry, setup.store
+    if route.settings.store is None and environment_variable("TENURE_STORE") is None:
+        url = Framework.current.store_in_child(url)
     route.fallback = WorkerClient(registry, url, calls_fd) if backend_of(url) == "memory" else on_demand(registry, url)
     _State.jobs = registry.jobs
     modules = [setup.key[0], *(job.origin.partition(":")[0] for job in registry.jobs.values())]

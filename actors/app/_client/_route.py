@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from abc import abstractmethod
 from contextlib import contextmanager
+from copy import copy
 from functools import partial
 from math import inf
 from typing import TYPE_CHECKING, Any, ClassVar, TypeVar, final
@@ -59,6 +60,12 @@ class RunningApp(Client):
         self.feeds: dict[str, Any] = {}
         """The `TopicFeed` of each topic."""
         self.actors: dict[str, Ref[Any]] = {}
+        self.declared: Registry = copy(registry)
+        """What had been registered when it started; see `Registry.detach`."""
+
+    def hosts(self, entity_type: type[object]) -> bool:
+        """Return False for an entity type that was registered too late, so that only other processes can run it."""
+        return entity_type in self.declared.entities
 
     async def call(self, function: Callable[[], Awaitable[T]]) -> T:
         return await self.bridge.call(function)

@@ -99,7 +99,7 @@ class OnDemandRef(EntityRef[M]):
         return self._app_route if (running := self._app_route.running()) is None else running.entities
 
     def _local(self) -> EntityRef[M] | None:
-        if (running := self._app_route.started()) is None:
+        if (running := self._app_route.started()) is None or not running.hosts(self._type.cls):
             return None
         if running.entities is None:
             name = running.registry.name

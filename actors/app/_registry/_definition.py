@@ -205,6 +205,11 @@ class Registry:
         self.entities: dict[type[object], Callable[[], Any]] = {}
         self.hooks: Hooks = Hooks()
 
+    def detach(self) -> None:
+        """Replace the collections with copies, so that a change does not reach a running app, which iterates them."""
+        self.jobs, self.actors, self.entities = {**self.jobs}, {**self.actors}, {**self.entities}
+        self.topics, self.hooks.around_run = [*self.topics], [*self.hooks.around_run]
+
     def served_jobs(self, selected: frozenset[str] | None) -> list[JobDefinition]:
         """Return the jobs of a process that selects these, or all. Unless it selects none, it has the schedules too."""
         return [

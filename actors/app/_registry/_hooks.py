@@ -47,6 +47,7 @@ class Hooks:
 
     def __init__(self) -> None:
         self.around_attempt: list[AttemptHook] = []
+        self._late: list[AttemptHook] = []
         self.around_run: list[RunHook] = []
         self.loop: Loop = "trio"
         """That of the `around_run` hooks."""
@@ -57,15 +58,20 @@ class Hooks:
         """Whether there is an `around_attempt` hook or a tracer."""
         return bool(self.around_attempt) or self.tracing.tracer() is not None
 
-    def add_around_attempt(self, hook: Any) -> None:
-        """Register a hook of `App.around_attempt`. Raises `InvalidSetting`."""
+    def add_around_attempt(self, hook: Any, *, is_late: bool = False) -> None:
+        """Register a hook of `App.around_attempt`. A late one waits for `start`. Raises `InvalidSetting`."""
         _check_call("around_attempt", hook, "one argument, the JobAttempt", None)
         if any(inspect.isasyncgenfunction(one) or inspect.iscoroutinefunction(one) for one in layers(hook)):
             raise InvalidSetting(
                 f"around_attempt hook {name_of(hook)} is async, but it also runs in the threads of `def` jobs. Make it "
                 "a plain `def` with @contextmanager. Use around_run for async setup and cleanup."
             )
-        self.around_attempt.append(contextmanager(hook) if inspect.isgeneratorfunction(call_target(hook)) else hook)
+        hooks = self._late if is_late else self.around_attempt
+        hooks.append(contextmanager(hook) if inspect.isgeneratorfunction(call_target(hook)) else hook)
+
+    def start(self) -> None:
+        """Put the hooks into effect that were registered while the app was running before."""
+        self.around_attempt, self._late = [*self.around_attempt, *self._late], []
 
     def add_around_run(self, hook: Any) -> None:
         """Register a hook of `App.around_run`. Raises `InvalidSetting`."""

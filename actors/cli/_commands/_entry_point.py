@@ -215,6 +215,8 @@ def log_start(app: App, jobs: str | None, *, is_new: bool, has_log_level: bool) 
         is_new: Whether the store has just been created.
         has_log_level: Whether the command was given a log level, which alone can suppress the line.
     """
+    from actors.app._framework import Framework
+
     store = describe_store(app.store_())
     notes = ["in memory"] if store.startswith("embedded:") else []
     notes += ["from TENURE_STORE"] if os.environ.get("TENURE_STORE", "").strip() else []
@@ -226,6 +228,8 @@ def log_start(app: App, jobs: str | None, *, is_new: bool, has_log_level: bool) 
         log.info("%s", line, extra={"app": app.name, "store": store})
     else:  # Many applications log only warnings, to silence their libraries.
         print(f"tenure run: {line}", file=sys.stderr, flush=True)
+    if warning := Framework.current.start_warning:
+        get_logger("tenure.app").warning("%s", warning)
 
 
 def _served(app: App, selected: frozenset[str] | None) -> Iterator[str]:

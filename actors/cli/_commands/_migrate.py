@@ -66,8 +66,8 @@ def run(arguments: list[str]) -> int:
     import trio
 
     from actors._errors import InvalidSetting
-    from actors.entities._admin._transfer import migrate_store, postgres_script
-    from leases import LeaseContractViolation, LeasesError
+    from actors.entities._admin._transfer import postgres_script
+    from leases import LeaseContractViolation, LeasesError, NotAStore
 
     # The stores log what they repair.
     log, output = (
@@ -82,8 +82,13 @@ def run(arguments: list[str]) -> int:
             script = _script(postgres_script(options.partitions))
             print(json.dumps({"sql": script}) if options.as_json else script)
             return 0
-        entities = migrate_store(url, options.partitions)  # first, so that a wrong --partitions changes nothing
-        uid = trio.run(_create_tables, url)
+        try:
+            entities, uid = _migrate(url, options.partitions)
+        except NotAStore:
+            if backend_of(url) != "postgres":
+                raise
+            trio.run(_refill_truncated, url, options.partitions)
+            entities, uid = _migrate(url, options.partitions)
     except (InvalidSetting, LeaseContractViolation) as error:
         return fail("migrate", str(error), 2)
     except LeasesError as error:
@@ -96,6 +101,31 @@ def run(arguments: list[str]) -> int:
     else:
         print(f"The tables of {uid} are up to date. Entities have {entities['partitions']} partitions.")
     return 0
+
+
+def _migrate(url: str, partitions: int | None) -> tuple[dict[str, int], str]:
+    import trio
+
+    from actors.entities._admin._transfer import migrate_store
+
+    entities = migrate_store(url, partitions)  # first, so that a wrong --partitions changes nothing
+    return entities, trio.run(_create_tables, url)
+
+
+async def _refill_truncated(url: str, partitions: int | None) -> None:
+    from contextlib import closing
+
+    from actors.entities._admin._transfer import postgres_truncation_script
+    from leases._jobs._postgres._schema import REPAIR as JOB_REPAIR
+    from leases.postgres._pool import ConnectionPool
+    from leases.postgres._schema import REPAIR
+    from leases.postgres._settings import script_settings
+    from leases.postgres._url import PostgresUrl
+
+    parsed = PostgresUrl.parse(url)
+    script = REPAIR.after_truncation() + JOB_REPAIR.after_truncation() + postgres_truncation_script(partitions)
+    with closing(ConnectionPool(parsed)) as pool:
+        await pool.run("migrate", script_settings(parsed.timeout) + script, None)
 
 
 async def _create_tables(url: str) -> str:

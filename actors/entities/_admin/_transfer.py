@@ -160,6 +160,13 @@ def migrate_store(url: str, partitions: int | None) -> dict[str, int]:
     return {"format": FORMAT, "partitions": trio.run(open_once)}
 
 
+def postgres_truncation_script(partitions: int | None) -> str:
+    """Return the SQL that makes a new store of entity tables that are all empty."""
+    from actors.entities._stores._postgres._schema import truncation_script
+
+    return truncation_script(partitions)
+
+
 def postgres_script(partitions: int | None) -> str:
     """Return the SQL that does what `migrate_store` does on PostgreSQL."""
     from actors.entities._stores._postgres._schema import MIGRATION, creation_script

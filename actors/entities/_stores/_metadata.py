@@ -19,6 +19,9 @@ FORMAT: Final = 2
 SELECT_METADATA: Final = "SELECT * FROM tenure_entity_meta"
 """Names no columns, because a newer format guarantees only that the first one is its version."""
 
+_ANY_COUNT: Final = "any-"
+"""Starts the ID of a store that was created without a partition count, as by a migration that imports no app."""
+
 
 class StoreMetadata(Struct, frozen=True):
     """A store's format version, its random ID and its number of partitions per entity type."""
@@ -30,7 +33,24 @@ class StoreMetadata(Struct, frozen=True):
 
 def new_metadata_row(partitions: int | None) -> tuple[int, str, str, int, int]:
     """Return the row of `tenure_entity_meta` for a new store."""
-    return FORMAT, f"{id_random().getrandbits(64):016x}", HASH, SEED, partitions or DEFAULT_PARTITIONS
+    store_id = f"{'' if partitions else _ANY_COUNT}{id_random().getrandbits(64):016x}"
+    return FORMAT, store_id, HASH, SEED, partitions or DEFAULT_PARTITIONS
+
+
+def adopt_count(rows: Sequence[Sequence[Any]], partitions: int | None) -> str | None:
+    """Return an update that sets the count of an unused store that was created without one, if `rows` may need it.
+
+    It also changes the ID, which stops a process that has opened the store with the other count.
+    """
+    match rows:
+        case [[version, str(store_id), _, _, stored]] if version == FORMAT and store_id.startswith(_ANY_COUNT):
+            tables = "partitions", "hosts", "states", "messages"
+            is_unused = " AND ".join(f"NOT EXISTS (SELECT 1 FROM tenure_entity_{name})" for name in tables)
+            update = f"""UPDATE tenure_entity_meta SET partitions = {partitions}, id = replace(id, '{_ANY_COUNT}', '')
+                WHERE id LIKE '{_ANY_COUNT}%' AND {is_unused}"""
+            return None if partitions in (None, stored) else update
+        case _:
+            return None
 
 
 def check_partitions(partitions: object) -> None:

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final, final
 
 from leases._errors import LeasesError, NewerFormat, NotAStore, OutcomeUnknown
 from leases.postgres._binary import bigint, bigint_array, boolean, decode_rows, double
+from leases.postgres._repair import LOST_ROW_ADVICE
 
 from .. import _values
 from .._protocol import ignore_step
@@ -74,7 +75,7 @@ async def open_jobs(session: Session, app: str, *, create: bool) -> PostgresJobs
 def check_format(uid: str, rows: Sequence[Sequence[object]]) -> str:
     """Return the id of the tables from the rows of `SELECT_FORMAT`. Raises `NewerFormat` or `NotAStore`."""
     if len(rows) != 1 or not isinstance(found := rows[0][0], int) or found < 1:
-        raise NotAStore(uid, "the table tenure_job_meta must have one row; restore the database from a backup")
+        raise NotAStore(uid, f"the table tenure_job_meta must have one row; {LOST_ROW_ADVICE}")
     if found > _values.FORMAT:
         raise NewerFormat(uid, "tenure_job_meta", found, _values.FORMAT)
     return str(rows[0][1])

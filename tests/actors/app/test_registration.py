@@ -142,11 +142,3 @@ def test_invalid_enqueue_options_are_refused(app, options):
 
     with pytest.raises(InvalidSetting, match=next(iter(options))):
         work.options(**options)
-
-
-async def test_registering_while_the_app_runs_is_refused(app):
-    def late(): ...
-
-    async with app.open():
-        with pytest.raises(InvalidSetting, match="while app 'shop' is running"):
-            app.job(late)

@@ -7,7 +7,8 @@ import signal
 import django
 import pytest
 
-from actors.django._framework import postgres_url, sqlite_url
+from actors.django._databases import postgres_url
+from actors.django._sqlite_store import sqlite_url
 from leases.postgres._url import PostgresUrl
 from tests._polling import wait_for
 from tests._postgres import sql
@@ -272,7 +273,7 @@ def test_a_reload_lets_jobs_finish_and_survives_a_syntax_error(project):
 @pytest.mark.parametrize("host", ["db.example.com", "/run/postgresql", "::1", "a,b"])
 def test_the_store_has_the_parameters_of_the_database(host):
     text, options = "a@b:c/d?e&f %20+é", {"sslmode": "require", "pool": True, "options": "-c search_path=a,b"}
-    settings = {"NAME": text, "USER": text, "PASSWORD": text, "HOST": host, "PORT": 5433, "OPTIONS": options}
+    settings = {"dbname": text, "user": text, "password": text, "host": host, "port": 5433, **options}
     assert PostgresUrl.parse(postgres_url(settings)).parameters() == {
         **dict.fromkeys(["dbname", "user", "password"], text),
         "host": host,

@@ -17,11 +17,13 @@ from django.core.management import CommandError
 from django.utils import autoreload
 
 from actors._errors import InvalidSetting
-from actors.cli._commands._log_level import LEVELS, configure_logging
+from actors.app._framework import Framework
 from actors.django._command import AppCommand
+from actors.django._discovery import is_library
 from actors.django._framework import replace_pools
 from actors.django._project import JOB_PREFIX, configured_apps, module_apps
-from actors.django._sqlite_settings import warn_of_locking
+from actors.django._sqlite_settings import locking_warning
+from actors.django._sqlite_store import collecting_jobs
 
 if TYPE_CHECKING:
     from argparse import ArgumentParser
@@ -63,11 +65,10 @@ class Command(AppCommand):
             logger = logging.getLogger("django")
             logger.setLevel(logging.NOTSET)
             logger.handlers[:] = [each for each in logger.handlers if each.name != "console"]
-        level = (options["log_level"] or os.environ.get("TENURE_LOG_LEVEL", "")).lower()
-        configure_logging(next((each for each in LEVELS if each == level), None))
         with suppress(InvalidSetting):  # `tenure run` reports it.
-            warn_of_locking(app, app.served_(options["jobs"]))
-        self.forward(target, options)
+            Framework.current.start_warning = locking_warning(app, app.served_(options["jobs"]))
+        with collecting_jobs(app.route_.settings.default_store() or ""):
+            self.forward(target, options)
 
 
 def _selection(app: App, given: str | list[str], jobs: str | None) -> str:
@@ -88,7 +89,7 @@ def run_with_reload(say: Callable[[str], None]) -> int:
     """
     watcher, signals = autoreload.StatReloader(), list[int]()
     for config in apps.get_app_configs():  # A module that this process has not imported can change too.
-        if not any(part.endswith("-packages") for part in Path(config.path).parts):
+        if not is_library(Path(config.path)):
             watcher.watch_dir(config.path, "**/*.py")
     for number in signal.SIGINT, signal.SIGTERM, signal.SIGHUP:
         signal.signal(number, lambda number, _: signals.append(number))

@@ -121,6 +121,11 @@ MISSING_PRIVILEGES: Final = f"""
     SELECT 'EXECUTE on ' || proname FROM {_OUR_ROUTINES} AND NOT has_function_privilege(oid, 'EXECUTE')"""
 
 
+def truncation_script(partitions: int | None) -> str:
+    """Return a script that makes a new store of tables that are all empty."""
+    return REPAIR.after_truncation(f"INSERT INTO tenure_entity_meta VALUES {new_metadata_row(partitions)!r};")
+
+
 def creation_script(partitions: int | None) -> str:
     """Return a script that creates the schema, or repairs it if it exists."""
     # `to_regclass` would answer from a cache that waiting for the lock does not refresh.

@@ -11,7 +11,7 @@ import trio
 from msgspec import json
 
 from actors.entities._stores._common import is_empty, single_state, without_skipped_channels
-from actors.entities._stores._metadata import FORMAT, SELECT_METADATA, check_metadata
+from actors.entities._stores._metadata import FORMAT, SELECT_METADATA, adopt_count, check_metadata
 from actors.entities._stores._protocol import IMMEDIATELY, Owners, StoredEntity, StoredMessage, StoredReply, StoredState
 from leases import NotAStore, PermissionRefused
 from leases._jobs._postgres._insert import counting_arguments
@@ -72,7 +72,11 @@ class PostgresEntityStore:
         run = self._pool.run
         if not await REPAIR.run(self._pool, self._url, HAS_SCHEMA):
             await self._change_schema("create", creation_script(partitions))
-        metadata = check_metadata(self.uid, decode_rows(await run("open", SELECT_METADATA, ())), partitions)
+        rows = decode_rows(await run("open", SELECT_METADATA, ()))
+        if update := adopt_count(rows, partitions):
+            await self._change_schema("migrate", update)
+            rows = decode_rows(await run("open", SELECT_METADATA, ()))
+        metadata = check_metadata(self.uid, rows, partitions)
         if metadata.format < FORMAT:
             await self._change_schema("migrate", MIGRATION)
             await REPAIR.run(self._pool, self._url, HAS_SCHEMA)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from actors.entities._stores._common import FENCED_RELEASE
-from actors.entities._stores._metadata import SELECT_METADATA, new_metadata_row
+from actors.entities._stores._metadata import SELECT_METADATA, adopt_count, new_metadata_row
 
 if TYPE_CHECKING:
     from sqlite3 import Connection
@@ -96,4 +96,6 @@ def migrate(connection: Connection, partitions: int | None) -> list[Any]:
     if connection.execute(SELECT_METADATA).fetchone()[0] == 1:
         for statement in _FORMAT_2:
             connection.execute(statement)
+    if update := adopt_count(connection.execute(SELECT_METADATA).fetchall(), partitions):
+        connection.execute(update)
     return connection.execute(SELECT_METADATA).fetchall()

@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, final
 
 from actors.entities._stores._common import single_state, without_skipped_channels
-from actors.entities._stores._metadata import FORMAT, check_metadata
+from actors.entities._stores._metadata import FORMAT, adopt_count, check_metadata
 from leases import SqliteStore
 
 from . import _queries
@@ -34,7 +34,7 @@ async def open_sqlite(url: str, partitions: int | None) -> AsyncGenerator[Entity
     """Open the file, and create, migrate or repair its entity tables if necessary."""
     async with SqliteStore(url) as file:
         rows = await file.run_sql_("open", read_metadata)
-        if rows is None or check_metadata(file.uid, rows, partitions).format < FORMAT:
+        if rows is None or adopt_count(rows, partitions) or check_metadata(file.uid, rows, partitions).format < FORMAT:
             rows = await file.run_sql_("open", migrate, partitions, write=True)
         metadata = check_metadata(file.uid, rows, partitions)
         await file.repair_(SCHEMA, {})
