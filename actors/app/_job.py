@@ -170,11 +170,15 @@ class Job(Generic[P, R_co]):
 
         One that has succeeded stays for `keep_result`, or else for up to an hour. A cancelled one stays for a week.
         """
-        return await self._route.run(f"{self.name}.get", partial(_commands.get, self._definition, id), is_read=True)
+        return await self._route.run(
+            f"{self.name}.get", partial(_commands.get, self._definition, id), is_read=True, id=id
+        )
 
     def get_sync(self, id: str) -> JobInfo | None:
         """Like `get`, but block."""
-        return self._route.run_blocking(f"{self.name}.get", partial(_commands.get, self._definition, id), is_read=True)
+        return self._route.run_blocking(
+            f"{self.name}.get", partial(_commands.get, self._definition, id), is_read=True, id=id
+        )
 
     @overload
     async def result(self: Job[..., Awaitable[T]], id: str, timeout: float | timedelta | None = 30.0) -> T: ...  # noqa: ASYNC109

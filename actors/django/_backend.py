@@ -55,7 +55,7 @@ class TaskBackend(BaseTaskBackend):
         return self._binding.app
 
     def enqueue(self, task: Task, args: Any, kwargs: Any) -> TaskResult:
-        """Store a call. Inside a transaction on the store's database, it commits with that, and otherwise at once.
+        """Store a call. Inside `atomic`, it starts only after the commit; see :doc:`/howto/django`.
 
         Raises `InvalidTask`, `TypeError` for an argument that is not JSON, and the errors of `Job.enqueue_sync`.
         """

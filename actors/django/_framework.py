@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, final
 from urllib.parse import quote, unquote, urlencode, urlsplit
 
+from django.core.signals import request_finished
 from django.db import DEFAULT_DB_ALIAS, connections
 
 from actors.app._client._on_demand import client_in_tests
@@ -17,7 +18,9 @@ from lifecycle._util._parse import is_postgres_url
 from ._project import configured_apps, is_testing
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Callable, Mapping, Sequence
+
+    from actors.app._framework import Block
 
 
 CONNECTION_AGE: Final = 600
@@ -57,6 +60,15 @@ class Django(Framework):
         if url != own and urls not in self._is_shared:  # Several URLs can lead to one database, as through a pooler.
             self._is_shared[urls] = is_postgres_url(url) and is_reached_by(connection)
         return connection if url == own or self._is_shared[urls] else None
+
+    def open_blocks(self) -> Sequence[Block]:
+        """Django reports no commit of a transaction that is managed by hand, and that of a `TestCase` never comes."""
+        opened: list[Any] = connections.all(initialized_only=True)
+        blocks = [each for each in opened if each.in_atomic_block and each.commit_on_exit]
+        return () if not blocks or is_testing() else blocks
+
+    def call_after_requests(self, function: Callable[..., None]) -> None:
+        request_finished.connect(function)
 
     def command(self, name: str, target: str) -> list[str]:
         if "tenure_jobs" not in sys.argv:

@@ -110,6 +110,15 @@ class JobDetails(Struct, frozen=True, kw_only=True):
         return "waiting" if self.job.state in _DUE else cast("JobState", self.job.state.name.lower())
 
 
+class Release(NamedTuple):
+    """A job with the `delay`, which counts from its insert, or else the `due` time that it should have."""
+
+    id: str
+    queue: str
+    delay: float
+    due: float | None
+
+
 class QueueOverview(Struct, frozen=True, kw_only=True):
     """What decides whether a queue's jobs can start. The fields with defaults are its counts."""
 
@@ -151,6 +160,13 @@ class JobControl(Protocol):
 
         A job that is not running becomes `CANCELLED`, and frees its keys. A running one gets a flag. Unless it
         succeeds, it then becomes `CANCELLED` when its claim ends, whatever ends that.
+        """
+        ...
+
+    async def release(self, jobs: Sequence[Release]) -> None:
+        """Give jobs that were inserted with a longer delay their own, in order, as if they were inserted now.
+
+        It skips those that are due, have run, or are being changed. Workers get a hint. A crash can undo it.
         """
         ...
 

@@ -88,7 +88,7 @@ class JobStore(Protocol):
         ...
 
     async def announce_admitted(self, hints: Collection[str | None]) -> None:
-        """Give workers hints, as in `WorkerSession.listen`, after a commit of entities. Never raises."""
+        """Give workers hints, as in `WorkerSession.listen`, for jobs that another call has made due. Never raises."""
         ...
 
     # ---------------------------------------------------------------- producers and workers

@@ -151,6 +151,11 @@ class Client(ABC):
         """Whether `call_blocking` would wait forever."""
         return False
 
+    @property
+    def has_table(self) -> bool:
+        """Whether the store has the job table, which etcd does not."""
+        return True
+
     @abstractmethod
     async def enqueue(self, requests: Sequence[JobRequest], is_batch: bool) -> list[str]:
         """Store one job or a batch by the rules of `EnqueueRetry`, and return the ids. Raises like `Job.enqueue`.

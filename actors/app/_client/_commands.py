@@ -21,6 +21,7 @@ from lifecycle._util._environment import wall_time
 from lifecycle._util._validation import is_integer, is_number
 
 from ._base import CallTimedOut
+from ._holds import release_for_reader
 
 if TYPE_CHECKING:
     from datetime import timedelta
@@ -99,6 +100,7 @@ async def result(route: Route, job: JobDefinition, id: str, within: float | time
     if seconds is not None and not is_number(seconds, 0, allow_inf=True):
         raise InvalidSetting(f"timeout must be a timedelta, seconds or None (got {within!r})")
     job.require_result()
+    await release_for_reader(caller, None)
     feature, clock = f"{job.name}.result()", caller.clock
     began, with_arguments = clock(), False
     deadline = inf if seconds is None else began + seconds

@@ -23,6 +23,7 @@ from lifecycle._util._redact import redact
 
 from ._base import BLOCKING, ON_TRIO, Caller, Client, Command, async_caller
 from ._drivers import check_unused
+from ._holds import enqueue_held, release_ended, release_for_reader
 from ._on_demand import disconnect, on_demand
 
 if TYPE_CHECKING:
@@ -69,6 +70,10 @@ class RunningApp(Client):
     @property
     def needs_this_thread(self) -> bool:
         return self.bridge.is_own_thread
+
+    @property
+    def has_table(self) -> bool:
+        return self.jobs is not None
 
     async def enqueue(self, requests: Sequence[JobRequest], is_batch: bool) -> list[str]:
         if is_batch:
@@ -183,17 +188,20 @@ class Route:
 
     # ---------------------------------------------------------------- calls
 
-    async def run(self, method: str, command: Command[T], *, is_read: bool = False) -> T:
-        """Await a command from Trio or asyncio. `method` names the caller for errors."""
-        return await self._run(self.client(), async_caller(), method, command, is_read)
+    async def run(self, method: str, command: Command[T], *, is_read: bool = False, id: object = None) -> T:
+        """Await a command from Trio or asyncio. `method` names the caller for errors, and `id` a read's only job."""
+        return await self._run(self.client(), async_caller(), method, command, is_read, id)
 
-    def run_blocking(self, method: str, command: Command[T], *, is_read: bool = False) -> T:
+    def run_blocking(self, method: str, command: Command[T], *, is_read: bool = False, id: object = None) -> T:
         """Like `run`, but block. `method` is the name of the caller's async twin."""
-        return run_blocking(self._run, self.blocking_client(method), BLOCKING, method, command, is_read)
+        return run_blocking(self._run, self.blocking_client(method), BLOCKING, method, command, is_read, id)
 
-    async def _run(self, client: Client, caller: Caller, method: str, command: Command[T], is_read: bool) -> T:
+    async def _run(
+        self, client: Client, caller: Caller, method: str, command: Command[T], is_read: bool, id: object
+    ) -> T:
         await self.wait_for_earlier_turns(caller)
         if is_read:
+            await release_for_reader(caller, id)
             return await self.read(client, caller, f"{method}()", command)
         return await caller.run(client, f"{method}()", command)
 
@@ -229,12 +237,24 @@ class Route:
     def enqueue_blocking(
         self, method: str, requests: Sequence[JobRequest], connection: object, *, is_batch: bool
     ) -> list[str]:
-        """Like `enqueue`, but block. Without `connection`, this joins the transaction of the web framework."""
+        """Like `enqueue`, but block. Without `connection`, the jobs wait for the transactions of the web framework."""
         client = self.blocking_client(method)
+        release_ended()
+        if connection is not None:
+            return self._store_blocking(client, connection, is_batch, requests)
         try:
-            connection = self._transaction(client) if connection is None else connection
+            joined = self._transaction(client)
         except StoreError as error:
             raise requests[0].failure(str(error)) from error
+        blocks = Framework.current.open_blocks()
+        if blocks and self.override is None and client.has_table and any(each is not joined for each in blocks):
+            store = partial(self._store_blocking, client, joined, is_batch)
+            return enqueue_held(self, requests, blocks, store, is_joined=joined is not None)
+        return self._store_blocking(client, joined, is_batch, requests)
+
+    def _store_blocking(
+        self, client: Client, connection: object, is_batch: bool, requests: Sequence[JobRequest]
+    ) -> list[str]:
         if connection is not None:
             if not client.ignores_connection:
                 return run_blocking(self._inserter_for(client).store, client, BLOCKING, requests, connection)
@@ -247,6 +267,7 @@ class Route:
     def find_blocking(self, method: str, id: str) -> JobDetails | None:
         """Return a job, even if it has not yet committed in the transaction of the web framework."""
         client = self.blocking_client(method)
+        run_blocking(release_for_reader, BLOCKING, id)
         found = run_blocking(self.read, client, BLOCKING, f"{method}()", lambda control: control.find(id))
         if found is None and (connection := self._transaction(client)) is not None:
             return run_blocking(self._inserter_for(client).find, client, id, connection)

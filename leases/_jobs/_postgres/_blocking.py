@@ -22,7 +22,7 @@ from ._schema import SELECT_FORMAT
 from ._store import check_format, open_jobs
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Coroutine, Sequence
+    from collections.abc import Callable, Collection, Coroutine, Sequence
 
     from leases.postgres._connection import Connection
 
@@ -68,6 +68,10 @@ class BlockingPostgres:
     async def announce_rescan(self) -> None:
         with suppress(LeasesError):  # Workers also poll.
             self._call("notify", lambda table: table.announce_rescan(), time.monotonic() + self._timeout)
+
+    async def announce_admitted(self, hints: Collection[str | None]) -> None:
+        with suppress(LeasesError):
+            self._call("notify", lambda table: table.announce_admitted(hints), time.monotonic() + self._timeout)
 
     def close(self) -> None:
         self._pool.close()

@@ -21,7 +21,7 @@ from leases._jobs._values import MAX_PAGE_BYTES
 from lifecycle._util._struct import replace
 
 from ._admin import FAILED_JOBS, FINISHED_JOBS, first_due, ranks, retry_one
-from ._insert import ensure_queue
+from ._insert import ensure_queue, release
 from ._locks import end_as_cancelled, holder_of
 from ._rows import JOB_COLUMNS, stored_job
 from ._schema import BLOCKED, CANCELLED, FAILED, HELD, IS_ACTIVE, READY, RUNNING, SCHEDULED, SUCCEEDED, SUSPECT
@@ -30,7 +30,7 @@ from ._workers import by_queue
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from leases._jobs._control import JobState, Position
+    from leases._jobs._control import JobState, Position, Release
 
     from ._transaction import JobTransaction, Runner
 
@@ -56,6 +56,9 @@ class SqliteControl:
 
     async def cancel(self, queue: str, ids: Sequence[str]) -> int:
         return await self._runner.write("cancel", _cancel, queue, [*dict.fromkeys(ids)])
+
+    async def release(self, jobs: Sequence[Release]) -> None:
+        await self._runner.write("enqueue", release, [*jobs], is_durable=False)
 
     async def retry(self, queue: str, id: str) -> bool:
         return bool(await self._runner.write("retry", retry_one, queue, id))

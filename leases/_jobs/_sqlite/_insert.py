@@ -7,13 +7,14 @@ from typing import TYPE_CHECKING, Final
 
 from leases._jobs._values import CLOCK_STEP, FORMAT, TIE_GAP, Inserted
 
-from ._locks import LAST_BLOCKED, LAST_BLOCKED_BY, MUST_WAIT
+from ._locks import LAST_BLOCKED, LAST_BLOCKED_BY, MUST_WAIT, NEWLY_DUE_STATE, admit
 from ._schema import BLOCKED, READY, SCHEDULED
 from ._transaction import TICK
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from leases._jobs._control import Release
     from leases._jobs._values import NewJob, QueueDeclaration
 
     from ._transaction import JobTransaction
@@ -50,6 +51,11 @@ INSERTS: Final = _INSERT_READY, _INSERT_DELAYED, _INSERT_LOCKED, _INSERT_AT
 """What `insert_statement` chooses from."""
 
 _EXISTS: Final = "SELECT 1 FROM tenure_jobs WHERE app = ? AND id = ?"
+
+_UNRELEASED: Final = f"""SELECT rowid, lock_key, enqueued_at FROM tenure_jobs
+    WHERE app = ? AND id = ? AND +state = {SCHEDULED} AND runs = 0 AND +at > ?"""
+_RELEASE_NOW: Final = f"UPDATE tenure_jobs SET at = ?, state = {NEWLY_DUE_STATE} WHERE rowid = ?"
+_RELEASE_AT: Final = f"UPDATE tenure_jobs SET at = {_AFTER_TIES} WHERE rowid = ?3"
 
 
 def insert_statement(app: str, job: NewJob, now: float, at: float) -> tuple[str, tuple[object, ...]]:
@@ -126,6 +132,23 @@ def insert_all(tx: JobTransaction, jobs: Sequence[NewJob]) -> Inserted:
         if id == job.id:
             tx.hint(hint_for(job))  # also for a repeat
     return Inserted(ids)
+
+
+def release(tx: JobTransaction, jobs: Sequence[Release]) -> None:
+    """See `JobControl.release`."""
+    execute = tx.connection.execute
+    for id, queue, delay, due in jobs:
+        if (row := execute(_UNRELEASED, (tx.app, id, tx.now)).fetchone()) is not None:
+            rowid, lock_key, enqueued_at = row
+            at = enqueued_at + delay if due is None else due
+            if at <= tx.now:
+                execute(_RELEASE_NOW, (tx.take_at(), rowid))
+            elif due is None:
+                execute("UPDATE tenure_jobs SET at = ? WHERE rowid = ?", (at + tx.take_at() - tx.now, rowid))
+            else:
+                execute(_RELEASE_AT, (tx.app, lock_key, rowid, None, None, None, due))
+            tx.hint(queue if at <= tx.now else None)
+    admit(tx)
 
 
 def _duplicate(tx: JobTransaction, job: NewJob) -> str | None:

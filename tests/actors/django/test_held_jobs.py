@@ -1,0 +1,189 @@
+"""A job that cannot join an `atomic` block is stored at once, and waits for the block's end."""
+
+from __future__ import annotations
+
+from textwrap import dedent, indent
+
+import pytest
+
+from .conftest import database_settings
+
+PRELUDE = """
+import asyncio, os, threading, time, trio
+from contextlib import suppress
+from datetime import UTC, datetime, timedelta
+from asgiref.sync import async_to_sync
+from django.core.signals import request_finished
+from django.db import transaction
+from actors.app import App
+from shop import jobs, tasks
+
+app, runs = App("held"), []
+atomic = transaction.atomic
+
+@app.job(keep_result=60)
+def note(label: str = "") -> str:
+    runs.append(label)
+    return label
+
+@app.job(capacity=2)
+def small() -> None: ...
+
+def elsewhere(function, *args):
+    found = []
+    thread = threading.Thread(target=lambda: found.append(function(*args)))
+    thread.start()
+    thread.join()
+    return found[0]
+
+def is_held(id, job=note):
+    return elsewhere(job.get_sync, id).state == "scheduled"
+"""
+
+WITHOUT_A_WORKER = """
+# Only the outermost commit releases it, whatever the callbacks before it do.
+with suppress(ZeroDivisionError), atomic():
+    transaction.on_commit(lambda: note.enqueue_sync("callback"))
+    transaction.on_commit(lambda: 1 / 0)
+    with atomic():
+        first = note.enqueue_sync("first")
+    task = tasks.echo.enqueue()
+    batch = app.enqueue_many_sync([note.prepare("second"), note.prepare("third")])
+    assert all(map(is_held, [first, *batch]))
+    assert elsewhere(jobs.app.route_.find_blocking, "get", task.id).state == "scheduled"
+assert [each.arguments["label"] for each in note.list_sync("waiting")] == ["callback", "third", "second", "first"]
+assert elsewhere(jobs.app.route_.find_blocking, "get", task.id).state == "waiting"
+
+# A rollback deletes nothing, and the end of the request releases it.
+with atomic():
+    id = note.enqueue_sync()
+    transaction.set_rollback(True)
+assert is_held(id)
+request_finished.send(None)
+assert not is_held(id)
+
+# Looking at another job, or cancelling one, releases nothing.
+with atomic():
+    id, cancelled = note.enqueue_sync(), note.enqueue_sync()
+    assert note.get_sync(first) and note.cancel_sync(cancelled) and is_held(id)
+assert (is_held(id), note.get_sync(cancelled).state) == (False, "cancelled")
+
+# A caller that may be waiting does.
+for look in note.get_sync, async_to_sync(note.get), lambda id: trio.run(note.get, id), lambda id: note.list_sync()[0]:
+    with atomic():
+        id = note.enqueue_sync()
+        assert look(id).state == "waiting"
+
+# Its own delay or time stays, also for ties.
+at = datetime.now(UTC) + timedelta(seconds=15)
+with atomic():
+    delayed, far = note.options(delay=15).enqueue_sync(), note.options(delay=600).enqueue_sync()
+    ties = [note.options(at=at).enqueue_sync() for _ in range(2)]
+    past = note.options(at=at - timedelta(days=1)).enqueue_sync()
+with atomic():
+    ties.append(note.options(at=at).enqueue_sync())
+ties.append(note.options(at=at).enqueue_sync())
+due = lambda id: app.route_.find_blocking("get", id).job
+assert round(due(delayed).at - due(delayed).enqueued_at, 3) == 15 and is_held(far) and not is_held(past)
+times = [due(each).at - at.timestamp() for each in ties]
+assert 0 <= times[0] < times[1] < times[2] < times[3] < 0.001, times
+
+# A commit is reported although the store is not there.
+with atomic():
+    id = note.enqueue_sync()
+    os.environ["TENURE_STORE"], url = "embedded:", os.environ["TENURE_STORE"]
+os.environ["TENURE_STORE"] = url
+assert is_held(id)
+"""
+
+WITH_A_WORKER = """
+# Jobs keep their order behind a lock key, and a commit wakes the workers.
+before = note.options(lock="k").enqueue_sync("a")
+note.result_sync(before)
+with atomic():
+    ids = [note.options(lock="k").enqueue_sync(label) for label in "bcd"]
+    time.sleep(0.3)
+    assert runs == ["a"]
+note.result_sync(note.options(lock="k").enqueue_sync("e"), timeout=10)
+assert runs == [*"abcde"]
+
+# The block can wait for a result, and for room.
+with atomic():
+    assert note.result_sync(note.enqueue_sync("x"), timeout=10) == "x"
+    assert asyncio.run(note.result(note.enqueue_sync("y"), timeout=10)) == "y"
+    began = time.monotonic()
+    for _ in range(7):
+        small.enqueue_sync()
+    assert time.monotonic() - began < 19
+
+# Some run of a unique job follows the commit.
+runs.clear()
+with atomic():
+    assert note.options(unique="u").enqueue_sync("once") == (id := note.options(unique="u").enqueue_sync("once"))
+note.result_sync(id, timeout=10)
+note.pause_sync()
+early = note.options(unique="u").enqueue_sync("early")
+with atomic():
+    assert note.options(unique="u").enqueue_sync("late") == early
+    note.resume_sync()
+    elsewhere(note.result_sync, early)
+note.result_sync(note.list_sync()[0].id, timeout=10)
+assert runs == ["once", "early", "late"]
+"""
+
+
+@pytest.fixture
+def apart(project, request):
+    """A project whose store is not in its database."""
+    if project.url:
+        project.variables["TENURE_STORE"] = request.getfixturevalue("postgres").create_database()
+    return project
+
+
+def run(project, code, *, with_worker=False, status=0):
+    if with_worker:
+        opening = "with start_blocking_portal('trio') as portal, portal.wrap_async_context_manager(app.open()):"
+        code = f"from anyio.from_thread import start_blocking_portal\n{opening}{indent(code, '    ')}"
+    return project.manage("shell", "--no-imports", "-c", f"exec({PRELUDE + code!r}, {{}})", status=status)
+
+
+def test_a_job_waits_for_the_end_of_its_block(apart):
+    run(apart, WITHOUT_A_WORKER)
+
+
+def test_programs_that_wait_for_their_jobs_keep_working(apart):
+    run(apart, WITH_A_WORKER, with_worker=True)
+
+
+@pytest.mark.system
+def test_a_job_waits_for_the_blocks_of_every_alias(project, request):
+    other = {"ENGINE": "django.db.backends.sqlite3", "NAME": "other.sqlite3"}
+    if project.url:
+        other = database_settings(request.getfixturevalue("postgres").create_database())
+    project.settings["DATABASES"]["other"] = other
+    code = """
+        with atomic(using="other"):
+            id = note.enqueue_sync()
+            assert is_held(id)
+        assert not is_held(id)
+        for outer, inner in ("other", "default"), ("default", "other"):
+            with atomic(using=outer):
+                with atomic(using=inner):
+                    id = note.enqueue_sync()
+                found = elsewhere(note.get_sync, id)
+                assert found is None or found.state == "scheduled"
+            assert not is_held(id)
+    """
+    run(project, dedent(code))
+
+
+@pytest.mark.system
+def test_a_job_runs_although_its_process_dies_at_the_commit(apart):
+    code = """
+        with atomic():
+            transaction.on_commit(lambda: os.kill(os.getpid(), 9))
+            note.enqueue_sync("kept")
+    """
+    run(apart, dedent(code), status=-9)
+    check = "\n[job] = note.list_sync()\nprint(note.result_sync(job.id, timeout=60))"
+    assert run(apart, check, with_worker=True) == "kept\n"
