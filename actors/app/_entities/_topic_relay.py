@@ -2,12 +2,13 @@
 
 Invariants:
 - Each message is written once, and those of one entity in order.
-- A message that was written and may still be in the outbox is part of the key's current value.
+- A message that was written and may still be in the outbox has its id in the key's current value.
 
 Design: Each topic has one key, and each batch overwrites it, so the store's bounded history is the only log. A relay
 reads the key, then confirms its epoch with a write that also deletes the messages in that value, and then replaces the
 value if nobody else has. A relay that has lost its partition therefore fails one of the last two steps, or else its
 successor fails the last one and starts again. That write also waits for a standby, so no failover undoes the turn.
+A page of the outbox can need several batches. Each repeats the ids of those before it, so one write deletes them all.
 
 Rejected:
 - Writing at least once, and dropping repeats by id in each subscribing process. One that has just started knows no ids,
@@ -26,7 +27,7 @@ import msgspec
 from leases import NO_LEASE, Compare, LeasesError, NewerFormat, Put, RecordDamaged
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Iterator, Sequence
 
     from actors._store_retry import StoreContext
     from actors.entities._for_app import FencedWrite, StoredMessage
@@ -34,6 +35,8 @@ if TYPE_CHECKING:
 
 FORMAT: Final = 1
 MAX_BATCH_BYTES: Final = 500_000
+_PLACEHOLDER: Final = b"\xff", b""
+"""The key and data of a message that an earlier batch has delivered. No subscriber has that key: it is not UTF-8."""
 
 
 def batch_key(app: str, topic: str) -> str:
@@ -74,11 +77,24 @@ class TopicRelay:
             revision, written = item.mod_revision, [id for id, _ in decode_batch(store.uid, item)]
         if not await write(updated=messages[:1], consumed=written):
             return False
-        batch = [each for each in messages if each.id not in written]
-        if batch := batch[: bisect_right([*accumulate(len(each.data) for each in batch)], MAX_BATCH_BYTES) or 1]:
-            value = msgspec.msgpack.encode((FORMAT, [(each.id, msgspec.Raw(each.data)) for each in batch]))
+        ids: list[bytes] = []
+        for batch in _batches([each for each in messages if each.id not in written]):
+            entries = [*((id, _PLACEHOLDER) for id in ids), *((each.id, msgspec.Raw(each.data)) for each in batch)]
+            value = msgspec.msgpack.encode((FORMAT, entries))
             result = await store.transact([Compare.unmodified(key, revision)], [Put(key, value, lease=NO_LEASE)])
-            if not (result.succeeded and await write(consumed=[each.id for each in batch])):
+            if not result.succeeded:
                 return False
-            self._revisions[key] = result.revision
+            revision = result.revision
+            ids += [each.id for each in batch]
+        if ids:
+            if not await write(consumed=ids):
+                return False
+            self._revisions[key] = revision
         return True
+
+
+def _batches(messages: Sequence[StoredMessage]) -> Iterator[Sequence[StoredMessage]]:
+    while messages:
+        count = bisect_right([*accumulate(len(each.data) for each in messages)], MAX_BATCH_BYTES) or 1
+        yield messages[:count]
+        messages = messages[count:]

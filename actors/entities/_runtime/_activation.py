@@ -184,6 +184,7 @@ class Activation:
             and self.cell.mailbox.waiter is not None
             and not self._type.messages[call.message_type].is_async
             and not self._table.committer.is_full
+            and not (call.blame or self._table.context.backpressure.holds(call))
             and trio.current_time() < self._table.partitions.valid_until
         )
 
@@ -275,6 +276,8 @@ class Activation:
         try:
             if not call.is_abandoned and (not self._is_loaded or call.request_id is not None):
                 await self._load(call)
+            if (backpressure := self._table.context.backpressure).holds(call):
+                await backpressure.wait()
             is_held = self._due is not None and self._due.first <= call.arrived and not self._would_deadlock()
             if call.blame and not is_held:
                 await self._isolate(call)
@@ -424,6 +427,8 @@ class Activation:
         # Like a long turn, the wait postpones rebalancing, after which it would start again on another host.
         self.partition.running[self] = trio.current_time()
         try:
+            if self._table.partitions.was_blocked:  # No stake is set before the renewal.
+                await self._table.partitions.wait_for_renewal()
             await self._table.isolation.enter(call)
         finally:
             del self.partition.running[self]
@@ -521,6 +526,8 @@ class Activation:
         """Make a successful turn the basis for the next one. Nothing here can fail."""
         turn.result, turn.added, turn.consumed, turn.jobs = result, effects.added, effects.consumed, effects.jobs
         turn.size = effects.size + len(result)
+        if effects.added and turn.call and any(each.kind in self._table.context.relays for each in effects.added):
+            self._table.context.backpressure.note_published(turn.call)
         if self._reminders is not effects.reminders:
             self._reminders, self._due = effects.reminders, self._due or DueTimes({})
             self._due.follow(turn, self._table.context.clock.now())

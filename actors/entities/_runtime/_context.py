@@ -18,6 +18,8 @@ from lifecycle._util._environment import id_random
 from lifecycle._util._rate_limited_log import RateLimitedLog
 from lifecycle._util._wall_clock import WallClock
 
+from ._backpressure import RelayBackpressure
+
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 
@@ -96,6 +98,7 @@ class EntityContext:
         self.jobs: JobTable | None = None if app is None else app.jobs
         self.relays: dict[str, Relay] = {} if app is None else {CHANNEL_PREFIX + k: v for k, v in app.relays.items()}
         job_outbox = () if self.jobs is None else (CHANNEL_PREFIX + self.jobs.outbox,)
+        self.backpressure: RelayBackpressure = RelayBackpressure()
         self.kinds: tuple[str, ...] = (*self.types, *self.channels, *job_outbox, *self.relays)
         self.partition_names: dict[str, str] = {
             name: kind for kind in self.kinds for name in partitions_of(kind, settings.partitions)

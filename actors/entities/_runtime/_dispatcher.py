@@ -123,6 +123,7 @@ class Dispatcher:
             if not in_flight.is_saturated:
                 groups.setdefault(kind if in_flight.has_backlog else "", []).append(kind)
         times = [await self._dispatch_page(nursery, kinds, omitted) for kinds in groups.values()]
+        self._context.backpressure.update(is_behind=any(kind in self._context.relays for kind, _ in self._backlogged))
         return min(*times, inf, next_poll if self._backlogged else inf)
 
     async def _dispatch_overdue(self, nursery: trio.Nursery) -> None:

@@ -24,7 +24,9 @@ def outcomes(url, tmp_path, how, hosts, caller=ROOT):
     with ExitStack() as stack:
 
         def start(argument, code):
-            return stack.enter_context(Child("-m", "tests.actors.app.fatal_requests", argument, env=variables, cwd=code))
+            return stack.enter_context(
+                Child("-m", "tests.actors.app.fatal_requests", argument, env=variables, cwd=code)
+            )
 
         def has_ended():
             for number, host in enumerate(running):

@@ -76,6 +76,52 @@ async def test_a_burst_ends_only_the_subscriber_that_does_not_read(any_url, capl
     assert "is 1000 messages behind" in caplog.text
 
 
+@pytest.mark.parametrize("subscribers", [0, 1])
+@pytest.mark.parametrize(("publishers", "size"), [(50, 50_000), (500, 0)])
+async def test_the_outbox_stays_small_under_a_full_load(autojump_clock, subscribers, publishers, size):
+    async def publish(key):
+        for _ in range(rounds):
+            await bank.ref(key).ask(Add(text="x" * size, key="all"))
+
+    async def listen(task_status):
+        async with bank.lines.subscribe("all") as lines:
+            task_status.started()
+            assert sorted(await numbers(lines, publishers * rounds)) == sorted([*range(1, rounds + 1)] * publishers)
+
+    bank, rounds = accounts("embedded:"), 30
+    async with bank.app.open(), trio.open_nursery() as listening:
+        for _ in range(subscribers):
+            await listening.start(listen)
+        async with trio.open_nursery() as nursery:
+            for key in range(publishers):
+                nursery.start_soon(publish, str(key))
+        route = bank.app.route_
+        waiting = await route.running().entities.unsent_(route.registry.topic_outbox, (), publishers * rounds)
+        assert len(waiting) < publishers * rounds / 3
+
+
+async def test_a_relay_that_fails_between_the_batches_of_a_page_repeats_no_message(autojump_clock):
+    async def write(*, updated=(), consumed=()):
+        outbox[:] = [each for each in outbox if each.id not in consumed]
+        return True
+
+    async def lose_the_partition(*, updated=(), consumed=()):
+        return bool(updated)
+
+    data = msgspec.msgpack.encode((b"a", bytes(60_000)))
+    outbox = [StoredMessage(bytes([number]), "", "", b"lines", "", data) for number in range(30)]
+    async with open_channels("embedded:", cluster="bank") as client:
+        store, delivered = client.stores.control, []
+        async with store.watch("apps/", after=(await store.status()).revision) as stream:
+            assert not await TopicRelay(client.stores)(outbox[:20], lose_the_partition)
+            assert await TopicRelay(client.stores)([*outbox], write)
+            with trio.move_on_after(1):
+                while True:
+                    for change in (await stream.receive()).changes:
+                        delivered += [id[0] for id, (key, _) in decode_batch("", change.item) if key == b"a"]
+    assert (delivered, outbox) == ([*range(30)], [])
+
+
 async def test_each_subscriber_gets_its_own_copy_and_a_cancelled_wait_loses_nothing(autojump_clock):
     bank = accounts("embedded:")
     async with bank.app.open(), bank.lines.subscribe("a") as one, bank.lines.subscribe("a") as other:
