@@ -121,7 +121,7 @@ class Client(ABC):
     ignores_connection: bool = False
     """Whether it stores a job at once, even if that has a `connection=`."""
     clock_offset: float = 0.0
-    """Seconds by which the store's clock was at least ahead of `wall_time`, when a request to an entity last read it."""
+    """A lower bound of the store's time minus `wall_time`, from the last poll of a request to an entity."""
 
     def __init__(self, registry: Registry, url: str) -> None:
         self.registry: Registry = registry

@@ -198,7 +198,7 @@ class Route:
         return await caller.run(client, f"{method}()", command)
 
     async def read(self, client: Client, caller: Caller, feature: str, command: Command[T], seconds: float = inf) -> T:
-        """Like `Caller.run`, for a command that changes nothing. If the app stops meanwhile, the next client runs it."""
+        """Like `Caller.run`, for a command that changes nothing. If the app stops, the next client runs it."""
         try:
             return await caller.run(client, feature, command, seconds)
         except (SystemStopped, StoreClosed):

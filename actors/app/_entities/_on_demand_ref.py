@@ -61,7 +61,7 @@ M = TypeVar("M")
 T = TypeVar("T")
 
 MAX_REPEATS: Final = 4
-"""How often a request is stored again: for each of the three owners that a fatal request can stop, and for the clock."""
+"""How often a request is stored again: for the three owners that a fatal request can stop, and for a wrong clock."""
 
 # All in seconds.
 MIN_POLL: Final = 0.002

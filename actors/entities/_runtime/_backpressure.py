@@ -1,7 +1,7 @@
 """Make the turns that publish to a topic wait while this process's relay is behind.
 
-Design: A relay needs two commits for each page, and one write for each of its batches. Every such step waits for a group
-of turns, which can add several pages. So under full load, the outbox would grow however large the pages were.
+Design: A relay needs two commits for each page, and one write for each of its batches. Every such step waits for a
+group of turns, which can add several pages. So under full load, the outbox would grow however large the pages were.
 
 Other hosts, or an outage, can keep the relay behind. After each `MAX_HOLD`, turns therefore run freely for as long.
 """

@@ -86,9 +86,11 @@ def test_a_frozen_server_delays_no_caller_and_applies_nothing_afterward(server, 
 
 @pytest.mark.parametrize("call", CALLERS.values(), ids=CALLERS)
 def test_a_server_that_never_answers_a_login_delays_no_caller(call):
-    with socket.create_server(("127.0.0.1", 0)) as silent:
-        with patient(f"postgresql://tenure@127.0.0.1:{silent.getsockname()[1]}/shop") as bank:
-            assert_times_out(call, bank)
+    with (
+        socket.create_server(("127.0.0.1", 0)) as silent,
+        patient(f"postgresql://tenure@127.0.0.1:{silent.getsockname()[1]}/shop") as bank,
+    ):
+        assert_times_out(call, bank)
 
 
 def test_a_name_lookup_that_hangs_delays_no_caller(monkeypatch):

@@ -12,6 +12,7 @@ from tests._subprocess import ROOT, Child, environment
 
 pytestmark = pytest.mark.system
 
+PROGRAM = "tests.actors.app.fatal_requests"
 FIRST_RELEASE = "6c548342"
 EXPECTED = "OwnersLost 1 1 1 1 2 | 2 1 1 1\n"
 
@@ -24,9 +25,7 @@ def outcomes(url, tmp_path, how, hosts, caller=ROOT):
     with ExitStack() as stack:
 
         def start(argument, code):
-            return stack.enter_context(
-                Child("-m", "tests.actors.app.fatal_requests", argument, env=variables, cwd=code)
-            )
+            return stack.enter_context(Child("-m", PROGRAM, argument, env=variables, cwd=code))
 
         def has_ended():
             for number, host in enumerate(running):
