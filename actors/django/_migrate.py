@@ -29,7 +29,7 @@ def create_tables(*, using: str, verbosity: int = 1, stdout: Any = None, **_: ob
     if is_testing() or (url := store_of(using)) is None:
         return
     is_default = using == DEFAULT_DB_ALIAS or is_same_database(using, DEFAULT_DB_ALIAS)
-    urls = {url, store_of(DEFAULT_DB_ALIAS)} if is_default else {url}
+    urls = {url, store_of(DEFAULT_DB_ALIAS) if is_default else url}
     known = [each.app for each in (*configured_apps().values(), *module_apps())]
     users: list[App] = [app for app in [*APPS.values()] if app.route_.settings.default_store() in urls]
     # Without `TASKS`, the app is in a module that may not have been imported.

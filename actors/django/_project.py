@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import sys
 import threading
-from collections.abc import Iterable
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from weakref import WeakKeyDictionary
@@ -53,7 +52,7 @@ class Binding(NamedTuple):
 def bind(alias: str, params: Mapping[str, Any]) -> Binding:
     """Import the app of an entry of `TASKS`, and register its queues once. Raises `ImproperlyConfigured`."""
     entry, queues, options = f"TASKS[{alias!r}]", params.get("QUEUES", ["default"]), params.get("OPTIONS", {})
-    if isinstance(queues, str) or not isinstance(queues, Iterable):
+    if isinstance(queues, str) or not hasattr(queues, "__iter__"):
         raise ImproperlyConfigured(f"QUEUES of {entry} must list the queues, as in ['default'] (got {queues!r})")
     _check_keys(f"OPTIONS of {entry}", options, ("app", "queues"))
     by_queue = options.get("queues", {})

@@ -28,9 +28,7 @@ if TYPE_CHECKING:
     from ._pool import ConnectionPool
     from ._url import PostgresUrl
 
-LOST_ROW_ADVICE: Final = (
-    "restore the database from a backup, or run `tenure migrate URL` if all tables are empty"
-)
+LOST_ROW_ADVICE: Final = "restore the database from a backup, or run `tenure migrate URL` if all tables are empty"
 
 _INDEX: Final = r"CREATE (?:UNIQUE )?INDEX (\w+)[^;]*;"
 _PRIMARY_KEY: Final = r"TABLE (\w+) (?=\()[^;]*?[(,]\s*(?:(\w+) [^,(;]*)?PRIMARY KEY( \(.*?\)(?: WITH \(.*?\))?)?"
