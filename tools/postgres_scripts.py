@@ -28,7 +28,7 @@ STORE_ID: Final = "<random store ID>"
 """A syntax error on purpose: two stores that were created from the file would have the same ID."""
 
 _SCRIPT: Final = re.compile(r"^DO (\$\w+\$) .*?END \1;\n", re.MULTILINE | re.DOTALL)
-_STORE_ID: Final = re.compile(r"(INSERT INTO tenure_entity_meta VALUES \(\d+, )'[0-9a-f]+'")
+_STORE_ID: Final = re.compile(r"(INSERT INTO tenure_entity_meta VALUES \(\d+, )'any-[0-9a-f]+'")
 
 
 def split(output: str) -> dict[str, str]:

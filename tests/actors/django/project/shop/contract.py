@@ -159,7 +159,7 @@ class Contract(TestCase):
 
     def test_invalid_settings_are_named(self):
         for params, text in (
-            ({"QUEUES": []}, "must list the queues"),
+            ({"QUEUES": "default"}, "must list the queues"),
             ({"QUEUES": ["a b"]}, "Invalid job name"),
             ({"OPTIONS": {"url": ""}}, "keys from"),
             ({"OPTIONS": {"app": "shop.missing.app"}}, "Cannot import"),
