@@ -21,7 +21,7 @@ def test_the_files_are_the_output_of_migrate_except_for_the_store_id(folder, cap
     assert tenure(["migrate", "--sql"]) == 0
     _comment, _, printed = capsys.readouterr().out.partition("\n")
     before, after = "".join((folder / name).read_text() for name in NAMES).split(STORE_ID)
-    assert re.fullmatch("'[0-9a-f]{16}'", printed.removeprefix(before).removesuffix(after))
+    assert re.fullmatch("'any-[0-9a-f]{16}'", printed.removeprefix(before).removesuffix(after))
 
 
 def test_each_file_has_the_script_that_its_name_says(folder):
