@@ -101,7 +101,7 @@ DECLARE
     missing name[]; command text; path text := current_setting('search_path');
     timeout text := current_setting('lock_timeout');
 BEGIN IF ARRAY(SELECT format FROM tenure_job_meta) = '{1}' THEN
-missing := ARRAY(SELECT name FROM unnest('{tenure_job_meta_pkey,tenure_job_queues_pkey,tenure_job_queues_by_id,tenure_job_counts_pkey,tenure_job_workers_pkey,tenure_jobs_pkey,tenure_jobs_by_queue,tenure_jobs_by_time,tenure_jobs_failed,tenure_jobs_delayed,tenure_jobs_kept,tenure_jobs_by_message,tenure_jobs_by_unique_key,tenure_jobs_by_lock_key,tenure_job_lock_timeout,tenure_job_next_holder_42b87a33,tenure_job_note_skipped_13446965,tenure_job_place_0d39f01e,tenure_job_insert_65016408,tenure_job_all_or_none_dd14b99d,tenure_job_admit_889ddf3d,tenure_job_first_full_56df1b84,tenure_job_declare_e274f893,tenure_job_configure_526ee15a,tenure_job_apps_9843af38,tenure_job_now_3372911f,tenure_job_queue_ids_3a6a0a96,tenure_job_queues_4b56224f,tenure_job_delete_queue_cc4b20cd,tenure_job_get_b135b3b2,tenure_job_queue_of_failed_6f2fe738,tenure_job_page_274d2bcb,tenure_job_retry_6f7bb907,tenure_job_discard_b57261a8,tenure_job_clean_up_cdff9c5a,tenure_job_copy_327a9014,tenure_job_hold_stored_64a92340,tenure_job_held_7d9bd0fb,tenure_job_release_held_2e0c62b3,tenure_job_drop_held_f24841d5,tenure_job_find_dad5f525,tenure_job_newest_09b14301,tenure_job_cancel_2660d5ca,tenure_job_cancelled_a5433afc,tenure_job_has_room_08563e1c,tenure_job_pause_4efcb6b6,tenure_job_overview_00063dbe,tenure_job_reserve_0e17e4f8,tenure_job_enqueue_lines_1c0a842f,tenure_job_enqueue_dcdab883,tenure_job_count_running_48b3b9b2,tenure_job_join_d28881e4,tenure_job_exchange_30e69d35,tenure_job_survey_0a871b8e,tenure_job_beat_b91fab1f,tenure_job_leave_14f5280c}'::name[]) name, (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_job_meta')) store (schema)
+missing := ARRAY(SELECT name FROM unnest('{tenure_job_meta_pkey,tenure_job_queues_pkey,tenure_job_queues_by_id,tenure_job_counts_pkey,tenure_job_workers_pkey,tenure_jobs_pkey,tenure_jobs_by_queue,tenure_jobs_by_time,tenure_jobs_failed,tenure_jobs_delayed,tenure_jobs_kept,tenure_jobs_by_message,tenure_jobs_by_unique_key,tenure_jobs_by_lock_key,tenure_job_lock_timeout,tenure_job_next_holder_42b87a33,tenure_job_note_skipped_13446965,tenure_job_place_0d39f01e,tenure_job_insert_65016408,tenure_job_all_or_none_dd14b99d,tenure_job_admit_889ddf3d,tenure_job_first_full_56df1b84,tenure_job_declare_e274f893,tenure_job_configure_526ee15a,tenure_job_apps_9843af38,tenure_job_now_3372911f,tenure_job_queue_ids_3a6a0a96,tenure_job_queues_4b56224f,tenure_job_delete_queue_cc4b20cd,tenure_job_get_b135b3b2,tenure_job_queue_of_failed_6f2fe738,tenure_job_page_274d2bcb,tenure_job_retry_6f7bb907,tenure_job_discard_b57261a8,tenure_job_clean_up_cdff9c5a,tenure_job_copy_327a9014,tenure_job_copy_finished_826b19ad,tenure_job_hold_stored_64a92340,tenure_job_held_7d9bd0fb,tenure_job_release_held_2e0c62b3,tenure_job_drop_held_f24841d5,tenure_job_find_7df74115,tenure_job_newest_1a64b20f,tenure_job_cancel_2660d5ca,tenure_job_cancelled_a5433afc,tenure_job_has_room_08563e1c,tenure_job_pause_4efcb6b6,tenure_job_overview_00063dbe,tenure_job_reserve_0e17e4f8,tenure_job_enqueue_lines_1c0a842f,tenure_job_enqueue_dcdab883,tenure_job_count_running_48b3b9b2,tenure_job_join_d28881e4,tenure_job_exchange_ae175177,tenure_job_survey_0a871b8e,tenure_job_beat_b91fab1f,tenure_job_leave_14f5280c}'::name[]) name, (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_job_meta')) store (schema)
     WHERE coalesce((SELECT indisvalid FROM pg_index JOIN pg_class c ON c.oid = indexrelid
             WHERE relname = name AND relnamespace = schema),
         EXISTS (SELECT FROM pg_proc WHERE proname = name AND pronamespace = schema LIMIT 1 OFFSET 0)
@@ -1048,6 +1048,37 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
+IF 'tenure_job_copy_finished_826b19ad' = ANY (missing) THEN
+CREATE PROCEDURE tenure_job_copy_finished_826b19ad(INOUT reply bytea, app_ text, ids text[], queues text[], states bigint[], times float8[], enqueue_times float8[], scheduled_times float8[],
+    ranks bigint[], failure_counts bigint[], crash_counts bigint[], secrets text[], message_ids text[], records text[],
+    data bytea[], modules text[], header_texts text[], lock_keys text[], unique_keys text[], holders bigint[],
+    entities bytea[], start_times float8[], expiry_times float8[], cancellations bigint[], results bytea[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+DECLARE
+    settings text; clock float8 := date_part('epoch', clock_timestamp()); 
+BEGIN
+    IF NOT (current_setting('transaction_isolation') = 'read committed'
+        AND current_setting('synchronous_commit') <> 'off' AND current_setting('client_min_messages') <> 'error') THEN
+        COMMIT;
+        SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
+        PERFORM set_config('client_min_messages', 'warning', true),
+        set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true);
+    END IF;
+    settings := set_config('lock_timeout', lock_timeout::text, true);
+    settings := set_config('plan_cache_mode', 'force_generic_plan', true) || set_config('enable_seqscan', 'off', true) || set_config('enable_bitmapscan', 'off', true) || set_config('enable_sort', 'off', true) || set_config('enable_incremental_sort', 'off', true) || set_config('max_parallel_workers_per_gather', '0', true) || set_config('jit', 'off', true);
+    INSERT INTO tenure_jobs (app, id, state, started_at, expires_at, is_cancelled, result, queue, at, enqueued_at, scheduled_at, rank, failures, crashes, secret, message_id, attempts, arguments, module, headers, lock_key, unique_key, holds, entity)
+    SELECT app_, next.id, next.state, next.started_at, next.expires_at, next.is_cancelled = 1, next.result,
+            next.queue, next.at, next.enqueued_at, next.scheduled_at, next.rank, next.failures, next.crashes,
+            next.secret, nullif(next.message_id, ''), ARRAY(SELECT json_array_elements(next.attempts::json)),
+            next.arguments, nullif(next.module, ''), nullif(next.headers, ''), nullif(next.lock_key, ''), NULL, false, next.entity
+    FROM unnest(ids, queues, states, times, enqueue_times, scheduled_times, ranks, failure_counts,
+        crash_counts, secrets, message_ids, records, data, modules, header_texts, lock_keys, unique_keys, holders,
+        entities, start_times, expiry_times, cancellations, results)
+        next (id, queue, state, at, enqueued_at, scheduled_at, rank, failures, crashes, secret, message_id, attempts,
+            arguments, module, headers, lock_key, unique_key, holds, entity, started_at, expires_at, is_cancelled, result)
+    ON CONFLICT (app, id) DO NOTHING;
+    COMMIT;
+END $$;
+END IF;
 IF 'tenure_job_hold_stored_64a92340' = ANY (missing) THEN
 CREATE PROCEDURE tenure_job_hold_stored_64a92340(INOUT reply bytea, app_ text, queue_ text, most bigint, source_ text, token_ bigint, ttl float8, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
@@ -1179,8 +1210,8 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_find_dad5f525' = ANY (missing) THEN
-CREATE FUNCTION tenure_job_find_dad5f525(app_ text, id_ text, with_arguments boolean) RETURNS bytea LANGUAGE plpgsql
+IF 'tenure_job_find_7df74115' = ANY (missing) THEN
+CREATE FUNCTION tenure_job_find_7df74115(app_ text, id_ text, with_arguments boolean) RETURNS bytea LANGUAGE plpgsql
     STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 DECLARE clock float8 := date_part('epoch', clock_timestamp()); j tenure_jobs; worker text; holder text;
 BEGIN
@@ -1199,6 +1230,7 @@ BEGIN
             WHEN 8 THEN j.attempts[cardinality(j.attempts)]::text END, '{}'); holder := coalesce(CASE WHEN j.lock_key IS NOT NULL AND j.state < 6 AND NOT j.holds
             THEN (SELECT id FROM tenure_jobs WHERE app = app_ AND lock_key = j.lock_key AND lock_key IS NOT NULL AND (state < 6 OR holds) AND holds = true ORDER BY holds DESC, at, id LIMIT 1) END, '');
     RETURN float8send(clock) || float8send(coalesce(j.started_at, 'NaN')) || boolsend(j.is_cancelled)
+            || float8send(coalesce(j.expires_at, 'NaN'))
             || int8send(octet_length(worker)) || textsend(worker) || int8send(octet_length(holder)) || textsend(holder) || int8send(coalesce(octet_length(j.result), 0))
             || coalesce(j.result, '') || float8send(j.at) || float8send(j.enqueued_at) || float8send(j.scheduled_at) || int4send(j.failures)
             || int4send(j.crashes) || int2send((j.state)::smallint) || int2send(j.rank) || boolsend(j.holds)
@@ -1208,8 +1240,8 @@ BEGIN
             || int8send(octet_length(j.arguments)) || j.arguments;
 END $$;
 END IF;
-IF 'tenure_job_newest_09b14301' = ANY (missing) THEN
-CREATE FUNCTION tenure_job_newest_09b14301(app_ text, name_ text, states bigint[], causes bigint[], most bigint, after_time float8, after_at float8, after_id text,
+IF 'tenure_job_newest_1a64b20f' = ANY (missing) THEN
+CREATE FUNCTION tenure_job_newest_1a64b20f(app_ text, name_ text, states bigint[], causes bigint[], most bigint, after_time float8, after_at float8, after_id text,
     below_at float8, below_id text) RETURNS SETOF bytea LANGUAGE plpgsql
     STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 DECLARE clock float8 := date_part('epoch', clock_timestamp()); j tenure_jobs; worker text; holder text; queue_ text; one bigint; rank_ integer; due float8; job tid; jobs tid[] := '{}';
@@ -1262,6 +1294,7 @@ BEGIN
             WHEN 8 THEN j.attempts[cardinality(j.attempts)]::text END, '{}'); holder := coalesce(CASE WHEN j.lock_key IS NOT NULL AND j.state < 6 AND NOT j.holds
             THEN (SELECT id FROM tenure_jobs WHERE app = app_ AND lock_key = j.lock_key AND lock_key IS NOT NULL AND (state < 6 OR holds) AND holds = true ORDER BY holds DESC, at, id LIMIT 1) END, '');
         RETURN NEXT float8send(clock) || float8send(coalesce(j.started_at, 'NaN')) || boolsend(j.is_cancelled)
+            || float8send(coalesce(j.expires_at, 'NaN'))
             || int8send(octet_length(worker)) || textsend(worker) || int8send(octet_length(holder)) || textsend(holder) || int8send(coalesce(octet_length(j.result), 0))
             || coalesce(j.result, '') || float8send(j.at) || float8send(j.enqueued_at) || float8send(j.scheduled_at) || int4send(j.failures)
             || int4send(j.crashes) || int2send((j.state)::smallint) || int2send(j.rank) || boolsend(j.holds)
@@ -1810,8 +1843,8 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_exchange_30e69d35' = ANY (missing) THEN
-CREATE PROCEDURE tenure_job_exchange_30e69d35(INOUT reply bytea, app_ text, me bigint, epoch_ bigint, ids text[], tokens bigint[],
+IF 'tenure_job_exchange_ae175177' = ANY (missing) THEN
+CREATE PROCEDURE tenure_job_exchange_ae175177(INOUT reply bytea, app_ text, me bigint, epoch_ bigint, ids text[], tokens bigint[], successes text[],
     other_ids text[], other_tokens bigint[], other_delays float8[], other_failures text[], other_results bytea[],
     other_keeps float8[], other_keys text[],
     queues text[], states bigint[], rooms bigint[], limits bigint[],
@@ -1899,7 +1932,7 @@ BEGIN
             FROM unnest(reported) wanted (id), LATERAL (
                 SELECT queue, string_to_array(encode(entity, 'escape'), ' ') AS parts,
                     CASE WHEN state < 7 THEN 9 ELSE state END AS state,
-                    coalesce(CASE WHEN state = 7 THEN attempts[cardinality(attempts)]::text END, '{}')
+                    coalesce(CASE WHEN state = 7 THEN attempts[cardinality(attempts)]::text WHEN state = 8 THEN successes[array_position(ids, wanted.id)] END, '{}')
                         AS attempt,
                     coalesce(CASE WHEN state = 8 THEN result END, '') AS result
                 FROM tenure_jobs WHERE app = app_ AND id = wanted.id AND is_held_failed IS NOT TRUE LIMIT 1
@@ -2233,7 +2266,7 @@ END IF;
 FOR command IN
     WITH copies (object, owner, acl) AS (
         SELECT object, proowner, CASE WHEN is_routine THEN coalesce(proacl, acldefault('f', proowner)) END
-        FROM (SELECT proowner, proacl FROM pg_proc WHERE proname = ANY (ARRAY['tenure_job_lock_timeout', 'tenure_job_next_holder_42b87a33', 'tenure_job_note_skipped_13446965', 'tenure_job_place_0d39f01e', 'tenure_job_insert_65016408', 'tenure_job_all_or_none_dd14b99d', 'tenure_job_admit_889ddf3d', 'tenure_job_first_full_56df1b84', 'tenure_job_declare_e274f893', 'tenure_job_configure_526ee15a', 'tenure_job_apps_9843af38', 'tenure_job_now_3372911f', 'tenure_job_queue_ids_3a6a0a96', 'tenure_job_queues_4b56224f', 'tenure_job_delete_queue_cc4b20cd', 'tenure_job_get_b135b3b2', 'tenure_job_queue_of_failed_6f2fe738', 'tenure_job_page_274d2bcb', 'tenure_job_retry_6f7bb907', 'tenure_job_discard_b57261a8', 'tenure_job_clean_up_cdff9c5a', 'tenure_job_copy_327a9014', 'tenure_job_hold_stored_64a92340', 'tenure_job_held_7d9bd0fb', 'tenure_job_release_held_2e0c62b3', 'tenure_job_drop_held_f24841d5', 'tenure_job_find_dad5f525', 'tenure_job_newest_09b14301', 'tenure_job_cancel_2660d5ca', 'tenure_job_cancelled_a5433afc', 'tenure_job_has_room_08563e1c', 'tenure_job_pause_4efcb6b6', 'tenure_job_overview_00063dbe', 'tenure_job_reserve_0e17e4f8', 'tenure_job_enqueue_lines_1c0a842f', 'tenure_job_enqueue_dcdab883', 'tenure_job_count_running_48b3b9b2', 'tenure_job_join_d28881e4', 'tenure_job_exchange_30e69d35', 'tenure_job_survey_0a871b8e', 'tenure_job_beat_b91fab1f', 'tenure_job_leave_14f5280c', 'tenure_confirm_1']::name[])
+        FROM (SELECT proowner, proacl FROM pg_proc WHERE proname = ANY (ARRAY['tenure_job_lock_timeout', 'tenure_job_next_holder_42b87a33', 'tenure_job_note_skipped_13446965', 'tenure_job_place_0d39f01e', 'tenure_job_insert_65016408', 'tenure_job_all_or_none_dd14b99d', 'tenure_job_admit_889ddf3d', 'tenure_job_first_full_56df1b84', 'tenure_job_declare_e274f893', 'tenure_job_configure_526ee15a', 'tenure_job_apps_9843af38', 'tenure_job_now_3372911f', 'tenure_job_queue_ids_3a6a0a96', 'tenure_job_queues_4b56224f', 'tenure_job_delete_queue_cc4b20cd', 'tenure_job_get_b135b3b2', 'tenure_job_queue_of_failed_6f2fe738', 'tenure_job_page_274d2bcb', 'tenure_job_retry_6f7bb907', 'tenure_job_discard_b57261a8', 'tenure_job_clean_up_cdff9c5a', 'tenure_job_copy_327a9014', 'tenure_job_copy_finished_826b19ad', 'tenure_job_hold_stored_64a92340', 'tenure_job_held_7d9bd0fb', 'tenure_job_release_held_2e0c62b3', 'tenure_job_drop_held_f24841d5', 'tenure_job_find_7df74115', 'tenure_job_newest_1a64b20f', 'tenure_job_cancel_2660d5ca', 'tenure_job_cancelled_a5433afc', 'tenure_job_has_room_08563e1c', 'tenure_job_pause_4efcb6b6', 'tenure_job_overview_00063dbe', 'tenure_job_reserve_0e17e4f8', 'tenure_job_enqueue_lines_1c0a842f', 'tenure_job_enqueue_dcdab883', 'tenure_job_count_running_48b3b9b2', 'tenure_job_join_d28881e4', 'tenure_job_exchange_ae175177', 'tenure_job_survey_0a871b8e', 'tenure_job_beat_b91fab1f', 'tenure_job_leave_14f5280c', 'tenure_confirm_1']::name[])
             AND proname <> ALL (missing) AND pronamespace = (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_job_meta')) ORDER BY oid LIMIT 1) model,
             (SELECT 'ROUTINE ' || oid::regprocedure, true FROM pg_proc
             WHERE proname = ANY (missing) AND pronamespace = (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_job_meta'))

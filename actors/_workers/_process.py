@@ -43,10 +43,12 @@ class Attempt(Struct, eq=False):
     is_on_loop: bool = False
     """Whether its task awaits the handler, so that a cancellation reaches that."""
     result: bytes = b""
-    """What the handler has returned, if its job keeps that."""
+    """What the handler has returned, if its job keeps that or `is_awaited`."""
     stack: Callable[[], tuple[str, ...]] | None = None
     """Returns the handler's stack, if that is neither in its task nor in its thread."""
     # The rest is for the jobs of an app. Times are those of `time.monotonic`, like that of a signal.
+    is_awaited: bool = False
+    """Whether an entity gets the `JobEnded` of its job."""
     started_at: float = inf
     failed_at: float = inf
     signalled_at: float = -inf

@@ -143,6 +143,7 @@ class JobTester:
 
     def _attempt(self, job: ClaimedJob, raises: bool) -> None:
         definition, attempt = self._registry.jobs[job.queue.removeprefix(CRON_PREFIX)], Attempt()
+        attempt.is_awaited = bool(job.entity)
         described = job.id, job.failures, job.scheduled_at
         try:
             call = prepare(definition, *described, arguments_of, job.arguments, job.headers, attempt)

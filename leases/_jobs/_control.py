@@ -94,6 +94,8 @@ class JobDetails(Struct, frozen=True, kw_only=True):
     """As in its last `Settlement`. Listings omit that of a succeeded job."""
     holder: str
     """The id of another job that holds its lock key."""
+    expires_at: float | None = None
+    """When it expires, if it was cancelled or keeps its result."""
 
     @property
     def is_delayed(self) -> bool:

@@ -17,6 +17,7 @@ Rejected:
 from __future__ import annotations
 
 import json
+from base64 import b64decode, b64encode
 from typing import Final, NamedTuple
 
 import msgspec
@@ -64,6 +65,13 @@ class JobEnd(NamedTuple):
     state: State
     error: str
     result: bytes
+    unkept_result: bytes
+    """The result of a job that does not keep it, so that only this message has it."""
+
+
+def success_json(unkept_result: bytes) -> str:
+    """Return the `attempt` of a success. Release 0.3.0 ignores a result here, so its entities do not store it."""
+    return json.dumps({"result": b64encode(unkept_result).decode()} if unkept_result else {})
 
 
 def encode_end(id: str, queue: str, state: int, attempt: str, result: bytes) -> bytes:
@@ -75,5 +83,6 @@ def encode_end(id: str, queue: str, state: int, attempt: str, result: bytes) -> 
 def decode_end(data: bytes) -> JobEnd:
     """Reverse `encode_end`. Raises `ValueError`."""
     id, queue, state, attempt, result = msgspec.msgpack.decode(data, type=tuple[bytes, bytes, State, bytes, bytes])
-    error = json.loads(attempt).get("error", "")
-    return JobEnd(id.decode("unicode_escape"), queue.decode("unicode_escape"), state, error, result)
+    record = json.loads(attempt)
+    error, unkept_result = record.get("error", ""), b64decode(record.get("result", ""))
+    return JobEnd(id.decode("unicode_escape"), queue.decode("unicode_escape"), state, error, result, unkept_result)

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 
     from leases._store._protocol import CoordinationStore
 
-    from ._control import JobControl
+    from ._control import JobControl, JobDetails
     from ._ends import EndMessage
     from ._values import (
         Beat,
@@ -192,6 +192,10 @@ class JobStore(Protocol):
         A missing queue is created with `capacity`. A job whose id exists is skipped. One that is not `FAILED` becomes
         `SCHEDULED`, `READY` or `SUSPECT` according to its `at` and `crashes`.
         """
+        ...
+
+    async def restore_finished(self, jobs: Sequence[JobDetails]) -> None:
+        """Store copies of succeeded and cancelled jobs, whose queues exist. A job whose id exists is skipped."""
         ...
 
     async def hold(self, jobs: Sequence[StoredJob], capacity: int, source: str, token: int) -> None:

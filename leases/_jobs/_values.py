@@ -189,7 +189,7 @@ class Settlement(Struct, frozen=True, gc=False):
     failure: Failure | None = None
     """If present, it is counted in `failures` and recorded in `attempts`."""
     result: bytes = b""
-    """The result of a success that has `keep`. For a job that is "waiting", the reason that the worker declined it."""
+    """The result of a success, which only its entity gets unless it has `keep`. If "waiting", why it was declined."""
     keep: float | None = None
     """For a success, the seconds until the job expires. Until then it keeps its arguments and `result`."""
     unique_key: str = ""

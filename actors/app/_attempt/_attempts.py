@@ -130,7 +130,8 @@ def prepare(
 ) -> Call:  # fmt: skip
     """Return the call of an attempt, with its hooks and span. `headers` are those that were stored with the job.
 
-    `record` receives the result of a job that keeps it. Raises `UnknownFields` if this version cannot take the job.
+    `record` receives the result of a job that keeps it, or that `is_awaited`. Raises `UnknownFields` if this version
+    cannot take the job.
     """
     is_hooked, record.started_at = job.hooks.wrap_attempts, time.monotonic()
     check_handlers(record.started_at)
@@ -140,6 +141,8 @@ def prepare(
         function = partial(job.function, *args, **kwargs)
         if job.result is not None:
             function = partial(job.result.call, function, partial(setattr, record, "result"))
+        elif record.is_awaited and job.unkept_result is not None:
+            function = partial(job.unkept_result.observe, function, partial(setattr, record, "result"))
         if job.on_failure is not None:
             function = partial(
                 _call_or_announce, job, failures, record, function, partial(job.on_failure, *args, **kwargs)

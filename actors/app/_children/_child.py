@@ -203,9 +203,11 @@ def _interrupt(number: int, frame: FrameType | None) -> None:
         _State.interruption.raise_in(frame, attempt.__code__)
 
 
-def attempt(name: str, timeout: float | None, stored: StoredCall, logs: LogSettings | None) -> Reply | None:
+def attempt(
+    name: str, timeout: float | None, stored: StoredCall, logs: LogSettings | None, is_awaited: bool
+) -> Reply | None:
     """Run an attempt, and return None if it has succeeded without a result to keep. `logs` is None if unchanged."""
-    job, record, pid, _State.timeout = _State.jobs[name], Attempt(), os.getpid(), timeout
+    job, record, pid, _State.timeout = _State.jobs[name], Attempt(is_awaited=is_awaited), os.getpid(), timeout
     if logs is not None:
         _State.logs.adopt(logs)
     try:

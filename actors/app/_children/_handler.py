@@ -123,7 +123,7 @@ class ChildHandler(JobHandler[J]):
                 reply = _child.Reply(lacks=lacks)
             else:
                 pool.count_attempt(child)
-                reply = await timer.call(self.name, self._timeout, call, child.new_log_settings())
+                reply = await timer.call(self.name, self._timeout, call, child.new_log_settings(), attempt.is_awaited)
         except trio.BrokenResourceError as error:
             status = await child.worker.kill_and_wait()  # noqa: ASYNC120 (shielded)
             if child.was_killed_by_pool and not timer.has_killed and error.__cause__ is None:

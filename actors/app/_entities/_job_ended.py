@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, ClassVar, Literal, TypeVar, overload
 
+from actors._errors import InvalidSetting
 from actors.app._registry._definition import CRON_PREFIX
 from leases._jobs._ends import decode_end
 from leases._jobs._values import CRASH_TEXT, State
@@ -30,7 +31,7 @@ class JobEnded:
 
         app = App("shop", "embedded:")
 
-        @app.job(keep_result=60)
+        @app.job
         def charge(amount: int) -> str:
             return f"paid {amount}"
 
@@ -58,6 +59,8 @@ class JobEnded:
     """
 
     stored_name: ClassVar[str] = "tenure.JobEnded"
+    _unkept_result: ClassVar[bytes] = b""
+    """Set on an instance, but not a field, so that it is not stored with a message that an entity keeps or sends."""
 
     id: str
     """The id that `Entity.enqueue` returned."""
@@ -76,25 +79,39 @@ class JobEnded:
     def result(self, job: Job[..., Any], /) -> Any:
         """Return the value of a call of `job` that has succeeded. It is part of the message, so it never expires.
 
+        Without `keep_result`, the message has the value only if that matches the job's return annotation and is at
+        most 1 MB, and only in its handler: a copy in the state or in another message lacks it.
+
         Raises:
             ValueError: The message is about another job, or the value does not match the return annotation.
             LookupError: The job has not succeeded, or its worker kept no result.
-            InvalidSetting: The job has neither `keep_result` nor the annotation `-> None`.
+            InvalidSetting: The message lacks the value, and the job has no `keep_result`.
         """
         if job.name != self.name:
             raise ValueError(f"This JobEnded is about job {self.name}, not {job.name}. Check its name first.")
-        job.definition_.require_result()
+        definition, data = job.definition_, self.result_ or self._unkept_result
+        if definition.unkept_result is None:
+            definition.require_result()
         if self.state != "succeeded":
             raise LookupError(f"Job {self.name} {self.id} has no result, because its state is {self.state!r}")
-        return job.definition_.decode_result(self.id, self.result_)
+        if not data and definition.result is None and not definition.returns_none:
+            raise InvalidSetting(
+                f"This JobEnded lacks the result of job {self.name} {self.id}. The value did not match the return "
+                "annotation or was too large, an older release ran the job, or the message is a stored copy. Pass "
+                "keep_result= to the job's decorator, which fails a job whose result cannot be stored."
+            )
+        return definition.decode_result(self.id, data)
 
     @staticmethod
     def from_job_table_(data: bytes) -> JobEnded:
         """Read the message as the job table stores it."""
-        id, queue, state, error, result = decode_end(data)
+        id, queue, state, error, result, unkept_result = decode_end(data)
         name = queue.removeprefix(CRON_PREFIX)
         if state == State.FAILED:
             return JobEnded(id=id, name=name, state="failed", error=error or CRASH_TEXT)
-        return JobEnded(
+        message = JobEnded(
             id=id, name=name, state="cancelled" if state == State.CANCELLED else "succeeded", result_=result
         )
+        if unkept_result:
+            object.__setattr__(message, "_unkept_result", unkept_result)
+        return message

@@ -11,6 +11,8 @@ import inspect
 import re
 import sys
 import typing
+from contextlib import suppress
+from functools import cached_property
 from inspect import isawaitable
 from types import GenericAlias
 from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias, final
@@ -131,6 +133,16 @@ class JobDefinition:
     def _result_codec(self) -> ResultCodec:
         is_valid = is_number(self.keep_result, 0, MAX_DELAY) and self.keep_result != 0
         self._require(is_valid, "keep_result", "a positive timedelta or number of seconds, up to 100 years")
+        return self._annotated_codec()
+
+    @cached_property
+    def unkept_result(self) -> ResultCodec | None:
+        """The codec for the result in a `JobEnded` without `keep_result`, if the return annotation allows one."""
+        with suppress(Exception):  # Nothing else needs this annotation, so it may be anything.
+            return None if self.returns_none else self._annotated_codec()
+        return None
+
+    def _annotated_codec(self) -> ResultCodec:
         annotation = _signature(self.function).return_annotation
         if annotation is inspect.Signature.empty:
             raise InvalidSetting(f"Job {self.name} has keep_result, so it needs a return annotation, as in `-> str`")
@@ -150,13 +162,13 @@ class JobDefinition:
         """Return the value of a call that has succeeded. Raises `LookupError` and `ValueError`."""
         if self.returns_none:
             return None
-        if self.result is None or not data:
+        if (result := self.result or self.unkept_result) is None or not data:
             raise LookupError(
                 f"Job {self.name} {id} has succeeded without a result. Its worker ran code without keep_result, or a "
                 "hook suppressed its error."
             )
         try:
-            return self.result.codec.decode(data)
+            return result.codec.decode(data)
         except ValueError as error:
             raise ValueError(f"The result of job {self.name} {id} does not match its type: {error}") from None
 
@@ -377,6 +389,19 @@ class ResultCodec:
 
     async def _await(self, result: Awaitable[object], keep: Callable[[bytes], None]) -> None:
         keep(self._encode(await result))
+
+    def observe(self, function: Callable[[], object], keep: Callable[[bytes], None]) -> object:
+        """Like `call`, but return the result, and omit one that cannot be serialized instead of failing the job."""
+
+        def offer(result: object) -> object:
+            with suppress(ValueError):
+                keep(self.codec.encode(result))
+            return result
+
+        async def await_and_offer(result: Awaitable[object]) -> object:
+            return offer(await result)
+
+        return await_and_offer(result) if isawaitable(result := function()) else offer(result)
 
     def _encode(self, result: object) -> bytes:
         try:

@@ -153,7 +153,7 @@ class JobWorker(AttemptWorker[Claim]):
 
     async def _process(self, run: WorkerRun, claim: Claim, now: float) -> None:
         """Run a job if it has to run, and settle it on every way out."""
-        job, fetcher, attempt, is_settled = claim.job, self._fetcher, Attempt(), False
+        job, fetcher, attempt, is_settled = claim.job, self._fetcher, Attempt(is_awaited=bool(claim.job.entity)), False
         key = self._stores.cluster, job.id
         try:
             while not fetcher.may_start(now) and fetcher.owns(claim):

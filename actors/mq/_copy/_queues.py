@@ -30,6 +30,7 @@ from leases._jobs._protocol import open_job_store
 from leases._jobs._values import UNFINISHED, WORKER_TTL, QueueDeclaration, State
 from lifecycle._util._struct import Struct, replace
 
+from ._finished import copy_finished, end_cancelled
 from ._source import POLL_INTERVAL, CopyFailed
 
 if TYPE_CHECKING:
@@ -120,11 +121,18 @@ async def list_queues(store: CoordinationStore, app: str | None, name: str | Non
 
 
 async def read_queues(queues: Sequence[SourceQueue], report: Callable[[str], None]) -> None:
-    """Compute the checksums. Raises CopyFailed if a worker is running, or if a queue is itself an unfinished copy."""
+    """End the cancelled jobs of dead workers, and compute the checksums.
+
+    Raises CopyFailed if a worker is running, or if a queue is itself an unfinished copy.
+    """
     await _check_stopped(queues, report)
     for queue in queues:
         if await queue.table.held(_part(*queue.name, 0)):
             raise CopyFailed(f"{queue.label} is an unfinished copy; first repeat the command that was copying it")
+    ended = [await end_cancelled(queue.table, queue.record.name, report) for queue in queues if queue.record.running]
+    for queue in queues:
+        if any(ended):
+            queue.record = next(iter(await queue.table.queues(queue.record.name)), queue.record)
         queue.checksum = await queue.read()
 
 
@@ -199,7 +207,7 @@ class QueueCopy:
             )
 
     async def fill(self) -> None:
-        """Replace the held rows of an earlier run with the source's jobs, and read them back."""
+        """Replace the held rows of an earlier run with the source's jobs, read them back, and add finished ones."""
         record, numbers, part, size = self.source.record, count(), list["StoredJob"](), 0
         self._token = await self._mark(is_verified=False)
         await self._drop_parts(self._token)
@@ -223,6 +231,7 @@ class QueueCopy:
 
         self.source.check_unchanged(await self.source.read(hold))
         await self._verify(current, part)
+        await copy_finished(self.source.table, self._table, self._name)
 
     async def publish(self) -> None:
         """Record that the copy is verified, and release its jobs, or those that an earlier run has left."""

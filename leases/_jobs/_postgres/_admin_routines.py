@@ -346,16 +346,30 @@ _COPIED: Final = (
     "headers, lock_key, unique_key, holds, entity"
 )
 
+# The parameters for `job_columns`, their names, and their names in one row.
+_JOB_PARAMETERS: Final = """\
+ids text[], queues text[], states bigint[], times float8[], enqueue_times float8[], scheduled_times float8[],
+    ranks bigint[], failure_counts bigint[], crash_counts bigint[], secrets text[], message_ids text[], records text[],
+    data bytea[], modules text[], header_texts text[], lock_keys text[], unique_keys text[], holders bigint[],
+    entities bytea[]"""
+_JOB_ARRAYS: Final = """ids, queues, states, times, enqueue_times, scheduled_times, ranks, failure_counts,
+        crash_counts, secrets, message_ids, records, data, modules, header_texts, lock_keys, unique_keys, holders,
+        entities"""
+_JOB_FIELDS: Final = """\
+id, queue, state, at, enqueued_at, scheduled_at, rank, failures, crashes, secret, message_id, attempts,
+            arguments, module, headers, lock_key, unique_key, holds, entity"""
+_COPIED_VALUES: Final = """\
+next.queue, next.at, next.enqueued_at, next.scheduled_at, next.rank, next.failures, next.crashes,
+            next.secret, nullif(next.message_id, ''), ARRAY(SELECT json_array_elements(next.attempts::json)),
+            next.arguments, nullif(next.module, ''), nullif(next.headers, ''), nullif(next.lock_key, '')"""
+
 _IS_STALE: Final = "j.source = source_ AND j.token < token_"
 
 # Without a `source_` it restores the jobs, and otherwise it holds them. It returns the number of rows written. It
 # always makes a write, because a job that it finds may be from a commit that no standby has confirmed.
 COPY: Final = procedure(
     "copy",
-    """ids text[], queues text[], states bigint[], times float8[], enqueue_times float8[], scheduled_times float8[],
-    ranks bigint[], failure_counts bigint[], crash_counts bigint[], secrets text[], message_ids text[], records text[],
-    data bytea[], modules text[], header_texts text[], lock_keys text[], unique_keys text[], holders bigint[],
-    entities bytea[], capacity_ bigint, source_ text, token_ bigint""",
+    f"{_JOB_PARAMETERS}, capacity_ bigint, source_ text, token_ bigint",
     f"queue_ text; next record; n bigint := 0; has_key boolean; {KEY_VARIABLES}",
     f"""
     FOREACH queue_ IN ARRAY queues LOOP
@@ -365,11 +379,8 @@ COPY: Final = procedure(
     IF keys <> '{{}}' THEN
         {LOCK_KEYS}
     END IF;
-    FOR next IN SELECT * FROM unnest(ids, queues, states, times, enqueue_times, scheduled_times, ranks, failure_counts,
-        crash_counts, secrets, message_ids, records, data, modules, header_texts, lock_keys, unique_keys, holders,
-        entities)
-        job (id, queue, state, at, enqueued_at, scheduled_at, rank, failures, crashes, secret, message_id, attempts,
-            arguments, module, headers, lock_key, unique_key, holds, entity)
+    FOR next IN SELECT * FROM unnest({_JOB_ARRAYS})
+        job ({_JOB_FIELDS})
     LOOP
         has_key := next.holds = 1 AND next.lock_key <> '' AND next.state <> {FAILED}
             AND coalesce({holder_of("next.lock_key")}, next.id) = next.id;
@@ -378,9 +389,7 @@ COPY: Final = procedure(
             CASE WHEN source_ IS NOT NULL THEN {HELD} WHEN next.state = {FAILED} THEN {FAILED}
                 ELSE {waiting_state("next.at", "next.crashes", "next.lock_key <> '' AND NOT has_key")} END,
             source_, token_, CASE WHEN source_ IS NOT NULL THEN next.state = {FAILED} END,
-            next.queue, next.at, next.enqueued_at, next.scheduled_at, next.rank, next.failures, next.crashes,
-            next.secret, nullif(next.message_id, ''), ARRAY(SELECT json_array_elements(next.attempts::json)),
-            next.arguments, nullif(next.module, ''), nullif(next.headers, ''), nullif(next.lock_key, ''),
+            {_COPIED_VALUES},
             NULL, has_key, next.entity)
         ON CONFLICT (app, id) DO UPDATE
         SET (state, source, token, is_held_failed, {_COPIED}) = (excluded.state, excluded.source, excluded.token,
@@ -403,6 +412,19 @@ COPY: Final = procedure(
     {DISCARD_FLOORS}
     {PASS_ON}
     reply := int8send(n);""",
+)
+
+COPY_FINISHED: Final = procedure(
+    "copy_finished",
+    f"{_JOB_PARAMETERS}, start_times float8[], expiry_times float8[], cancellations bigint[], results bytea[]",
+    "",
+    f"""
+    INSERT INTO tenure_jobs (app, id, state, started_at, expires_at, is_cancelled, result, {_COPIED})
+    SELECT app_, next.id, next.state, next.started_at, next.expires_at, next.is_cancelled = 1, next.result,
+            {_COPIED_VALUES}, NULL, false, next.entity
+    FROM unnest({_JOB_ARRAYS}, start_times, expiry_times, cancellations, results)
+        next ({_JOB_FIELDS}, started_at, expires_at, is_cancelled, result)
+    ON CONFLICT (app, id) DO NOTHING;""",
 )
 
 _IS_BEING_SERVED: Final = f"""ARRAY(SELECT id FROM tenure_job_workers WHERE app = app_ AND {IS_LIVE})

@@ -15,7 +15,7 @@ from .._control import JobDetails
 from .._values import MAX_ATTEMPT_RECORDS, AttemptRecord, State, StoredJob, WorkerRecord
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Iterable, Mapping, Sequence
     from typing import Any
 
     from psycopg.pq.abc import PGresult
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 _ATTEMPT_FIELDS: Final = tuple(msgspec.structs.asdict(AttemptRecord()))  # type: ignore[arg-type]  # pyright: ignore[reportArgumentType]
 _NUMBER: Final = Struct("!q")
 _JOB: Final = Struct("!dddiihh?")  # at, enqueued_at, scheduled_at, failures, crashes, state, rank, holds
-_DETAILS: Final = Struct("!dd?")  # the time, started_at, is_cancelled
+_DETAILS: Final = Struct("!dd?d")  # the time, started_at, is_cancelled, expires_at
 
 
 def text(value: str) -> bytes:
@@ -52,9 +52,23 @@ def failure_json(failure: Failure) -> str:
     return json.dumps(msgspec.structs.asdict(failure))  # type: ignore[arg-type]  # pyright: ignore[reportArgumentType]
 
 
-def job_columns(jobs: Sequence[StoredJob]) -> list[bytes]:
-    """Encode whole jobs as one array for each column."""
-    attempts = [f"[{', '.join(map(failure_json, job.attempts[-MAX_ATTEMPT_RECORDS:]))}]" for job in jobs]
+def finished_columns(jobs: Sequence[JobDetails]) -> list[bytes]:
+    """Encode succeeded and cancelled jobs: their `job_columns`, and then how they ended."""
+    return [
+        *job_columns([each.job for each in jobs], {each.job.id: each.worker for each in jobs if each.worker}),
+        double_array([each.started_at for each in jobs]),
+        double_array([each.expires_at for each in jobs]),
+        bigint_array([each.is_cancelled for each in jobs]),
+        bytea_array([each.result or None for each in jobs]),
+    ]
+
+
+def job_columns(jobs: Sequence[StoredJob], succeeded_on: Mapping[str, str] = {}) -> list[bytes]:
+    """Encode whole jobs as one array for each column. `succeeded_on` has the workers of succeeded jobs, by id."""
+    attempts: list[str] = []
+    for job in jobs:
+        success = [json.dumps({"worker": succeeded_on[job.id]})] if job.id in succeeded_on else []
+        attempts.append(f"[{', '.join([*map(failure_json, job.attempts[-MAX_ATTEMPT_RECORDS:]), *success])}]")
     return [
         texts(job.id for job in jobs),
         texts(job.queue for job in jobs),
@@ -153,11 +167,13 @@ class Reader:
         return found
 
     def details(self) -> JobDetails:
-        (now, started_at, is_cancelled), last = self.fields(_DETAILS), json.loads(self.take(self.number()))
+        now, started_at, is_cancelled, expires_at = self.fields(_DETAILS)
+        last = json.loads(self.take(self.number()))
         return JobDetails(
             now=now,
             started_at=None if isnan(started_at) else started_at,
             is_cancelled=is_cancelled,
+            expires_at=None if isnan(expires_at) else expires_at,
             worker=last["worker"] if _is_success(last) else "",
             holder=self.text(),
             result=self.take(self.number()),

@@ -17,7 +17,7 @@ from .._values import HeldJob, Inserted, QueueRecord
 from . import _admin_routines
 from ._cleanup import Cleaner
 from ._control import COUNTING_TIME, RETRY_STEP, PostgresControl
-from ._encoding import Reader, job_columns, text, texts, unescape, workers_by_queue
+from ._encoding import Reader, finished_columns, job_columns, text, texts, unescape, workers_by_queue
 from ._floors import MIN_RANK
 from ._hints import NOTIFY, Hints
 from ._insert import (
@@ -40,6 +40,7 @@ if TYPE_CHECKING:
     from leases.postgres._pool import CallKind, ConnectionPool
     from leases.postgres._session import Session
 
+    from .._control import JobDetails
     from .._ends import EndMessage
     from .._protocol import OnStep, WorkerSession
     from .._values import Cleanup, NewJob, QueueDeclaration, State, StoredJob, WorkerDeclaration
@@ -326,6 +327,9 @@ class PostgresJobs:
         if count := (await self.write("restore", _admin_routines.COPY, *arguments, kind="bulk")).number():
             await self.announce_rescan()
         return count
+
+    async def restore_finished(self, jobs: Sequence[JobDetails]) -> None:
+        await self.write("restore", _admin_routines.COPY_FINISHED, *finished_columns(jobs), kind="bulk")
 
     async def hold(self, jobs: Sequence[StoredJob], capacity: int, source: str, token: int) -> None:
         arguments = *job_columns(jobs), bigint(capacity), text(source), bigint(token)

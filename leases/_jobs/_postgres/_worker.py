@@ -15,6 +15,7 @@ from leases.postgres._binary import bigint, bigint_array, boolean, bytea_array, 
 from leases.postgres._pool import MAX_CONNECTIONS
 from lifecycle._util._logs import get_logger
 
+from .._ends import success_json
 from .._values import WORKER_TTL, Beat, ClaimedJob, State, Survey
 from . import _floors, _worker_routines
 from ._control_routines import CANCELLED_CLAIMS
@@ -123,6 +124,8 @@ class PostgresWorker:
     async def exchange(
         self, epoch: int, settlements: Sequence[Settlement], wanted: Sequence[tuple[str, int]], suspect: str | None
     ) -> list[ClaimedJob] | None:
+        successes = [one for one in settlements if one.outcome == "succeeded" and one.keep is None]
+        has_results = any(one.result for one in successes)
         others = [one for one in settlements if one.outcome != "succeeded" or one.keep is not None]
         waiting = [one for one in others if one.outcome in ("waiting", "crashed")]
         if has_returned := any(not (one.delay > 0 or _failure(one)) for one in waiting):
@@ -142,7 +145,8 @@ class PostgresWorker:
             "exchange",
             _worker_routines.EXCHANGE,
             *(self._id, bigint(epoch)),
-            *_successes([one for one in settlements if one.outcome == "succeeded" and one.keep is None]),
+            *_claims(successes),
+            text_array([success_json(one.result) for one in successes]) if has_results else None,
             *_other_settlements(others),
             texts(queues),
             bigint_array([state for _, state, _, ranges in claims for _ in ranges]),
@@ -317,7 +321,7 @@ class PostgresWorker:
             await self._jobs.announce_rescan()
 
 
-def _successes(settlements: Sequence[Settlement]) -> Sequence[bytes | None]:
+def _claims(settlements: Sequence[Settlement]) -> Sequence[bytes | None]:
     if not settlements:
         return None, None
     return texts([one.id for one in settlements]), bigint_array([one.runs for one in settlements])
@@ -327,7 +331,7 @@ def _other_settlements(settlements: Sequence[Settlement]) -> Sequence[bytes | No
     if not settlements:
         return (None,) * 7
     return (
-        *_successes(settlements),
+        *_claims(settlements),
         double_array([None if one.outcome in ("failed", "succeeded") else max(one.delay, 0.0) for one in settlements]),
         text_array([_failure(one) for one in settlements]),
         bytea_array([one.result or None for one in settlements]),

@@ -175,7 +175,7 @@ def _settle(tx: JobTransaction, worker: WorkerDeclaration, settlement: Settlemen
         return
     pass_on(tx, [lock_key])
     if entity:
-        report_ends(tx, [rowid])
+        report_ends(tx, [rowid], settlement.result if settlement.keep is None else b"")
 
 
 def _claim(tx: JobTransaction, worker: WorkerDeclaration, queue: str, state: int, count: int) -> list[ClaimedJob]:

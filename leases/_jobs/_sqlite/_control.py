@@ -80,13 +80,13 @@ def _details(tx: JobTransaction, rowid: int, *, with_arguments: bool, with_resul
     """Return None if the job has expired, or has outlived its queue."""
     query = f"""
         SELECT (SELECT name FROM tenure_job_queues WHERE id = queue), worker, started_at, is_cancelled,
-            CASE WHEN ?2 OR state != {SUCCEEDED} THEN result END,
+            result_expires_at, CASE WHEN ?2 OR state != {SUCCEEDED} THEN result END,
             {JOB_COLUMNS if with_arguments else JOB_COLUMNS.replace("arguments", "x''")}
         FROM tenure_jobs WHERE rowid = ?1 AND (result_expires_at IS NULL OR result_expires_at > ?3)"""
     row = tx.connection.execute(query, (rowid, with_result, tx.now)).fetchone()
     if row is None or row[0] is None:
         return None
-    queue, worker, started_at, is_cancelled, result, *columns = row
+    queue, worker, started_at, is_cancelled, expires_at, result, *columns = row
     job = stored_job(queue, columns)
     return JobDetails(
         job=job,
@@ -96,6 +96,7 @@ def _details(tx: JobTransaction, rowid: int, *, with_arguments: bool, with_resul
         is_cancelled=bool(is_cancelled),
         result=result or b"",
         holder=holder_of(tx, job.lock_key) if job.lock_key and job.state < HELD and not job.holds else "",
+        expires_at=expires_at,
     )
 
 

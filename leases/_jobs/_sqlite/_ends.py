@@ -6,7 +6,7 @@ import json
 from hashlib import blake2b
 from typing import TYPE_CHECKING, Final
 
-from leases._jobs._ends import MESSAGE_TYPE, EndMessage, Recipient, encode_end
+from leases._jobs._ends import MESSAGE_TYPE, EndMessage, Recipient, encode_end, success_json
 
 from ._schema import CANCELLED, FAILED, SUCCEEDED
 
@@ -24,11 +24,11 @@ _INSERT: Final = f"""
     VALUES (?, ?, ?, ?, '{MESSAGE_TYPE}', 0, 0, '', ?, ?)"""
 
 
-def report_ends(tx: JobTransaction, rowids: Iterable[int]) -> None:
+def report_ends(tx: JobTransaction, rowids: Iterable[int], unkept_result: bytes = b"") -> None:
     """Tell the entities of those jobs that have one. A job that is unfinished is about to be deleted."""
     execute = tx.connection.execute
     for entity, id, queue, state, attempts, result in [row for each in rowids for row in execute(_JOB, (each,))]:
-        attempt = json.dumps([{}, *json.loads(attempts)][-1]) if state == FAILED else "{}"
+        attempt = json.dumps([{}, *json.loads(attempts)][-1]) if state == FAILED else success_json(unkept_result)
         data = encode_end(id, queue, state, attempt, (state == SUCCEEDED and result) or b"")
         # Randomness would keep a simulation from repeating.
         message_id = blake2b(ascii((tx.app, id, tx.take_at())).encode(), digest_size=16).digest()

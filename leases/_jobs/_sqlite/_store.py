@@ -19,6 +19,7 @@ from ._transaction import STEP
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable, Collection, Mapping, Sequence
 
+    from leases._jobs._control import JobDetails
     from leases._jobs._ends import EndMessage
     from leases._jobs._memory import MemoryTables
     from leases._jobs._protocol import OnStep, WorkerSession
@@ -151,6 +152,10 @@ class SqliteJobStore:
     async def restore(self, jobs: Sequence[StoredJob], capacity: int) -> int:
         size = sum(len(job.arguments) for job in jobs)
         return await self._executor.write("restore", _transfers.restore, [*jobs], capacity, size=size)
+
+    async def restore_finished(self, jobs: Sequence[JobDetails]) -> None:
+        size = sum(len(each.job.arguments) + len(each.result) for each in jobs)
+        await self._executor.write("restore", _transfers.restore_finished, [*jobs], size=size)
 
     async def hold(self, jobs: Sequence[StoredJob], capacity: int, source: str, token: int) -> None:
         size = sum(len(job.arguments) for job in jobs)

@@ -13,12 +13,13 @@ from ._admin import page
 from ._insert import ensure_queue, find_unique
 from ._locks import HAS_HOLDER, admit, pass_on
 from ._rows import JOB_COLUMNS, encode_attempts, page_of, stored_job, waiting_state
-from ._schema import FAILED, HELD, IS_ACTIVE, RUNNING
+from ._schema import FAILED, HELD, IS_ACTIVE, RUNNING, SUCCEEDED
 from ._workers import by_queue
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
 
+    from leases._jobs._control import JobDetails
     from leases._jobs._values import StoredJob
 
     from ._transaction import JobTransaction
@@ -34,6 +35,19 @@ def restore(tx: JobTransaction, jobs: Sequence[StoredJob], capacity: int) -> int
     count = sum(_store(tx, job, capacity, _real_state(tx, job.state == FAILED, job.at, job.crashes)) for job in jobs)
     admit(tx)
     return count
+
+
+def restore_finished(tx: JobTransaction, jobs: Sequence[JobDetails]) -> None:
+    """See `JobStore.restore_finished`."""
+    # An earlier copy may have outlived its queue, which hides it.
+    statement = f"""
+        UPDATE tenure_jobs
+        SET (queue, worker, started_at, is_cancelled, result, result_expires_at) = (?, ?, ?, ?, ?, ?)
+        WHERE app = ? AND id = ? AND state >= {SUCCEEDED}"""
+    for each in jobs:
+        _store(tx, each.job, 0, each.job.state)
+        ending = each.worker, each.started_at, each.is_cancelled, each.result or None, each.expires_at
+        tx.connection.execute(statement, (tx.queue_id(each.job.queue), *ending, tx.app, each.job.id))
 
 
 def hold(tx: JobTransaction, jobs: Sequence[StoredJob], capacity: int, source: str, token: int) -> None:
@@ -135,7 +149,7 @@ def _awaiting_key(state: State, *, lacks_key: bool) -> State:
 
 
 def _store(tx: JobTransaction, job: StoredJob, capacity: int, state: State) -> int:
-    execute, is_unfinished = tx.connection.execute, job.state != FAILED
+    execute, is_unfinished = tx.connection.execute, job.state < FAILED
     holds = job.holds and is_unfinished and not execute(f"SELECT {HAS_HOLDER}", (tx.app, job.lock_key)).fetchone()[0]
     is_unique = job.unique_key and is_unfinished and find_unique(tx, job.queue, job.unique_key) is None
     state = _awaiting_key(state, lacks_key=bool(job.lock_key) and not holds)

@@ -222,3 +222,13 @@ async def test_a_name_that_the_target_has_is_refused(source, target, copied, pre
     with pytest.raises(CopyFailed, match=f"already has {copied} 'work'"):
         await copy(source, target)
     assert [each.messages for each in await channels(target, cluster="shop")] == [1]
+
+
+async def test_a_job_that_was_cancelled_on_a_dead_worker_does_not_run_again(source, target):
+    table = await enqueue(source, "cancelled", "running")
+    async with working(table) as session:
+        await session.exchange(1, [], [("work", 2)], None)
+    await table.control.cancel("work", ["cancelled"])
+    [copied] = (await copy(source, target)).queues
+    assert (copied.source.unfinished, await run_all(target)) == (1, ["running"])
+    assert (await (await open_job_store(target, "shop")).control.find("cancelled")).state == "cancelled"

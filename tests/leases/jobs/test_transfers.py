@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from leases._jobs._values import AttemptRecord, HeldJob, State
+from leases._jobs._values import AttemptRecord, HeldJob, QueueDeclaration, State
+from lifecycle._util._struct import replace
 
 from ._table import HOUR, ids, stored
 
@@ -127,3 +128,20 @@ async def test_no_job_is_held_while_a_live_worker_runs_one(table):
     assert await table.jobs.hold_stored("q", 9, "out", 1) == []
     await table.set_health([worker], silent_for=table.ttl(worker) + 1)
     assert ids(await table.jobs.hold_stored("q", 9, "out", 1)) == ["a", "b"]
+
+
+async def test_finished_jobs_are_copied_with_their_results_until_they_expire(table):
+    await table.add("kept", "plain", "cancelled")
+    worker, other = await table.worker(), await table.other_client("other")
+    await worker.settle(await worker.claim(1), "succeeded", result=b"\0\xff", keep=HOUR)
+    await worker.settle(await worker.claim(1), "succeeded")
+    await table.jobs.control.cancel("q", ["cancelled"])
+    jobs = [await table.jobs.control.find(id) for id in ("kept", "plain", "cancelled")]
+    assert [each.expires_at is None for each in jobs] == [False, True, False]
+    expired = replace(jobs[0], job=replace(jobs[0].job, id="expired"), expires_at=jobs[0].now - 1)
+    for _ in range(2):  # The second copy is into a queue that was deleted.
+        await other.delete("q")
+        await other.declare([QueueDeclaration("q", 1, None, is_served=False)])
+        await other.restore_finished([*jobs, expired])
+        assert [replace(await other.control.find(each.job.id), now=each.now) for each in jobs] == jobs
+        assert (await other.control.find("expired"), (await other.queues())[0].unfinished) == (None, 0)
