@@ -21,7 +21,7 @@ SUBCOMMANDS = {
     "show": "Show an entity's state, reminders, pending messages and dead letters.",
     "delete": "Delete an entity's state, reminders, incoming messages and stored replies.",
     "redrive": "Make dead letters due again.",
-    "export": "Write a consistent snapshot of the store to a JSON Lines file.",
+    "export": "Write a consistent snapshot of the entities, without their jobs, to a JSON Lines file.",
     "import": "Import an export file into a new or empty store, in one transaction.",
     "migrate": "Create the store's tables, or upgrade them to this release's format. That fences older processes.",
 }

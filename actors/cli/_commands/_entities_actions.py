@@ -76,11 +76,16 @@ def _dispatch(name: str, url: str, options: Namespace) -> None:
     elif name == "import":
         is_stdin = str(options.file) == "-"
         with open(sys.stdin.fileno() if is_stdin else options.file, "rb", closefd=not is_stdin) as file:
-            print(_summary("Imported", import_store(url, file, options.partitions, replace=options.replace), as_json))
+            counts = import_store(url, file, options.partitions, replace=options.replace, warn=_warn)
+        print(_summary("Imported", counts, as_json))
     elif str(options.file) == "-":
-        print(_summary("Exported", export_store(url, sys.stdout.buffer), as_json), file=sys.stderr)
+        print(_summary("Exported", export_store(url, sys.stdout.buffer, _warn), as_json), file=sys.stderr)
     else:
-        print(_summary("Exported", export_to_file(url, options.file), as_json))
+        print(_summary("Exported", export_to_file(url, options.file, _warn), as_json))
+
+
+def _warn(text: str) -> None:
+    print(text, file=sys.stderr)
 
 
 def _summary(verb: str, counts: dict[str, int], as_json: bool) -> str:

@@ -34,10 +34,11 @@ from actors.entities._stores._open import open_entity_store
 from lifecycle._util._json_lines import HEADER_BYTES, LineReader, LineRefused
 from lifecycle._util._text import printable
 
+from ._jobs import AwaitedJobs, export_note, import_warning, read_awaited_jobs
 from ._session import AdminError, StoreMissing, open_spool, open_transaction, readable, require_sql_store
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Callable, Iterator, Sequence
     from io import BufferedReader
     from pathlib import Path
 
@@ -52,22 +53,27 @@ EXPORT_FORMAT: Final = 2
 MAX_LINE_LENGTH: Final = 32 * 1024**2
 
 
-def export_store(url: str, output: IO[bytes]) -> dict[str, int]:
+def _ignore(_: str) -> None:
+    pass
+
+
+def export_store(url: str, output: IO[bytes], warn: Callable[[str], None] = _ignore) -> dict[str, int]:
     """Write one snapshot of a store, and return the number of records from each table. Raises `OSError`."""
     with open_spool() as spool:
-        counts = _write_snapshot(url, spool)
+        counts = _write_snapshot(url, spool, warn)
         spool.seek(0)
         shutil.copyfileobj(spool, output)
     output.flush()
     return counts
 
 
-def _write_snapshot(url: str, output: IO[bytes]) -> dict[str, int]:
+def _write_snapshot(url: str, output: IO[bytes], warn: Callable[[str], None]) -> dict[str, int]:
     counts = {cls.table: 0 for cls in RECORD_TYPES}
     with open_transaction(url, "export") as (transaction, metadata):
         # Format 1 lets an older release import the file.
         version = EXPORT_FORMAT if metadata.format > 1 and [*transaction.rows(_NEEDS_FORMAT_2)] else 1
-        output.write(encode_line(Header(version, metadata.partitions)))
+        jobs = read_awaited_jobs(transaction, require_sql_store(url))
+        output.write(encode_line(Header(version, metadata.partitions, jobs)))
         for cls in RECORD_TYPES:
             columns = readable(cls.columns, metadata)
             for row in transaction.rows(f"SELECT {columns} FROM tenure_entity_{cls.table} ORDER BY {cls.order}"):
@@ -75,15 +81,17 @@ def _write_snapshot(url: str, output: IO[bytes]) -> dict[str, int]:
                 counts[cls.table] += 1
     output.write(encode_line(Footer(sum(counts.values()))))
     output.flush()
+    if note := export_note(jobs):
+        warn(note)
     return counts
 
 
-def export_to_file(url: str, path: Path) -> dict[str, int]:
+def export_to_file(url: str, path: Path, warn: Callable[[str], None] = _ignore) -> dict[str, int]:
     """Export durably to a new file that only its owner can read. A failed export removes it. Raises `OSError`."""
     descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
     try:
         with open(descriptor, "wb") as output:
-            counts = _write_snapshot(url, output)
+            counts = _write_snapshot(url, output, warn)
             os.fsync(descriptor)
     except BaseException:
         path.unlink(missing_ok=True)
@@ -96,7 +104,9 @@ def export_to_file(url: str, path: Path) -> dict[str, int]:
     return counts
 
 
-def import_store(url: str, file: BufferedReader, partitions: int | None, *, replace: bool) -> dict[str, int]:
+def import_store(
+    url: str, file: BufferedReader, partitions: int | None, *, replace: bool, warn: Callable[[str], None] = _ignore
+) -> dict[str, int]:
     """Import an export in one transaction, and return the number of records for each table. Raises `OSError`.
 
     `partitions` defaults to the count of the store, or to that of the export if the store is new.
@@ -128,6 +138,9 @@ def import_store(url: str, file: BufferedReader, partitions: int | None, *, repl
                     raise AdminError(f"the file has duplicate {table}")
             if [*transaction.rows(_DUPLICATE_REMINDER)]:
                 raise AdminError("the file has duplicate reminder names for one entity")
+            jobs = read_awaited_jobs(transaction, require_sql_store(url))
+    if warning := import_warning(reader.header.jobs, jobs, replace=replace):
+        warn(warning)
     return counts
 
 
@@ -179,10 +192,11 @@ _SqlText: TypeAlias = Annotated[str, Meta(pattern=r"\A[^\x00]*\Z")]
 _Count: TypeAlias = Annotated[int, Meta(ge=0, le=2**63 - 1)]
 
 
-class Header(msgspec.Struct):
+class Header(msgspec.Struct, omit_defaults=True):
     entities: Annotated[int, Meta(ge=1)]
     """The format version."""
     partitions: Annotated[int, Meta(ge=1, le=MAX_PARTITIONS)]
+    jobs: AwaitedJobs | None = None
 
 
 class _Line(msgspec.Struct, tag_field="record", omit_defaults=True, forbid_unknown_fields=True):

@@ -1,0 +1,75 @@
+"""Detect that an import has separated entities from their jobs, which are in the same database but in no export."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+from xxhash import xxh3_64_intdigest
+
+from leases._jobs._values import State
+
+if TYPE_CHECKING:
+    from actors.entities._stores._protocol import AdminTransaction
+
+_BY_BACKEND: Final = {
+    "sqlite": ("SELECT 1 FROM sqlite_master WHERE name = 'tenure_jobs'", "notify"),
+    "postgres": ("SELECT 1 WHERE has_table_privilege(to_regclass('tenure_jobs'), 'SELECT')", "entity"),
+}
+"""A query that has a row if the job table can be read, and the column with the entity that gets the `JobEnded`."""
+
+_COPY_COMMAND: Final = "`tenure channels SOURCE --copy-to TARGET`"
+
+
+class AwaitedJobs(msgspec.Struct, frozen=True):
+    """The jobs that can still send a `JobEnded`: unfinished ones, and failed ones, which an operator may retry."""
+
+    count: int = 0
+    checksum: str = "0"
+    """Of their ids, and of which have failed."""
+
+
+def read_awaited_jobs(transaction: AdminTransaction, backend: str) -> AwaitedJobs | None:
+    """Return None if the store has no job of such an entity, not even a finished one."""
+    is_readable, entity = _BY_BACKEND[backend]
+    jobs = f"FROM tenure_jobs WHERE {entity} IS NOT NULL"
+    if not ([*transaction.rows(is_readable)] and [*transaction.rows(f"SELECT 1 {jobs} LIMIT 1")]):
+        return None
+    count = checksum = 0
+    awaited = f"SELECT id, state {jobs} AND state <= {State.FAILED.value} AND state != {State.HELD.value}"
+    for id, state in transaction.rows(awaited):
+        count += 1
+        checksum ^= xxh3_64_intdigest(f"{id} {state == State.FAILED}".encode())
+    return AwaitedJobs(count, f"{checksum:x}")
+
+
+def export_note(exported: AwaitedJobs | None) -> str:
+    """Return what to tell the operator after an export, if anything."""
+    if exported is None or not exported.count:
+        return ""
+    return (
+        f"Note: the export does not contain the unfinished or failed jobs of its entities ({exported.count:,}). For a "
+        f"backup, back up the whole database. A move to another store also needs {_COPY_COMMAND}."
+    )
+
+
+def import_warning(exported: AwaitedJobs | None, found: AwaitedJobs | None, *, replace: bool) -> str:
+    """Return what to tell the operator after an import, if anything. Exports of 0.3.0 do not describe their jobs."""
+    if exported is None:
+        if found is None or not replace:
+            return ""
+        problem = "the store has jobs of entities, and the export has no record of them"
+    else:
+        found = AwaitedJobs() if found is None else found
+        if found == exported:
+            return ""
+        problem = (
+            f"the unfinished or failed jobs of entities in this store ({found.count:,}) are not those at the time of "
+            f"the export ({exported.count:,})"
+        )
+    advice = (
+        "To restore entities together with their jobs, restore a backup of the whole database."
+        if replace
+        else f"Before you start the application, copy the jobs from the exported store with {_COPY_COMMAND}."
+    )
+    return f"Warning: {problem}. Workflows may wait forever for a JobEnded, or repeat steps. {advice}"
