@@ -12,16 +12,20 @@ from typing import Literal
 import trio
 
 from actors import DoNotRetry, Request, handles
-from actors.app import JobEnded
+from actors.app import JobEnded, current_job
 from actors.entities import Entity
 
 from .app import Order, app
 
 PAYMENT_TIMEOUT = float(os.environ.get("SHOP_PAYMENT_TIMEOUT") or 60)
+CHECK_INTERVAL = float(os.environ.get("SHOP_CHECK_INTERVAL") or 60)
 
 
 async def call_service(action: str, order: Order) -> str:
     """Return a confirmation. An item such as "fail ship" or "hang charge" makes that step go wrong."""
+    progress = await app.ref(Purchase, str(order.id)).ask(GetProgress())
+    if progress.job_id != current_job().id:  # An operator has retried a step that the workflow has given up on.
+        return "skipped"
     await trio.sleep(3600 if order.item == f"hang {action}" else 0.1)
     if order.item == f"fail {action}":
         raise DoNotRetry(f"Cannot {action} order {order.id} (simulated)")
@@ -82,8 +86,13 @@ class GetProgress(Request[Progress]): ...
 class PaymentTimedOut: ...
 
 
+@dataclass
+class CheckCompensation:
+    name: str
+
+
 @app.entity
-class Purchase(Entity[Begin | GetProgress | JobEnded | PaymentTimedOut, Progress]):
+class Purchase(Entity[Begin | GetProgress | JobEnded | PaymentTimedOut | CheckCompensation, Progress]):
     """The workflow of one order, by its ID."""
 
     @handles(Begin)
@@ -93,24 +102,38 @@ class Purchase(Entity[Begin | GetProgress | JobEnded | PaymentTimedOut, Progress
         return self.state
 
     @handles(JobEnded)
-    def advance(self, msg: JobEnded) -> None:
-        state, has_succeeded = self.state, msg.state == "succeeded"
-        state.steps.append((msg.name, msg.state, msg.result(JOBS[msg.name]) if has_succeeded else msg.error or ""))
+    async def advance(self, msg: JobEnded) -> None:
+        state, job, has_succeeded = self.state, JOBS[msg.name], msg.state == "succeeded"
         if msg.id != state.job_id or state.order is None:  # An operator has retried an earlier step.
             return
+        if msg.state == "failed" and (found := await job.get(msg.id)) and found.state != "failed":
+            return  # An operator has just retried this step, so it will end again.
+        state.steps.append((msg.name, msg.state, msg.result(job) if has_succeeded else msg.error or ""))
         self.cancel_reminder("payment")
+        self.cancel_reminder("compensation")
         if not has_succeeded:
             state.status = "compensating"
         if following := (AFTER_SUCCESS if has_succeeded else AFTER_FAILURE).get(msg.name):
             state.job_id = self.enqueue(following, state.order)
-            if following is charge:  # It repeats, because `cancel` does not find a job that is still in the outbox.
-                self.remind("payment", PaymentTimedOut(), after=PAYMENT_TIMEOUT, every=5)
-        elif has_succeeded:  # A compensation that has failed waits until an operator retries it.
+            if following is charge:
+                self.remind("payment", PaymentTimedOut(), after=PAYMENT_TIMEOUT)
+        elif has_succeeded:
             state.status = "shipped" if msg.name == ship.name else "compensated"
+        else:
+            self.remind("compensation", CheckCompensation(msg.name), after=CHECK_INTERVAL, every=CHECK_INTERVAL)
 
     @handles(PaymentTimedOut)
     async def time_out(self, msg: PaymentTimedOut) -> None:
         await charge.cancel(self.state.job_id)  # Its JobEnded says whether that was in time.
+
+    @handles(CheckCompensation)
+    async def check_compensation(self, msg: CheckCompensation) -> None:
+        """Enqueue a compensation again if an operator has cancelled or discarded it. A failed one awaits a retry."""
+        job, order = JOBS[msg.name], self.state.order
+        found = await job.get(self.state.job_id)
+        if order is not None and (found is None or found.state == "cancelled"):
+            self.state.job_id = self.enqueue(job, order)
+            self.cancel_reminder("compensation")
 
     @handles(GetProgress)
     def progress(self, msg: GetProgress) -> Progress:
