@@ -387,7 +387,8 @@ class App:
         return running.actors[found[0]]
 
     def _entity_ref(self, cls: Any, key: str) -> EntityRef[Any]:
-        if (running := self.route_.started()) is not None and running.entities is not None:
+        # In a test, the ref outlasts a web client's lifespan.
+        if self.route_.override is None and (running := self.route_.running()) and running.entities is not None:
             return running.entities.ref(cls, key)
         with no_fork:
             from ._entities._request_jobs import OnDemandRef
@@ -440,15 +441,23 @@ class App:
         """
         self.route_.disconnect()
 
-    def testing(self) -> AbstractContextManager[JobTester]:
+    def testing(self, *, eager: bool = False) -> AbstractContextManager[JobTester]:
         """Give this process an empty in-memory store for a `with` block, and return the `JobTester` that runs its jobs.
 
-        No job runs by itself, and no schedule ticks, even if the block opens the app. `connection=` is not used, so a
-        rollback removes no job.
+        Its jobs, entities and clock last for the whole block, however often that opens the app. No job runs by itself,
+        and no schedule ticks. `connection=` is not used, so a rollback removes no job.
+
+        Args:
+            eager: Whether an enqueue, or a request to an entity, runs the due jobs and their follow-ups before it
+                returns. It then raises the first exception among them. Delays and retries wait for `JobTester.run`.
+
+        Raises `InvalidSetting`.
         """
         from ._tester import testing
 
-        return testing(self.route_, self.open)
+        if type(eager) is not bool:
+            raise InvalidSetting(f"eager must be True or False (got {eager!r})")
+        return testing(self.route_, self.open, eager)
 
     # ---------------------------------------------------------------- running
 

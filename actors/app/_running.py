@@ -77,7 +77,8 @@ async def serve(
         entries = [await stack.enter_async_context(holding(system, hook, hooks.loop)) for hook in hooks.around_run]
         client = await stack.enter_async_context(open_channels(url, cluster=registry.name, system=system))
         leases = Leases(client.stores.control, client.stores.manager, client.stores.hub)
-        jobs = await _open_table(client, registry) if settings.table is None else settings.table(client.stores.clock)
+        test = settings.test_block
+        jobs = await _open_table(client, registry) if test is None else test.jobs
         in_children = [job for job in registry.served_jobs(served) if job.process and not _has_virtual_time()]
         requests: list[JobDefinition] = []
         has_other_processes = in_children or not isinstance(client.stores.control, InstantStore)
@@ -119,9 +120,11 @@ async def serve(
             membership = await system.supervise(one_for_one(), *children, name=f"{registry.name} cluster")
             stack.push_async_callback(_end, membership.ref.stop)
         if registry.entities:
-            app.entities = await stack.enter_async_context(_hosting_entities(app, registry, settings, cluster, engine))
-            if settings.on_message_error is not None:
-                app.entities.report_message_errors_(settings.on_message_error)
+            host = partial(_hosting_entities, app, registry, settings, cluster, engine)
+            if test is None:
+                app.entities = await stack.enter_async_context(host())
+            else:
+                await stack.enter_async_context(test.hosting(app, host))
         if registry.topics:
             from ._entities._topic_feed import TopicFeed
 
@@ -173,9 +176,11 @@ async def _hosting_entities(
     from ._entities._topic_relay import TopicRelay
 
     relays = {registry.topic_outbox: TopicRelay(app.queues.client.stores)} if registry.topics else {}
-    services, types = AppServices(app.bridge, {registry.outbox: app.queues}, relays), registry.entities.values()
-    async with host_entities(app.system, types, app.url, cluster, {}, settings.entities, services) as entities:
-        if app.jobs is not None:
+    test, types = settings.test_block, registry.entities.values()
+    services = AppServices(app.bridge, {registry.outbox: app.queues}, relays, test)
+    store = app.url if test is None else test.entity_store
+    async with host_entities(app.system, types, store, cluster, {}, settings.entities, services) as entities:
+        if app.jobs is not None and test is None:
             app.jobs.report_ends_to(partial(app.bridge.call_soon, entities.add_job_end_))
         if engine is not None and engine.fetcher is not None:
             engine.fetcher.on_ended = entities.notice_job_ends_

@@ -16,10 +16,10 @@ from ._framework import Framework
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
+    from contextlib import AbstractAsyncContextManager
 
-    from actors.entities import EntitySettings
+    from actors.entities import Entities, EntitySettings, MemoryEntityStore
     from leases._jobs._protocol import JobStore
-    from lifecycle._util._wall_clock import WallClock
 
     from ._registry._definition import Registry
     from ._registry._imports import Imports
@@ -28,6 +28,29 @@ if TYPE_CHECKING:
 class _Named(Protocol):
     @property
     def name(self) -> str: ...
+
+
+class TestBlock(Protocol):
+    """The stores and the clock that `App.testing` gives to each run of the app."""
+
+    jobs: JobStore
+
+    @property
+    def entity_store(self) -> MemoryEntityStore: ...
+
+    def now(self) -> float:
+        """Return the time of the entities, in seconds since the epoch."""
+        ...
+
+    def report_error(self, error: BaseException, /) -> None:
+        """Take the error of a turn that has no caller."""
+        ...
+
+    def hosting(
+        self, app: Any, host: Callable[[], AbstractAsyncContextManager[Entities]], /
+    ) -> AbstractAsyncContextManager[None]:
+        """Give a `RunningApp` its entities during a block. It enters `host` whenever that run is to have them."""
+        ...
 
 
 def environment_variable(name: str) -> str | None:
@@ -66,10 +89,7 @@ class AppSettings:
     threads: int | None
     recycle_after: int | None
     imports: Imports
-    table: Callable[[WallClock], JobStore] | None = None
-    """Returns a job table to use instead of the store's, given the clock of the run."""
-    on_message_error: Callable[[BaseException], None] | None = None
-    """Gets the errors of entities' turns that have no caller."""
+    test_block: TestBlock | None = None
 
     def overridden(
         self, store: str | None = None, jobs: str | Iterable[str | _Named] | None = None, address: str | None = None

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext, suppress
 from datetime import UTC, datetime
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
@@ -72,9 +73,14 @@ class TaskBackend(BaseTaskBackend):
             after = after.replace(tzinfo=after.tzinfo or timezone.get_default_timezone()).astimezone(UTC)
         extras = {"backend": self.alias != "default" and self.alias, "priority": int(task.priority), "run_after": after}
         job = self._binding.jobs[task.queue_name].options(priority=int(task.priority), at=after)
-        id = job.enqueue_sync(task.module_path, args, kwargs, now, **{name: x for name, x in extras.items() if x})
-        result = new_result(task, id, args, kwargs, now)
-        signals.task_enqueued.send(type(self), task_result=result)
+        extras, tester = {name: x for name, x in extras.items() if x}, self.app.route_.override
+        with nullcontext() if tester is None else tester.deferring_jobs():  # This signal precedes the task's others.
+            id = job.enqueue_sync(task.module_path, args, kwargs, now, **extras)
+            result = new_result(task, id, args, kwargs, now)
+            signals.task_enqueued.send(type(self), task_result=result)
+        if tester is not None and tester.is_eager:
+            with suppress(exceptions.TaskResultDoesNotExist):  # Its queue may keep no results.
+                result.refresh()
         return result
 
     def get_result(self, result_id: str) -> TaskResult:

@@ -44,6 +44,18 @@ class Relay(Protocol):
     async def __call__(self, messages: Sequence[StoredMessage], write: FencedWrite, /) -> bool: ...
 
 
+class Clock(Protocol):
+    def now(self) -> float:
+        """Return the time in seconds since the epoch."""
+        ...
+
+
+class Tester(Clock, Protocol):
+    def report_error(self, error: BaseException, /) -> None:
+        """Take the error of a turn that has no caller."""
+        ...
+
+
 @attrs.frozen
 class AppServices:
     """The keys of the mappings are the names of outboxes."""
@@ -51,3 +63,4 @@ class AppServices:
     bridge: Bridge
     targets: Mapping[str, OutboxTarget]
     relays: Mapping[str, Relay]
+    tester: Tester | None = None

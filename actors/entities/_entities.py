@@ -35,7 +35,7 @@ from ._stores._memory import MemoryEntityClient
 from ._stores._protocol import IMMEDIATELY
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Iterable
 
     from actors._core._cell import Cell
     from actors._core._message import Asked
@@ -118,10 +118,6 @@ class Entities:
         if isinstance(store := self._context.store, MemoryEntityClient):
             store.add_job_end(end)
 
-    def report_message_errors_(self, report: Callable[[BaseException], None]) -> None:
-        """Pass on the errors of the turns that have no caller."""
-        self._context.on_message_error = report
-
     def notice_job_ends_(self, entities: Iterable[str]) -> None:
         """Make the owners of entities, given as in `NewJob.entity`, look for messages now and not at the next poll."""
         partitions = self._context.settings.partitions
@@ -157,10 +153,11 @@ class Entities:
 
     async def deliver_due_(self) -> None:
         """Wait until no reminder or outbox message is due. This process must be the only one on its store."""
-        context = self._context
+        context, seen = self._context, -1
         while (await context.store.due([*context.partition_names], context.clock.now(), 1, ()))[0]:
             context.wake_dispatcher()
-            await trio.sleep(0.001)
+            with trio.move_on_after(0.01):
+                seen = await context.store.wait_for_change(seen)
 
     def snapshot(self) -> EntitiesSnapshot:
         """Return this process's statistics. Does no I/O."""

@@ -22,12 +22,11 @@ class WallClock:
     Trio's clock is virtual, which it detects from the clock's rate.
     """
 
-    __slots__ = ("_ahead", "_asked", "_environment", "_offset", "_real", "_ticks")
+    __slots__ = ("_asked", "_environment", "_offset", "_real", "_ticks")
 
     def __init__(self) -> None:
         self._ticks = trio.lowlevel.current_clock().current_time
         self._asked = self._ticks()
-        self._ahead = 0.0
         self._real = monotonic()
         self._environment = simulated_environment()
         self._offset = (time() if self._environment is None else self._environment.time()) - self._asked
@@ -49,13 +48,9 @@ class WallClock:
             if self._environment is not None:
                 self._offset = self._environment.time() - ticks
             elif abs((real - self._real) - (ticks - self._asked)) < _MAX_DRIFT:
-                self._offset = time() + self._ahead - ticks
+                self._offset = time() - ticks
             self._asked, self._real = ticks, real
         return ticks + self._offset
-
-    def set_ahead(self, seconds: float) -> None:
-        """Run this far ahead of the system clock, for a test that skips time."""
-        self._offset, self._ahead = time() + seconds - self._ticks(), seconds
 
     def ticks(self, day: float) -> float:
         """Convert a wall-clock time to Trio's clock."""

@@ -73,6 +73,11 @@ class _OnTrio(Caller):
 class _OnAsyncio(Caller):
     is_async = True
 
+    def clock(self) -> float:
+        import asyncio
+
+        return asyncio.get_running_loop().time()
+
     async def sleep(self, seconds: float) -> None:
         import asyncio
 

@@ -100,6 +100,8 @@ async def result(route: Route, job: JobDefinition, id: str, within: float | time
     feature, clock = f"{job.name}.result()", caller.clock
     began, with_arguments = clock(), False
     deadline = inf if seconds is None else began + seconds
+    if (tester := route.override) is not None and _is_possible(id):
+        await caller.call(tester, partial(tester.run_awaited, stored_id(id), deadline - began))
     while True:
         problem: Exception | None = None
         look = partial(_find, job, id, with_arguments)

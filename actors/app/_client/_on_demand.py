@@ -154,7 +154,7 @@ class ManualClient(OnDemand):
         return self.store
 
     def _now(self) -> float:
-        return wall_time() + self.store.ahead
+        return self.store.now()
 
     async def _wait(self, retry: EnqueueRetry, deadline: float, delay: float) -> None:
         if retry.is_full:  # Nothing will make room.

@@ -26,6 +26,7 @@ from ._on_demand import disconnect, on_demand
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Generator, Sequence
+    from contextlib import AbstractContextManager
 
     from actors import Ref, System
     from actors.app._queues import JobQueues, JobRequest
@@ -90,6 +91,9 @@ class RunningApp(Client):
 class Override(Client):
     """A client that takes all calls while it is installed, and decides how the app runs."""
 
+    is_eager: bool = False
+    """Whether a call runs the jobs that it makes due."""
+
     @abstractmethod
     def start_app(self) -> RunningApp:
         """Return the running app, and start it if necessary. Raises like `App.open`."""
@@ -97,6 +101,18 @@ class Override(Client):
     @abstractmethod
     def adapt(self, settings: AppSettings) -> AppSettings:
         """Return the settings with which the app runs."""
+
+    @abstractmethod
+    def deferring_jobs(self) -> AbstractContextManager[None]:
+        """Return a block whose eager jobs run only at its end."""
+
+    @abstractmethod
+    async def run_follow_ups(self) -> None:
+        """If it is eager, run the jobs that a request to an entity has made due."""
+
+    @abstractmethod
+    async def run_awaited(self, id: str, seconds: float) -> None:
+        """Run a job for whose result the caller will wait that long, if nothing else could run it meanwhile."""
 
 
 @final

@@ -146,7 +146,7 @@ def _describe(factory: Callable[[], Any]) -> tuple[EntityType, JobDefinition]:
 
 @final
 class OnDemandRef(EntityRef[M]):
-    """A ref that was made while the app was not running. Each call uses the app if it is running by then."""
+    """A ref that was made in a test or without the running app. Each call uses the app if it is running by then."""
 
     __slots__ = ("_app_route", "_job", "_settings")
 
@@ -171,13 +171,19 @@ class OnDemandRef(EntityRef[M]):
         self, method: str, msg: object, request_id: str | None, timeout: float | timedelta | None
     ) -> Any:
         if (local := self._local()) is not None:
-            return local._request_blocking(method, msg, request_id, timeout)
+            reply = local._request_blocking(method, msg, request_id, timeout)
+            if (tester := self._app_route.override) is not None and tester.is_eager:
+                tester.call_blocking(tester.run_follow_ups)
+            return reply
         client = self._app_route.client()
         return client.call_blocking(partial(self._call, client, client.caller, msg, request_id, timeout))
 
     async def _request(self, msg: object, request_id: str | None, timeout: float | timedelta | None) -> Any:  # noqa: ASYNC109
         if (local := self._local()) is not None:
-            return await local._request(msg, request_id, timeout)
+            reply = await local._request(msg, request_id, timeout)
+            if (tester := self._app_route.override) is not None and tester.is_eager:
+                await tester.call(tester.run_follow_ups)
+            return reply
         return await self._call(self._app_route.client(), async_caller(), msg, request_id, timeout)
 
     async def _call(

@@ -135,10 +135,14 @@ class TopicFeed:
                     if isinstance(change, Changed):
                         await self._distribute(change.item)
         finally:
-            for group in self._subscribers.values():
-                for subscriber in group:
-                    subscriber.end()
-            self._subscribers.clear()
+            self.end_subscriptions()
+
+    def end_subscriptions(self) -> None:
+        """End the iterations of the current subscribers, because they would miss a message."""
+        for group in self._subscribers.values():
+            for subscriber in group:
+                subscriber.end()
+        self._subscribers.clear()
 
     async def _receive(self, stream: WatchStream) -> Sequence[Change]:
         """Return the next changes, or none if a subscriber is waiting to be admitted."""

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 
     from actors._core._system import System
-    from actors.entities._app_services import AppServices, Bridge, OutboxTarget, Relay
+    from actors.entities._app_services import AppServices, Bridge, Clock, OutboxTarget, Relay
     from actors.entities._entities import Entities
     from actors.entities._entity_type import EntityType
     from actors.entities._settings import EntitySettings
@@ -103,7 +103,8 @@ class EntityContext:
             name: kind for kind in self.kinds for name in partitions_of(kind, settings.partitions)
         }
         """The kind of each partition that this process can serve."""
-        self.clock: WallClock = WallClock.of_run()
+        tester = None if app is None else app.tester
+        self.clock: Clock = tester or WallClock.of_run()
         self.log: RateLimitedLog = RateLimitedLog(LOGGER, store=store.uid)
         self.counters: StoreCounters = StoreCounters()
         self.type_counters: dict[str, TypeCounters] = {kind: TypeCounters() for kind in self.kinds}
@@ -114,7 +115,7 @@ class EntityContext:
         self.wake_dispatcher: Callable[[], None] = lambda: None
         self.wake_owners: Callable[[Collection[str]], None] = lambda _: None
         """Tells the owners of partitions about messages that no turn has added."""
-        self.on_message_error: Callable[[BaseException], None] = lambda _: None
+        self.on_message_error: Callable[[BaseException], None] = tester.report_error if tester else lambda _: None
         """Gets the error of a reminder's or outbox message's turn, which has no caller."""
         self.forwarded: int = 0
         """The calls of other hosts that are in flight here."""

@@ -70,6 +70,10 @@ class MemoryEntityStore:
         self._clock: trio.abc.Clock | None = None
         self._offset = self._last_reading = 0.0
 
+    def next_due_(self) -> float:
+        """Return the wall-clock time of the first reminder or outbox message, or infinity."""
+        return next((due for due, _, _ in self._tables._messages_by_due[:1]), inf)
+
     def _initialize(self, row: Sequence[object]) -> Sequence[object]:
         self._now()  # Time in a new run counts from here.
         if self._metadata_row is None:

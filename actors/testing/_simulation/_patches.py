@@ -8,7 +8,6 @@ them with real waits, as in `subprocess` and `asyncio`.
 from __future__ import annotations
 
 import concurrent.futures
-import datetime
 import os
 import random
 import sys
@@ -21,6 +20,12 @@ from typing import TYPE_CHECKING, Any, Final, NoReturn, final
 from actors.testing._source import KIT
 from lifecycle._util._environment import simulated_environment
 from lifecycle._util._frames import caller_frame
+from lifecycle._util._patching import (
+    has_mocked_time_module,
+    has_mocked_wall_clock,
+    replace_attribute,
+    time_machine_travel,
+)
 from lifecycle._util._tracebacks import module_of
 from lifecycle._util._trio_internals import find_internal, require_internals
 
@@ -38,16 +43,6 @@ UPTIME: Final = 100_000.0
 _real_sleep: Final = time.sleep
 _real_stat: Final = os.stat
 _real_urandom: Final = os.urandom
-
-_TIME_MACHINE_TARGETS: Final = (
-    "clock_gettime",
-    "clock_gettime_ns",
-    "gmtime",
-    "localtime",
-    "strftime",
-    "time",
-    "time_ns",
-)
 
 
 def _calling_process() -> Process | None:
@@ -153,15 +148,15 @@ def simulated_machine() -> Generator[None]:
             if type(module) is ModuleType and (module in (time, os, random) or not is_exempt):
                 for name, value in list(vars(module).items()):
                     if type(value) is BuiltinFunctionType and value in replacements:
-                        _replace(stack, module, name, replacements[value])
+                        replace_attribute(stack, module, name, replacements[value])
                     elif not is_exempt and needs_copies(value):
                         module_level[id(value)] = value
         stack.enter_context(copied_per_process(list(module_level.values())))
         for owner, name, wrap in _WRAPPERS:
-            _replace(stack, owner, name, wrap(getattr(owner, name)))
+            replace_attribute(stack, owner, name, wrap(getattr(owner, name)))
         for path, wrap in _TRIO_WRAPPERS.items():
             module_name, _, name = path.rpartition(".")
-            _replace(stack, find_internal(module_name), name, wrap(find_internal(path)))
+            replace_attribute(stack, find_internal(module_name), name, wrap(find_internal(path)))
         yield
 
 
@@ -173,33 +168,18 @@ def _simulated_datetime() -> Generator[bool]:
     except ImportError:
         yield False
         return
-    is_mocked = not all(type(getattr(time, name)) is BuiltinFunctionType for name in _TIME_MACHINE_TARGETS)
-    if is_mocked or datetime.datetime is not type(datetime.datetime.min) or time_machine.escape_hatch.is_travelling():
-        yield not is_mocked  # The test controls the wall clock itself.
+    if has_mocked_wall_clock() or time_machine.escape_hatch.is_travelling():
+        yield not has_mocked_time_module()  # The test controls the wall clock itself.
         return
 
     def time_ns() -> int:
         process = _calling_process()
         return time_machine.escape_hatch.time.time_ns() if process is None else _time_ns(process)
 
-    originals = [(time, name, getattr(time, name)) for name in _TIME_MACHINE_TARGETS]
-    originals.append((datetime, "datetime", datetime.datetime))
-    travel = time_machine.travel(0)
-    traveller: Any = travel.start()
-    # Its public API sets one time for all threads, and would need a call before every task step.
-    traveller.time_ns = time_ns
-    try:
+    with time_machine_travel(0) as traveler:
+        # Its public API sets one time for all threads, and would need a call before every task step.
+        traveler.time_ns = time_ns
         yield True
-    finally:
-        with ExitStack() as stack:  # It crashes the interpreter if it finds a mock in place of a built-in.
-            for owner, name, original in originals:
-                _replace(stack, owner, name, original)
-            travel.stop()
-
-
-def _replace(stack: ExitStack, owner: object, name: str, value: object) -> None:
-    stack.callback(setattr, owner, name, getattr(owner, name))
-    setattr(owner, name, value)
 
 
 def _wrap_seed(real: Callable[..., None]) -> Callable[..., None]:

@@ -1,0 +1,214 @@
+"""The runs of the app inside one block, and the stores that they share.
+
+Invariants:
+- Only the run that started last hosts the entities, because their store is not thread-safe. Their handlers then use
+  the same event loop as the endpoints of a web client. The other runs reach them through its bridge.
+
+Design: The app is started in a background thread only for what needs it, and only if the test has not opened it.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections import deque
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, suppress
+from contextvars import Context
+from functools import cached_property, partial
+from math import inf
+from typing import TYPE_CHECKING, Final, TypeAlias, final
+
+import attrs
+import trio
+
+from actors._errors import SystemStopped
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator, Callable
+    from contextlib import AbstractAsyncContextManager
+
+    from actors.app._client._route import Route, RunningApp
+    from actors.app._settings import AppSettings
+    from actors.entities import Entities, MemoryEntityStore
+    from leases._jobs._ends import EndMessage
+    from leases._jobs._manual import ManualStore
+    from leases._jobs._protocol import JobStore
+
+    from ._clock import BlockClock
+
+OpenApp: TypeAlias = "Callable[[], AbstractAsyncContextManager[object]]"
+Host: TypeAlias = "Callable[[], AbstractAsyncContextManager[Entities]]"
+
+# In seconds.
+ENTITY_TIMEOUT: Final = 30.0
+ROUNDING: Final = 1e-5
+"""A reminder that is this close is due. Under a frozen clock, nothing else makes up for the rounding of its time."""
+
+
+@final
+class BlockApps:
+    """The `TestBlock` of the app's settings."""
+
+    def __init__(self, route: Route, open_app: OpenApp, table: ManualStore, clock: BlockClock) -> None:
+        self.jobs: JobStore = table.jobs
+        self.message_errors: deque[BaseException] = deque(maxlen=1)
+        """The last error of an entity's turn that had no caller."""
+        self._route = route
+        self._open_app = open_app
+        self._url = table.uid
+        self._clock = clock
+        self._background = ExitStack()
+        self._starting = threading.Lock()
+        self._runs: dict[RunningApp, Host] = {}
+        self._host: RunningApp | None = None
+        self._hosted = AsyncExitStack()
+        self._moving = threading.Lock()
+        self._ends: deque[EndMessage] = deque()
+        """The messages of the job table that no host has stored yet."""
+        self.jobs.report_ends_to(self._add_end)
+
+    # ---------------------------------------------------------------- runs
+
+    def adapt(self, settings: AppSettings) -> AppSettings:
+        """Return the settings of a run that is about to start."""
+        registry = self._route.registry
+        # Two runs of a hook would replace and close each other's resources. Refs to actors must stay valid, though.
+        if registry.hooks.around_run and not registry.actors and not self._starting.locked():
+            self.stop()
+        return attrs.evolve(settings, store=self._url, jobs="none", address=None, test_block=self)
+
+    def running(self) -> RunningApp | None:
+        """Return the app if it is running on this block's store."""
+        running = self._route.running()
+        return running if running is not None and running.jobs is self.jobs else None
+
+    def start(self) -> RunningApp:
+        """Run the app until `stop`, unless it is running already. Raises like `App.open`."""
+        if (running := self.running()) is not None:  # Its own actors and hooks can get here while it starts.
+            return running
+        started, stop = Future["RunningApp | None"](), threading.Event()
+
+        async def main() -> None:
+            async with self._open_app():
+                started.set_result(self.running())
+                await trio.to_thread.run_sync(stop.wait, abandon_on_cancel=True)
+
+        def report(ended: Future[None]) -> None:
+            if not started.done():
+                started.set_exception(ended.exception() or RuntimeError("The app has stopped while it was starting"))
+
+        with self._starting:
+            if (running := self.running()) is None:
+                thread = self._background.enter_context(ThreadPoolExecutor(1, "tenure-testing"))
+                (ended := thread.submit(Context().run, lambda: trio.run(main))).add_done_callback(report)
+                self._background.callback(lambda: started.exception() or ended.result())
+                self._background.callback(stop.set)
+                running = started.result()
+        assert running is not None
+        return running
+
+    def stop(self) -> None:
+        """End the run that `start` has begun, if there is one."""
+        self._background.close()
+
+    # ---------------------------------------------------------------- the host of the entities
+
+    @cached_property
+    def entity_store(self) -> MemoryEntityStore:
+        from actors.entities import MemoryEntityStore
+
+        return MemoryEntityStore()
+
+    @asynccontextmanager
+    async def hosting(self, app: RunningApp, host: Host) -> AsyncGenerator[None, None]:
+        """Move the entities to a run for the duration of the block."""
+        try:
+            self._runs[app] = host
+            await self._move_to_newest()
+            yield
+        finally:
+            del self._runs[app]
+            with trio.CancelScope(shield=True):
+                await self._move_to_newest()
+
+    async def _move_to_newest(self) -> None:
+        with trio.move_on_after(ENTITY_TIMEOUT + (0.0 if (host := self._host) is None else host.system.within_)):
+            while not self._moving.acquire(blocking=False):  # noqa: ASYNC110 (its holder is on another event loop)
+                await trio.sleep(0.001)
+            try:
+                newest = next(reversed(self._runs), None)
+                if self._host is not None and self._host is not newest:
+                    await self._host.bridge.call(self._stop_hosting)
+                if self._host is None and newest is not None:
+                    with suppress(SystemStopped):  # It is ending too.
+                        await newest.bridge.call(partial(self._start_hosting, newest, self._runs[newest]))
+                return
+            finally:
+                self._moving.release()
+        raise RuntimeError(
+            "Cannot move the entities between two runs of the app, because the event loop of one is blocked. In an "
+            "async test that opens the app, use an async web client."
+        )
+
+    async def _start_hosting(self, app: RunningApp, host: Host) -> None:
+        with self._clock.shown():
+            entities = await self._hosted.enter_async_context(host())
+        self._host = app
+        for each in [*self._runs]:
+            each.entities = entities
+        self._store_ends(app)
+
+    async def _stop_hosting(self) -> None:
+        app, self._host = self._host, None
+        assert app is not None
+        await self._hosted.aclose()
+        for feed in app.feeds.values():  # They would miss the messages of the next host.
+            feed.end_subscriptions()
+
+    def _add_end(self, end: EndMessage) -> None:
+        self._ends.append(end)
+        if (host := self._host) is not None:
+            host.bridge.call_soon(self._store_ends, host)
+
+    def _store_ends(self, app: RunningApp) -> None:
+        while self._ends and app is self._host and app.entities is not None:
+            app.entities.add_job_end_(self._ends.popleft())
+
+    # ---------------------------------------------------------------- reminders and messages
+
+    def now(self) -> float:
+        """Return the time of the entities."""
+        now, due = self._clock.now() - self._clock.lag, self.entity_store.next_due_()
+        return due if now < due <= now + ROUNDING else now
+
+    def report_error(self, error: BaseException) -> None:
+        self.message_errors.append(error)
+
+    def next_due(self) -> float:
+        """Return the time of the first reminder or message, or infinity."""
+        if not self._route.registry.entities:
+            return inf
+        if (host := self._host) is None:
+            return -inf if self._ends else self.entity_store.next_due_()
+
+        async def read() -> float:  # A commit in the host's thread can be halfway done.
+            return self.entity_store.next_due_()
+
+        return host.bridge.call_blocking(read)
+
+    def deliver(self) -> None:
+        """Let the entities handle all that is due, and start the app if that takes it."""
+        if self._host is None and self._route.registry.entities and self.next_due() <= self.now():
+            self.start()
+        if (host := self._host) is None or (entities := host.entities) is None:
+            return
+
+        async def deliver() -> None:
+            with trio.move_on_after(ENTITY_TIMEOUT):
+                return await entities.deliver_due_()
+            raise RuntimeError(
+                f"The entities still have due messages after {ENTITY_TIMEOUT:g} s. Do they keep telling each other, or "
+                "does a handler hang?"
+            )
+
+        host.bridge.call_blocking(deliver)

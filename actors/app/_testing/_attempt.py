@@ -1,0 +1,231 @@
+"""Run one attempt of a claimed job, with its time limit and its cancellation.
+
+A `def` job always runs in the caller's thread. So does an async one, on an event loop of its own, unless the app is
+running or that loop is not available.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import signal
+import threading
+from contextlib import ExitStack, suppress
+from functools import cached_property, partial
+from inspect import isawaitable
+from typing import TYPE_CHECKING, Final, final
+
+import trio
+
+from actors._workers._handler import JobHandler, timeout_error
+from actors._workers._process import Attempt
+from actors.app._attempt._attempts import (
+    StoredCall,
+    announcement_for,
+    arguments_of,
+    flag_cancelled,
+    job_handler,
+    prepare,
+    read_arguments,
+)
+from actors.app._attempt._django_connections import django_connections
+from actors.app._attempt._outcome import decide, settlement_of
+from actors.app._children._interruption import Interruption
+from actors.app._framework import Framework
+from actors.app._retry import is_retry
+from leases._jobs._values import Failure, Settlement
+from lifecycle._util._fresh_context import fresh_context
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+    from random import Random
+    from types import FrameType
+
+    from actors.app._registry._definition import JobDefinition
+    from leases._jobs._values import ClaimedJob
+
+    from ._apps import BlockApps
+
+_INTERRUPT: Final = signal.SIGURG
+"""Test runners use SIGALRM, and this one is ignored by default."""
+
+
+@final
+class AsyncioLoop:
+    """One loop for the block, to which a job's connection pool is bound. It is never the thread's default."""
+
+    def __init__(self, stack: ExitStack) -> None:
+        self.in_use: threading.Lock = threading.Lock()
+        self._stack = stack
+
+    @cached_property
+    def runner(self) -> asyncio.Runner:
+        return self._stack.enter_context(asyncio.Runner(loop_factory=asyncio.new_event_loop))
+
+
+@final
+class ManualAttempt:
+    """`run` is for one thread, and `cancel` for any."""
+
+    def __init__(self, job: JobDefinition, row: ClaimedJob, apps: BlockApps, loop: AsyncioLoop) -> None:
+        self.row: ClaimedJob = row
+        self._job = job
+        self._apps = apps
+        self._loop = loop
+        self._record = Attempt()
+        self._is_cancelled = self._was_interrupted = False
+        self._interrupt: Callable[[], object] = lambda: None
+
+    def cancel(self) -> None:
+        """Interrupt the job as a worker does after `Job.cancel`."""
+        if not self._is_cancelled:
+            self._is_cancelled = True
+            with suppress(RuntimeError):  # Its event loop has ended.
+                self._interrupt()
+
+    def _on_cancel(self, interrupt: Callable[[], object]) -> None:
+        self._interrupt = interrupt
+        if self._is_cancelled:
+            interrupt()
+
+    def run(self, random: Random) -> tuple[Settlement, BaseException | None]:
+        """Return what to record, and the error unless it is that of a cancellation or a `Retry` that is granted."""
+        job, row, record = self._job, self.row, self._record
+        described = row.id, row.failures, row.scheduled_at
+        try:
+            call = prepare(job, *described, arguments_of, row.arguments, row.headers, record)
+            if isinstance(call, Exception):
+                raise call
+            fresh_context().run(self._call, call)
+        except BaseException as error:  # noqa: ASYNC103 (nothing is awaited)
+            record.error = error
+        if self._was_interrupted:
+            return Settlement(row.id, row.runs, "failed", failure=Failure(error="The attempt was cancelled")), None
+        outcome = decide(job, row.failures, record.error, is_cancelled=self._is_cancelled)
+        stored = StoredCall(*described, read_arguments(arguments_of, row.arguments), row.headers)
+        announcement = announcement_for(job, stored, record, outcome)
+        if announcement is not None and not isinstance(record.error, KeyboardInterrupt):
+            fresh_context().run(announcement.make, job)
+        settlement, failure = settlement_of(outcome, job, row, record, random), record.error
+        if isinstance(failure, Exception) and outcome != "failed" and (outcome == "cancelled" or is_retry(failure)):
+            failure = None
+        return settlement, failure
+
+    def _call(self, call: Callable[[], object]) -> None:
+        if self._job.is_async:
+            self._await(call)
+        elif isawaitable(result := self._call_in_thread(call)):
+            self._await(lambda: result)
+
+    # ---------------------------------------------------------------- `def` jobs
+
+    def _call_in_thread(self, call: Callable[[], object]) -> object:
+        """A job with `process=True` is interrupted as in a child process, but only the main thread gets signals."""
+        job, is_overdue, interruptions = self._job, threading.Event(), list[Interruption]()
+        has_signal = job.process and threading.current_thread() is threading.main_thread()
+        is_running = False
+
+        def interrupt() -> None:
+            flag_cancelled(call)
+            if has_signal and is_running:
+                signal.pthread_kill(threading.main_thread().ident or 0, _INTERRUPT)
+
+        def on_signal(_number: int, frame: FrameType | None) -> None:
+            if is_running and not interruptions and (self._is_cancelled or is_overdue.is_set()):
+                interruptions.append(Interruption(self._interruption_error(), _packages_of(job)))
+                interruptions[0].raise_in(frame, attempt.__code__)
+
+        def time_out() -> None:
+            is_overdue.set()
+            interrupt()
+
+        def attempt() -> object:
+            nonlocal is_running
+            try:
+                is_running = True
+                self._on_cancel(interrupt)
+                return call()
+            finally:
+                is_running = False
+
+        with ExitStack() as stack:
+            if has_signal:
+                stack.callback(signal.signal, _INTERRUPT, signal.signal(_INTERRUPT, on_signal))
+            if job.timeout is not None:
+                (timer := threading.Timer(min(job.timeout, threading.TIMEOUT_MAX), time_out)).start()
+                stack.callback(timer.join)
+                stack.callback(timer.cancel)
+            try:
+                result = attempt()
+            except BaseException as error:
+                if interruptions and (unwrapped := interruptions[0].unwrap(error)) is not error:
+                    raise unwrapped from None  # noqa: ASYNC104
+                raise
+        if job.process and not has_signal and is_overdue.is_set():
+            raise timeout_error(job.name, job.timeout)
+        return result
+
+    def _interruption_error(self) -> TimeoutError:
+        if not self._is_cancelled:
+            return timeout_error(self._job.name, self._job.timeout)
+        vars(error := TimeoutError(f"{self._job.name} was cancelled"))["is_cancellation_"] = True
+        return error
+
+    # ---------------------------------------------------------------- async jobs
+
+    def _await(self, call: Callable[[], object]) -> None:
+        on_trio = partial(self._await_on_trio, call)
+        if self._apps.running() is not None or _is_on_event_loop():
+            error = self._apps.start().bridge.call_blocking(on_trio)
+        elif self._job.loop == "trio":
+            error = trio.run(on_trio)
+        elif django_connections() is not None:  # This brings the queries of the async ORM back to the test's thread.
+            from asgiref.sync import async_to_sync
+
+            error = async_to_sync(self._await_on_asyncio)(call)
+        elif self._loop.in_use.acquire(blocking=False):
+            try:
+                error = self._loop.runner.run(self._await_on_asyncio(call), context=fresh_context())
+            finally:
+                self._loop.in_use.release()
+        else:  # Another job has that loop, and may be waiting for this one.
+            error = self._apps.start().bridge.call_blocking(on_trio)
+        if error is not None:
+            raise error
+
+    async def _await_on_trio(self, call: Callable[[], object]) -> BaseException | None:
+        """Await an attempt as a worker does, and return its error."""
+        handler: JobHandler[None] = job_handler(self._job, lambda _: call, on_loop=True)
+        record, token = Attempt(), trio.lowlevel.current_trio_token()
+        with trio.CancelScope() as scope:
+            self._on_cancel(lambda: (flag_cancelled(call), token.run_sync_soon(scope.cancel)))
+            await handler.run(record, None, lambda _cause, _text: None)
+        self._was_interrupted = scope.cancelled_caught and record.error is None
+        return record.error
+
+    async def _await_on_asyncio(self, call: Callable[[], Awaitable[object] | object]) -> Exception | None:
+        job, loop, task = self._job, asyncio.get_running_loop(), asyncio.current_task()
+        assert task is not None
+        limit = asyncio.timeout(job.timeout)
+        try:
+            async with limit:
+                self._on_cancel(lambda: (flag_cancelled(call), loop.call_soon_threadsafe(task.cancel)))
+                if isawaitable(result := call()):
+                    await result
+        except TimeoutError as error:
+            return timeout_error(job.name, job.timeout) if limit.expired() else error
+        except asyncio.CancelledError:  # noqa: ASYNC103 (this cancellation ends here)
+            if not self._is_cancelled:
+                raise
+            self._was_interrupted = True
+        return None
+
+
+def _packages_of(job: JobDefinition) -> set[str]:
+    return {str(getattr(job.function, "__module__", "")).partition(".")[0], *Framework.job_packages}
+
+
+def _is_on_event_loop() -> bool:
+    try:
+        return trio.lowlevel.in_trio_run() or asyncio.get_running_loop().is_running()
+    except RuntimeError:
+        return False

@@ -1,0 +1,123 @@
+"""The client that takes all calls of the process during a block."""
+
+from __future__ import annotations
+
+import sys
+from contextlib import ExitStack, contextmanager
+from contextvars import ContextVar
+from typing import TYPE_CHECKING, ClassVar, Final, TypeVar, final
+
+import trio
+
+from actors._core._current import current_cell
+from actors.app._client._base import Caller
+from actors.app._client._on_demand import ManualClient
+from actors.app._client._route import Override
+
+from ._process_clock import real_monotonic
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Generator, Sequence
+
+    from actors.app._client._base import Command
+    from actors.app._client._route import RunningApp
+    from actors.app._queues import EnqueueRetry, JobRequest
+    from actors.app._registry._definition import Registry
+    from actors.app._settings import AppSettings
+    from leases._jobs._manual import ManualStore
+
+    from ._apps import BlockApps
+    from ._runner import Runner
+
+T = TypeVar("T")
+
+_CAN_MAKE_JOBS_DUE: Final = (".cancel()", ".retry()", ".resume()")
+
+
+class _InRealTime(Caller):
+    def clock(self) -> float:
+        return real_monotonic()
+
+
+@final
+class BlockClient(ManualClient, Override):
+    """An awaited call runs in a worker thread, and so do the jobs that it runs."""
+
+    caller: ClassVar[Caller] = _InRealTime()
+
+    def __init__(self, registry: Registry, table: ManualStore, apps: BlockApps, runner: Runner, is_eager: bool) -> None:
+        super().__init__(registry, table)
+        self.is_eager = is_eager
+        self._apps = apps
+        self._runner = runner
+        self._deferred = ContextVar[tuple[ExitStack, list[str]] | None]("tenure_deferred_jobs", default=None)
+
+    def adapt(self, settings: AppSettings) -> AppSettings:
+        return self._apps.adapt(settings)
+
+    def start_app(self) -> RunningApp:
+        return self._apps.start()
+
+    @property
+    def needs_this_thread(self) -> bool:
+        return self.is_eager and (running := self._apps.running()) is not None and running.bridge.is_own_thread
+
+    async def call(self, function: Callable[[], Awaitable[T]]) -> T:
+        """In an async test or view of Django, run jobs in the thread that waits for it, which has the transaction."""
+        asgiref, is_in_job = sys.modules.get("asgiref.sync"), self._runner.is_in_job
+        runs_jobs = self._apps.running() is None if is_in_job else self.is_eager  # The app's jobs block that thread.
+        if asgiref is not None and runs_jobs and not trio.lowlevel.in_trio_task():
+            if getattr(asgiref.AsyncToSync.executors, "current", None) is not None:
+                result: T = await asgiref.sync_to_async(self.call_blocking)(function)
+                return result
+        return await super().call(function)
+
+    async def enqueue(self, requests: Sequence[JobRequest], is_batch: bool) -> list[str]:
+        with self.deferring_jobs():
+            if (deferred := self._deferred.get()) is None:
+                return await super().enqueue(requests, is_batch)
+            stack, pending = deferred
+            stack.enter_context(self._runner.reserving([each.id for each in requests]))
+            ids = await super().enqueue(requests, is_batch)
+            pending += [id for _, id in sorted(zip(requests, ids, strict=True), key=lambda pair: -pair[0].priority)]
+            return ids
+
+    @contextmanager
+    def deferring_jobs(self) -> Generator[None, None, None]:
+        if not self.is_eager or self._deferred.get() is not None:
+            yield
+            return
+        with ExitStack() as stack:
+            token = self._deferred.set((stack, ids := list[str]()))
+            try:
+                yield
+            finally:
+                self._deferred.reset(token)
+            self._runner.run_eagerly(ids)
+
+    async def _wait(self, retry: EnqueueRetry, deadline: float, delay: float) -> None:
+        if not (retry.is_full and (self.is_eager or self._runner.is_in_job) and self._runner.make_room()):
+            await super()._wait(retry, deadline, delay)
+
+    async def run(self, feature: str, command: Command[T]) -> T:
+        result = await super().run(feature, command)
+        if feature.endswith(_CAN_MAKE_JOBS_DUE):
+            self._runner.notice_cancellations()
+            await self.run_follow_ups()
+        return result
+
+    async def run_follow_ups(self) -> None:
+        if self.is_eager:
+            self._runner.run_eagerly(())
+
+    async def run_awaited(self, id: str, seconds: float) -> None:
+        if self._runner.is_in_job or _is_in_turn():
+            self._runner.run_awaited(id, seconds)
+
+
+def _is_in_turn() -> bool:
+    if current_cell() is None:
+        return False
+    from actors.entities._for_app import is_in_turn
+
+    return is_in_turn()

@@ -1,0 +1,256 @@
+"""Decide which job of a block runs next, when the entities get their messages, and how far the clock moves.
+
+Design: Jobs run in the thread of a caller, one at a time. A job that waits for a result or for room in a queue, or that
+enqueues in eager mode, runs the other job inside its own call. `concurrency` and lock keys apply to those as on one
+worker. Their errors go to the outermost caller, and never into the job that waits, which would not get them either.
+"""
+
+from __future__ import annotations
+
+import threading
+from contextlib import contextmanager
+from contextvars import Context, ContextVar, copy_context
+from math import inf
+from random import Random
+from typing import TYPE_CHECKING, Final, NamedTuple, final
+
+import attrs
+
+from actors._core._current import current_cell
+from actors.app._registry._definition import CRON_PREFIX
+from leases._jobs._control import UNFINISHED_STATES, run_blocking
+from lifecycle._util._fresh_context import fresh_context
+
+from ._attempt import AsyncioLoop, ManualAttempt
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Collection, Generator, Sequence
+    from contextlib import ExitStack
+
+    from actors.app._registry._definition import JobDefinition, Registry
+    from leases._jobs._control import JobDetails
+    from leases._jobs._manual import ManualStore
+
+    from ._apps import BlockApps
+    from ._clock import BlockClock
+
+MAX_DEPTH: Final = 10
+"""The most attempts inside each other. Further jobs start after those have ended, so a long chain needs no stack."""
+
+# In seconds.
+END_MARGIN: Final = 0.001
+"""What is due this soon after the end of `during=` is part of it, because a sum of periods has rounding errors."""
+OTHER_THREAD_TIMEOUT: Final = 30.0
+
+
+@attrs.define
+class _Call:
+    """An outermost call. Its attempts get copies of `context`."""
+
+    context: Context
+    stops_at_error: bool = False
+    attempts: int = 0
+    error: BaseException | None = None
+
+
+class _Level(NamedTuple):
+    call: _Call
+    depth: int = 0
+
+
+@final
+class Runner:
+    """Its methods block. One call makes at most `limit` attempts, and stops the clock at most that often."""
+
+    def __init__(
+        self, registry: Registry, table: ManualStore, clock: BlockClock, apps: BlockApps, stack: ExitStack, limit: int
+    ) -> None:
+        self._registry = registry
+        self._table = table
+        self._clock = clock
+        self._apps = apps
+        self._limit = limit
+        self._loop = AsyncioLoop(stack)
+        self._random = Random(0)
+        self._block_context = copy_context()
+        """That of eager jobs. Their caller's would show them its request or tenant, which no worker has."""
+        self._level = ContextVar[_Level | None]("tenure_test_level", default=None)
+        self._changed = threading.Condition()
+        self._running: dict[str, ManualAttempt] = {}
+        self._reserved: set[str] = set()
+
+    @property
+    def is_in_job(self) -> bool:
+        return self._level.get() is not None
+
+    # ---------------------------------------------------------------- the callers
+
+    def run(self, advance: float, during: float, raises: bool) -> int:
+        """See `JobTester.run`."""
+        level = _Level(call := _Call(copy_context(), raises))
+        self._deliver(level, 0.0)
+        self._clock.skip(advance)
+        if during:
+            self._pass_time(level, during, lambda: False)
+        else:
+            self._table.promote(is_exact=False)
+            self._run_due(level)
+        return call.attempts
+
+    @contextmanager
+    def reserving(self, ids: Collection[str]) -> Generator[None, None, None]:
+        """Keep other threads from taking these jobs, so that they run in that of their caller."""
+        self._reserved.update(ids)
+        try:
+            yield
+        finally:
+            self._reserved.difference_update(ids)
+
+    def run_eagerly(self, ids: Sequence[str]) -> None:
+        """Run these jobs if they are due, and then all others. Raise the first error."""
+        with self._inside_call() as level:
+            for id in ids:
+                self._reserved.discard(id)
+                if level.depth < MAX_DEPTH:
+                    self._run_one(level, id)
+            if level.depth or current_cell() is not None:  # An entity may be waiting for the caller.
+                return
+            self._run_due(level)
+            while self._wait_for_other_thread(ids):
+                self._run_due(level)
+
+    def _wait_for_other_thread(self, ids: Sequence[str]) -> bool:
+        """Wait for the end of an attempt that may be one of these jobs, or may keep one from starting."""
+        with self._changed:
+            states = (found.state for id in ids if (found := self._find(id)) is not None)
+            is_waiting = bool(self._running) and any(state in ("waiting", "running") for state in states)
+            return is_waiting and self._changed.wait(OTHER_THREAD_TIMEOUT)
+
+    def run_awaited(self, id: str, seconds: float) -> None:
+        """Run a job for whose result the caller is waiting, and let up to `seconds` pass for its delays and retries."""
+
+        def run() -> bool:
+            """Return whether the job has ended. Otherwise it waits for a time, or for something that only others do."""
+            while (found := self._find(id)) is not None and found.state in UNFINISHED_STATES:
+                if not self._run_one(level, found.holder or id):
+                    return False
+            return True
+
+        with self._inside_call() as level:
+            self._table.promote(is_exact=True)
+            if not run() and level.depth and (found := self._find(id)) is not None:
+                first = (self._find(found.holder) or found) if found.holder else found
+                if first.state in ("scheduled", "retrying"):
+                    self._pass_time(level, seconds, run)
+
+    def make_room(self) -> bool:
+        """Run one job for a caller whose queue is full, and return whether there was one."""
+        with self._inside_call() as level:
+            return self._run_one(level)
+
+    def notice_cancellations(self) -> None:
+        """Interrupt the running jobs that have been cancelled."""
+        for id, attempt in [*self._running.items()]:
+            if (found := self._find(id)) is not None and found.is_cancelled:
+                attempt.cancel()
+
+    @contextmanager
+    def _inside_call(self) -> Generator[_Level, None, None]:
+        """Join the call that runs the current job. Outside a job, begin one, and raise its first error at the end."""
+        level = self._level.get() or _Level(_Call(self._block_context))
+        yield level
+        if not level.depth and level.call.error is not None:
+            raise level.call.error
+
+    # ---------------------------------------------------------------- the order
+
+    def _pass_time(self, level: _Level, seconds: float, is_done: Callable[[], bool]) -> None:
+        """Move the clock from one due time to the next, and run what is due at each."""
+        clock = self._clock
+        with clock.stepping():
+            end = clock.now() + seconds
+            for _ in range(self._limit):
+                self._table.promote(is_exact=True)
+                if is_done():
+                    return
+                self._run_due(level)
+                due = min(self._table.next_scheduled(), self._apps.next_due())
+                if is_done() or due == end == inf:
+                    return
+                if due > end + END_MARGIN:
+                    clock.move_to(end)
+                    return
+                clock.move_to(due)
+        raise RuntimeError(
+            f"Jobs or reminders were due at over {self._limit:,} times within {seconds:g} s. Let less time pass in one "
+            "call, or skip it with advance=."
+        )
+
+    def _run_due(self, level: _Level) -> None:
+        """After `advance=`, the entities follow the jobs, so that a timeout does not overtake one that was due first."""
+        while True:
+            self._deliver(level, inf)
+            if self._clock.lag:
+                self._deliver(level, self._clock.now() - self._table.next_due())
+            if not self._run_one(level):
+                self._deliver(level, 0.0)  # The ready jobs may be paused.
+                if not self._run_one(level):
+                    return
+
+    def _deliver(self, level: _Level, lag: float) -> None:
+        """Bring the entities to within `lag` seconds of the clock, and let them handle what is due."""
+        self._clock.lag = min(self._clock.lag, max(lag, 0.0))
+        self._apps.deliver()
+        self._report(level, self._apps.message_errors.pop() if self._apps.message_errors else None)
+
+    def _report(self, level: _Level, error: BaseException | None) -> None:
+        call = level.call
+        if call.error is None:
+            call.error = error
+        if call.error is not None and call.stops_at_error and not level.depth:
+            raise call.error
+
+    # ---------------------------------------------------------------- one attempt
+
+    def _run_one(self, level: _Level, id: str | None = None) -> bool:
+        """Run an attempt of this job, or else of the one that has been due longest. Return False if none can start."""
+        if id is None and (level.depth >= MAX_DEPTH or self._table.next_due() == inf):
+            return False
+        if level.call.attempts >= self._limit:
+            raise RuntimeError(f"Jobs are still due after {self._limit:,} attempts. Does one keep enqueueing itself?")
+        if self._registry.hooks.around_run:
+            self._apps.start()
+        with self._changed:
+            if (row := self._table.claim(self._may_start, id)) is None:
+                return False
+            attempt = self._running[row.id] = ManualAttempt(self._job_of(row.queue), row, self._apps, self._loop)
+        level.call.attempts += 1
+        try:
+            error = fresh_context(level.call.context).run(self._run_attempt, level, attempt)
+        finally:
+            with self._changed:
+                if self._running.get(row.id) is attempt:  # Another thread may have claimed its retry.
+                    del self._running[row.id]
+                self._changed.notify_all()
+        if error is not None and not isinstance(error, (Exception, SystemExit)):  # as from pytest.fail
+            raise error
+        self._report(level, error)
+        return True
+
+    def _run_attempt(self, level: _Level, attempt: ManualAttempt) -> BaseException | None:
+        self._level.set(level._replace(depth=level.depth + 1))
+        with self._clock.in_job():
+            settlement, error = attempt.run(self._random)
+        self._table.settle(settlement)
+        return error
+
+    def _may_start(self, queue: str, id: str) -> bool:
+        job = self._job_of(queue)
+        running = sum(each.row.queue == queue for each in self._running.values())
+        return id not in self._reserved and running < min(job.concurrency, job.global_concurrency or inf)
+
+    def _job_of(self, queue: str) -> JobDefinition:
+        return self._registry.jobs[queue.removeprefix(CRON_PREFIX)]
+
+    def _find(self, id: str) -> JobDetails | None:
+        return run_blocking(lambda: self._table.control.find(id, with_arguments=False))
