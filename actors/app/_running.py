@@ -174,10 +174,12 @@ async def _hosting_entities(
     from actors.entities._for_app import AppServices, host_entities
 
     from ._entities._topic_relay import TopicRelay
+    from ._entities._turn_jobs import TurnJobs
 
+    jobs = None if engine is None or app.jobs is None else TurnJobs(registry, app.jobs, engine.queues)
     relays = {registry.topic_outbox: TopicRelay(app.queues.client.stores)} if registry.topics else {}
     test, types = settings.test_block, registry.entities.values()
-    services = AppServices(app.bridge, {registry.outbox: app.queues}, relays, test)
+    services = AppServices(app.bridge, jobs, relays, test)
     store = app.url if test is None else test.entity_store
     async with host_entities(app.system, types, store, cluster, {}, settings.entities, services) as entities:
         if app.jobs is not None and test is None:

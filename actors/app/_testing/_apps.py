@@ -115,9 +115,12 @@ class BlockApps:
 
     @cached_property
     def entity_store(self) -> MemoryEntityStore:
+        """Created on demand, because its package is slow to import."""
         from actors.entities import MemoryEntityStore
 
-        return MemoryEntityStore()
+        store = MemoryEntityStore()
+        store.now_ = self._clock.now
+        return store
 
     @asynccontextmanager
     async def hosting(self, app: RunningApp, host: Host) -> AsyncGenerator[None, None]:
@@ -132,7 +135,8 @@ class BlockApps:
                 await self._move_to_newest()
 
     async def _move_to_newest(self) -> None:
-        with trio.move_on_after(ENTITY_TIMEOUT + (0.0 if (host := self._host) is None else host.system.within_)):
+        shutdown_time = 0.0 if (host := self._host) is None else host.system.within_
+        with trio.move_on_after(ENTITY_TIMEOUT + shutdown_time):
             while not self._moving.acquire(blocking=False):  # noqa: ASYNC110 (its holder is on another event loop)
                 await trio.sleep(0.001)
             try:

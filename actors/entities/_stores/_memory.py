@@ -64,6 +64,8 @@ class MemoryEntityStore:
 
     def __init__(self) -> None:
         self.changes_: Changes = Changes()
+        self.now_: Callable[[], float] | None = None
+        """A clock to use instead of Trio's."""
         self._owner_changes = Changes()
         self._tables = MemoryTables()
         self._metadata_row: Sequence[object] | None = None
@@ -82,6 +84,8 @@ class MemoryEntityStore:
 
     def _now(self) -> float:
         """Read a clock that continues across Trio runs, whose own clocks have unrelated origins."""
+        if self.now_ is not None:
+            return self.now_()
         clock = trio.lowlevel.current_clock()
         if clock is not self._clock:
             self._clock, self._offset = clock, self._last_reading - clock.current_time()
@@ -243,6 +247,8 @@ class MemoryTables:
             return stale
         if any(self._last_commits[name] >= batch.number for name in epochs):
             return []
+        if batch.jobs and batch.job_table is not None:  # First, because only this can fail.
+            batch.job_table.admit_in_memory(batch.jobs)
         if batch.is_recorded:
             self._last_commits |= dict.fromkeys(epochs, batch.number)
         for entity, state in batch.states.items():
