@@ -75,6 +75,10 @@ class ManualStore:
             return self.run_now("exchange", _claim_oldest, may_start)
         return self.run_now("exchange", _claim_by_id, may_start, id)
 
+    def first_ready(self, queue: str) -> str | None:
+        """Return the id of the job that a worker would claim next from a queue."""
+        return next((job.id for job in self.run_now("survey", _admin.page, queue, State.READY, 1, None)), None)
+
     def next_scheduled(self) -> float:
         """Return the first time at which `promote` has something to do, or infinity."""
         return self.run_now("survey", _next_scheduled)

@@ -23,7 +23,7 @@ TRIO_NAMES = {
     "_core._run.CancelStatus": "_parent _scope abandoned_by_misnesting effectively_cancelled parent",
     "_core._run.Nursery": "_closed _parent_task _pending_excs",
     # Seeded runs, exploration and simulation raise an error. So does a forked child that returns to the event loop.
-    "_core._run": "_ALLOW_DETERMINISTIC_SCHEDULING _r perf_counter",  # Without the last, freezegun stops a test's app.
+    "_core._run": "_ALLOW_DETERMINISTIC_SCHEDULING _r",
     "_core._run.GLOBAL_RUN_CONTEXT": "runner",
     "_core._run.Runner": (
         "deadlines entry_queue instruments io_manager main_task runq task_exited tasks waiting_for_idle"
@@ -37,6 +37,8 @@ TRIO_NAMES = {
     # A child that was forked in a worker thread ends when that thread does.
     "_core._thread_cache.WorkerThread": "_handle_job _thread_cache",
     "_core._thread_cache.ThreadCache": "_idle_workers",
+    # freezegun stops the sleeps and timeouts in `app.testing()`.
+    "_core._run.SystemClock": "offset",
     # A peer whose TLS handshake is refused does not learn the reason.
     "SSLStream": "_outgoing",
 }

@@ -102,7 +102,7 @@ async def result(route: Route, job: JobDefinition, id: str, within: float | time
     deadline = inf if seconds is None else began + seconds
     await route.wait_for_earlier_turns(caller)
     if (tester := route.override) is not None and _is_possible(id):
-        await caller.call(tester, partial(tester.run_awaited, stored_id(id), deadline - began))
+        deadline -= await caller.call(tester, partial(tester.run_awaited, stored_id(id), deadline - began))
     while True:
         problem: Exception | None = None
         look = partial(_find, job, id, with_arguments)

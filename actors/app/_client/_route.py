@@ -111,8 +111,8 @@ class Override(Client):
         """If it is eager, run the jobs that a request to an entity has made due."""
 
     @abstractmethod
-    async def run_awaited(self, id: str, seconds: float) -> None:
-        """Run a job for whose result the caller will wait that long, if nothing else could run it meanwhile."""
+    async def run_awaited(self, id: str, seconds: float) -> float:
+        """Run a job whose result the caller wants, if nothing else could. Return the part of `seconds` that passed."""
 
 
 @final

@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from contextlib import ExitStack, contextmanager
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, ClassVar, Final, TypeVar, final
+from typing import TYPE_CHECKING, Any, ClassVar, Final, TypeVar, cast, final
 
 import trio
 
@@ -21,10 +21,11 @@ if TYPE_CHECKING:
 
     from actors.app._client._base import Command
     from actors.app._client._route import RunningApp
-    from actors.app._queues import EnqueueRetry, JobRequest
+    from actors.app._queues import JobRequest
     from actors.app._registry._definition import Registry
     from actors.app._settings import AppSettings
     from leases._jobs._manual import ManualStore
+    from leases._jobs._values import Inserted, NewJob
 
     from ._apps import BlockApps
     from ._runner import Runner
@@ -64,12 +65,12 @@ class BlockClient(ManualClient, Override):
 
     async def call(self, function: Callable[[], Awaitable[T]]) -> T:
         """In an async test or view of Django, run jobs in the thread that waits for it, which has the transaction."""
-        asgiref, is_in_job = sys.modules.get("asgiref.sync"), self._runner.is_in_job
-        runs_jobs = self._apps.running() is None if is_in_job else self.is_eager  # The app's jobs block that thread.
-        if asgiref is not None and runs_jobs and not trio.lowlevel.in_trio_task():
-            if getattr(asgiref.AsyncToSync.executors, "current", None) is not None:
-                result: T = await asgiref.sync_to_async(self.call_blocking)(function)
-                return result
+        asgiref: Any = sys.modules.get("asgiref.sync")
+        # While the app runs an async job, that thread is blocked.
+        runs_jobs = self._apps.running() is None if self._runner.is_in_job else self.is_eager
+        has_thread = asgiref is not None and getattr(asgiref.AsyncToSync.executors, "current", None) is not None
+        if runs_jobs and has_thread and not trio.lowlevel.in_trio_task():
+            return cast("T", await asgiref.sync_to_async(self.call_blocking)(function))
         return await super().call(function)
 
     async def enqueue(self, requests: Sequence[JobRequest], is_batch: bool) -> list[str]:
@@ -95,9 +96,12 @@ class BlockClient(ManualClient, Override):
                 self._deferred.reset(token)
             self._runner.run_eagerly(ids)
 
-    async def _wait(self, retry: EnqueueRetry, deadline: float, delay: float) -> None:
-        if not (retry.is_full and (self.is_eager or self._runner.is_in_job) and self._runner.make_room()):
-            await super()._wait(retry, deadline, delay)
+    async def _insert(self, feature: str, rows: Sequence[NewJob], is_batch: bool, deadline: float) -> Inserted:
+        may_run_jobs = self.is_eager or self._runner.is_in_job
+        while True:
+            inserted = await super()._insert(feature, rows, is_batch, deadline)
+            if not (inserted.full_queue and may_run_jobs and self._runner.make_room(inserted.full_queue)):
+                return inserted
 
     async def run(self, feature: str, command: Command[T]) -> T:
         result = await super().run(feature, command)
@@ -110,9 +114,8 @@ class BlockClient(ManualClient, Override):
         if self.is_eager:
             self._runner.run_eagerly(())
 
-    async def run_awaited(self, id: str, seconds: float) -> None:
-        if self._runner.is_in_job or _is_in_turn():
-            self._runner.run_awaited(id, seconds)
+    async def run_awaited(self, id: str, seconds: float) -> float:
+        return self._runner.run_awaited(id, seconds) if self._runner.is_in_job or _is_in_turn() else 0.0
 
 
 def _is_in_turn() -> bool:

@@ -38,15 +38,13 @@ def process_time() -> float:
 
 def unfreeze_event_loops(stack: ExitStack) -> None:
     """Keep sleeps and timeouts in real time until `stack` ends. freezegun would stop them, and make them jump."""
-
-    def continuing(clock: Callable[[], float]) -> Callable[..., float]:
-        offset = clock() - real_monotonic()  # A loop may be running already.
-        return lambda *_: real_monotonic() + offset
-
-    if (trio_clock := find_internal("trio._core._run.perf_counter")) is not None:
-        replace_attribute(stack, find_internal("trio._core._run"), "perf_counter", continuing(trio_clock))
+    # Both clocks continue from their readings, because a loop may be running already.
     loop_time: Any = asyncio.BaseEventLoop.time
-    replace_attribute(stack, asyncio.BaseEventLoop, "time", continuing(lambda: loop_time(None)))
+    loop_offset = loop_time(None) - real_monotonic()
+    replace_attribute(stack, asyncio.BaseEventLoop, "time", lambda _: real_monotonic() + loop_offset)
+    if (trio_clock := find_internal("trio._core._run.SystemClock")) is not None:
+        offset = trio_clock(0.0).current_time() - real_monotonic()
+        replace_attribute(stack, trio_clock, "current_time", lambda clock: clock.offset + real_monotonic() + offset)
 
 
 @final
@@ -55,7 +53,7 @@ class ProcessClock:
 
     def __init__(self, stack: ExitStack) -> None:
         self._stack = stack
-        self._shifts: dict[Callable[[datetime.timedelta], object], datetime.timedelta] = {}
+        self._shifts: dict[Any, datetime.timedelta] = {}
         self._redirected: set[object] = set()
         stack.callback(self._shift_back)
 
@@ -64,14 +62,13 @@ class ProcessClock:
         self.take_control()
         if not (freezers := _freezers() or _travelers()):
             return False
-        shift, delta = getattr(freezers[-1], "shift", None) or freezers[-1].tick, datetime.timedelta(seconds=seconds)
-        shift(delta)
-        self._shifts[shift] = self._shifts.get(shift, datetime.timedelta()) + delta
+        _shift(freezer := freezers[-1], delta := datetime.timedelta(seconds=seconds))
+        self._shifts[freezer] = self._shifts.get(freezer, datetime.timedelta()) + delta
         return True
 
     def _shift_back(self) -> None:
-        for shift, delta in self._shifts.items():  # A freezer can be that of a whole class of tests.
-            shift(-delta)
+        for freezer, delta in self._shifts.items():  # A freezer can be that of a whole class of tests.
+            _shift(freezer, -delta)
 
     def take_control(self) -> None:
         """Make `SHOWN_TIME` apply, with time-machine unless the test has a freezer of its own."""
@@ -103,6 +100,13 @@ def _freezers() -> list[Any]:
 
 def _travelers() -> list[Any]:
     return getattr(sys.modules.get("time_machine"), "traveller_stack", [])
+
+
+def _shift(freezer: Any, delta: datetime.timedelta) -> None:
+    if hasattr(freezer, "shift"):
+        freezer.shift(delta)
+    else:  # freezegun's `tick` would drop the time that has ticked by.
+        Context().run(lambda: freezer.move_to(freezer() + delta))
 
 
 def _timestamp(utc: datetime.datetime) -> float:

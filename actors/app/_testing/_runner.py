@@ -77,6 +77,7 @@ class Runner:
         self._level = ContextVar[_Level | None]("tenure_test_level", default=None)
         self._changed = threading.Condition()
         self._running: dict[str, ManualAttempt] = {}
+        self._ended = 0
         self._reserved: set[str] = set()
 
     @property
@@ -109,25 +110,27 @@ class Runner:
     def run_eagerly(self, ids: Sequence[str]) -> None:
         """Run these jobs if they are due, and then all others. Raise the first error."""
         with self._inside_call() as level:
-            for id in ids:
-                self._reserved.discard(id)
-                if level.depth < MAX_DEPTH:
-                    self._run_one(level, id)
-            if level.depth or current_cell() is not None:  # An entity may be waiting for the caller.
-                return
-            self._run_due(level)
-            while self._wait_for_other_thread(ids):
+            while True:
+                ended = self._ended
+                for id in ids:
+                    self._reserved.discard(id)
+                    if level.depth < MAX_DEPTH:
+                        self._run_one(level, id)
+                if level.depth or current_cell() is not None:  # An entity may be waiting for the caller.
+                    return
                 self._run_due(level)
+                if not self._wait_for_other_thread(ids, ended):
+                    return
 
-    def _wait_for_other_thread(self, ids: Sequence[str]) -> bool:
-        """Wait for the end of an attempt that may be one of these jobs, or may keep one from starting."""
+    def _wait_for_other_thread(self, ids: Sequence[str], ended: int) -> bool:
+        """Return whether to try again, because an attempt has ended that may be one of these jobs or hold them up."""
         with self._changed:
-            states = (found.state for id in ids if (found := self._find(id)) is not None)
-            is_waiting = bool(self._running) and any(state in ("waiting", "running") for state in states)
-            return is_waiting and self._changed.wait(OTHER_THREAD_TIMEOUT)
+            if not any(found.state in ("waiting", "running") for found in map(self._find, ids) if found is not None):
+                return False
+            return self._ended != ended or (bool(self._running) and self._changed.wait(OTHER_THREAD_TIMEOUT))
 
-    def run_awaited(self, id: str, seconds: float) -> None:
-        """Run a job for whose result the caller is waiting, and let up to `seconds` pass for its delays and retries."""
+    def run_awaited(self, id: str, seconds: float) -> float:
+        """Run a job whose result the caller wants. Return the part of `seconds` that its delays and retries took."""
 
         def run() -> bool:
             """Return whether the job has ended. Otherwise it waits for a time, or for something that only others do."""
@@ -138,15 +141,18 @@ class Runner:
 
         with self._inside_call() as level:
             self._table.promote(is_exact=True)
-            if not run() and level.depth and (found := self._find(id)) is not None:
-                first = (self._find(found.holder) or found) if found.holder else found
-                if first.state in ("scheduled", "retrying"):
-                    self._pass_time(level, seconds, run)
+            if run() or not level.depth or (found := self._find(id)) is None:  # A handler would hold up its own entity.
+                return 0.0
+            if (self._find(found.holder) or found).state not in ("scheduled", "retrying"):
+                return 0.0
+            began = self._clock.now()
+            self._pass_time(level, seconds, run)
+            return self._clock.now() - began
 
-    def make_room(self) -> bool:
-        """Run one job for a caller whose queue is full, and return whether there was one."""
+    def make_room(self, queue: str) -> bool:
+        """Run one job of a full queue, and return whether there was one."""
         with self._inside_call() as level:
-            return self._run_one(level)
+            return (id := self._table.first_ready(queue)) is not None and self._run_one(level, id)
 
     def notice_cancellations(self) -> None:
         """Interrupt the running jobs that have been cancelled."""
@@ -231,6 +237,7 @@ class Runner:
             with self._changed:
                 if self._running.get(row.id) is attempt:  # Another thread may have claimed its retry.
                     del self._running[row.id]
+                self._ended += 1
                 self._changed.notify_all()
         if error is not None and not isinstance(error, (Exception, SystemExit)):  # as from pytest.fail
             raise error

@@ -178,6 +178,33 @@ class Contract(TestCase):
         assert jobs.query_async.result_sync(id) == ContentType.objects.filter(app_label="test").count() == 1
 
 
+class Eager(TestCase):
+    def setUp(self):
+        self.jobs = self.enterContext(backend.app.testing(eager=True))
+        ContentType.objects.create(app_label="test")
+
+    def test_a_task_has_finished_in_the_transaction_of_the_test(self):
+        assert [task.enqueue().return_value for task in (tasks.count, tasks.count_async)] == [1, 1]
+
+    async def test_an_awaited_enqueue_also_sees_that_transaction(self):
+        assert [(await task.aenqueue()).return_value for task in (tasks.count, tasks.count_async)] == [1, 1]
+        assert await jobs.query_async.result(await jobs.query_async.enqueue()) == 1
+
+    def test_the_signals_keep_their_order(self):
+        sent, names = [], ["task_enqueued", "task_started", "task_finished"]
+        for name in names:
+            getattr(signals, name).connect(receiver := lambda name=name, **_: sent.append(name), weak=False)
+            self.addCleanup(getattr(signals, name).disconnect, receiver)
+        tasks.echo.enqueue()
+        assert sent == names
+
+    def test_a_failure_is_raised_and_a_deferred_task_waits(self):
+        with pytest.raises(KeyError, match="as requested"):
+            tasks.fail.enqueue("KeyError")
+        assert tasks.echo.using(run_after=timezone.now() + timedelta(hours=1)).enqueue().status == "READY"
+        assert self.jobs.run(during=3600) == 1
+
+
 class WithoutATester(TestCase):
     def test_jobs_are_only_recorded(self):
         assert backend.get_result(tasks.echo.enqueue().id).status == "READY"
