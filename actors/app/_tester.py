@@ -40,7 +40,15 @@ def testing(route: Route, open_app: OpenApp, is_eager: bool) -> Generator[JobTes
         stack.callback(apps.stop)
         runner = Runner(route.registry, table, clock, apps, stack, MAX_ATTEMPTS)
         route.override = client = BlockClient(route.registry, table, apps, runner, is_eager)
-        yield JobTester(runner, apps, lambda: route.override is client)
+
+        def check_caller() -> None:
+            if route.override is not client:
+                raise RuntimeError("run() must be called inside its own `with app.testing()` block")
+            if (running := apps.running()) is not None and running.bridge.is_own_thread:
+                advice = "Call it in a thread, as by asyncio.to_thread."
+                raise RuntimeError(f"run() would block the app's event loop. {advice}")
+
+        yield JobTester(runner, check_caller)
 
 
 @final
@@ -63,10 +71,9 @@ class JobTester:
             assert sent == [7]
     """
 
-    def __init__(self, runner: Runner, apps: BlockApps, is_installed: Callable[[], bool], /) -> None:
+    def __init__(self, runner: Runner, check_caller: Callable[[], None], /) -> None:
         self._runner = runner
-        self._apps = apps
-        self._is_installed = is_installed
+        self._check_caller = check_caller
 
     def run(self, advance: float | timedelta = 0, raises: bool = True, *, during: float | timedelta = 0) -> int:
         """Run the due jobs and those that they enqueue, one at a time, and return the number of attempts.
@@ -88,10 +95,7 @@ class JobTester:
         app's own loop.
         """
         seconds = _seconds("advance", advance), _seconds("during", during)
-        if not self._is_installed():
-            raise RuntimeError("run() must be called inside its own `with app.testing()` block")
-        if (running := self._apps.running()) is not None and running.bridge.is_own_thread:
-            raise RuntimeError("run() would block the app's event loop. Call it in a thread, as by asyncio.to_thread.")
+        self._check_caller()
         return self._runner.run(*seconds, raises)
 
 

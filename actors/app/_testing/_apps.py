@@ -12,7 +12,7 @@ from __future__ import annotations
 import threading
 from collections import deque
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, suppress
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, contextmanager, suppress
 from contextvars import Context
 from functools import cached_property, partial
 from math import inf
@@ -23,8 +23,10 @@ import trio
 
 from actors._errors import SystemStopped
 
+from ._process_clock import real_monotonic
+
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Callable
+    from collections.abc import AsyncGenerator, Callable, Generator
     from contextlib import AbstractAsyncContextManager
 
     from actors.app._client._route import Route, RunningApp
@@ -62,6 +64,9 @@ class BlockApps:
         self._runs: dict[RunningApp, Host] = {}
         self._host: RunningApp | None = None
         self._hosted = AsyncExitStack()
+        self._skipped: Callable[[], float] | None = None
+        """The entities follow the virtual clock of their host, but only in a test that does not call `deliver`."""
+        self._has_delivered = False
         self._moving = threading.Lock()
         self._ends: deque[EndMessage] = deque()
         """The messages of the job table that no host has stored yet."""
@@ -136,7 +141,7 @@ class BlockApps:
 
     async def _move_to_newest(self) -> None:
         shutdown_time = 0.0 if (host := self._host) is None else host.system.within_
-        with trio.move_on_after(ENTITY_TIMEOUT + shutdown_time):
+        with _move_on_after_real_time(ENTITY_TIMEOUT + shutdown_time):
             while not self._moving.acquire(blocking=False):  # noqa: ASYNC110 (its holder is on another event loop)
                 await trio.sleep(0.001)
             try:
@@ -157,7 +162,7 @@ class BlockApps:
     async def _start_hosting(self, app: RunningApp, host: Host) -> None:
         with self._clock.shown():
             entities = await self._hosted.enter_async_context(host())
-        self._host = app
+        self._host, self._skipped = app, _virtual_time()
         for each in [*self._runs]:
             each.entities = entities
         self._store_ends(app)
@@ -183,6 +188,8 @@ class BlockApps:
     def now(self) -> float:
         """Return the time of the entities."""
         now, due = self._clock.now() - self._clock.lag, self.entity_store.next_due_()
+        if self._skipped is not None and not self._has_delivered:
+            now += self._skipped()
         return due if now < due <= now + ROUNDING else now
 
     def report_error(self, error: BaseException) -> None:
@@ -202,6 +209,7 @@ class BlockApps:
 
     def deliver(self) -> None:
         """Let the entities handle all that is due, and start the app if that takes it."""
+        self._has_delivered = True
         if self._host is None and self._route.registry.entities and self.next_due() <= self.now():
             self.start()
         if (host := self._host) is None or (entities := host.entities) is None:
@@ -216,3 +224,23 @@ class BlockApps:
             )
 
         host.bridge.call_blocking(deliver)
+
+
+@contextmanager
+def _move_on_after_real_time(seconds: float) -> Generator[None, None, None]:
+    """A test's virtual clock would skip ahead while the block waits for another thread."""
+    with trio.CancelScope() as scope:
+        cancel = partial(trio.lowlevel.current_trio_token().run_sync_soon, scope.cancel)
+        (timer := threading.Timer(min(seconds, threading.TIMEOUT_MAX), cancel)).start()
+        try:
+            yield
+        finally:
+            timer.cancel()
+
+
+def _virtual_time() -> Callable[[], float] | None:
+    """Return a function for the seconds that this run's clock has skipped since this call, unless that is real."""
+    if not hasattr(clock := trio.lowlevel.current_clock(), "autojump_threshold"):
+        return None
+    start = clock.current_time() - real_monotonic()
+    return lambda: max(0.0, clock.current_time() - real_monotonic() - start)

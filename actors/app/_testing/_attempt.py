@@ -82,10 +82,14 @@ class ManualAttempt:
             with suppress(RuntimeError):  # Its event loop has ended.
                 self._interrupt()
 
-    def _on_cancel(self, interrupt: Callable[[], object]) -> None:
-        self._interrupt = interrupt
-        if self._is_cancelled:
+    def _on_cancel(self, call: Callable[[], object], interrupt: Callable[[], object]) -> None:
+        def flag_and_interrupt() -> None:
+            flag_cancelled(call)
             interrupt()
+
+        self._interrupt = flag_and_interrupt
+        if self._is_cancelled:
+            flag_and_interrupt()
 
     def run(self, random: Random) -> tuple[Settlement, BaseException | None]:
         """Return what to record, and the error unless it is that of a cancellation or a `Retry` that is granted."""
@@ -125,7 +129,6 @@ class ManualAttempt:
         is_running = False
 
         def interrupt() -> None:
-            flag_cancelled(call)
             if has_signal and is_running:
                 signal.pthread_kill(threading.main_thread().ident or 0, _INTERRUPT)
 
@@ -136,13 +139,14 @@ class ManualAttempt:
 
         def time_out() -> None:
             is_overdue.set()
+            flag_cancelled(call)
             interrupt()
 
         def attempt() -> object:
             nonlocal is_running
             try:
                 is_running = True
-                self._on_cancel(interrupt)
+                self._on_cancel(call, interrupt)
                 return call()
             finally:
                 is_running = False
@@ -197,7 +201,7 @@ class ManualAttempt:
         handler: JobHandler[None] = job_handler(self._job, lambda _: call, on_loop=True)
         record, token = Attempt(), trio.lowlevel.current_trio_token()
         with trio.CancelScope() as scope:
-            self._on_cancel(lambda: (flag_cancelled(call), token.run_sync_soon(scope.cancel)))
+            self._on_cancel(call, partial(token.run_sync_soon, scope.cancel))
             await handler.run(record, None, lambda _cause, _text: None)
         self._was_interrupted = scope.cancelled_caught and record.error is None
         return record.error
@@ -208,7 +212,7 @@ class ManualAttempt:
         limit = asyncio.timeout(job.timeout)
         try:
             async with limit:
-                self._on_cancel(lambda: (flag_cancelled(call), loop.call_soon_threadsafe(task.cancel)))
+                self._on_cancel(call, partial(loop.call_soon_threadsafe, task.cancel))
                 if isawaitable(result := call()):
                     await result
         except TimeoutError as error:

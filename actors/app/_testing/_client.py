@@ -65,10 +65,10 @@ class BlockClient(ManualClient, Override):
 
     async def call(self, function: Callable[[], Awaitable[T]]) -> T:
         """In an async test or view of Django, run jobs in the thread that waits for it, which has the transaction."""
-        asgiref: Any = sys.modules.get("asgiref.sync")
+        asgiref = cast("Any", sys.modules.get("asgiref.sync"))
         # While the app runs an async job, that thread is blocked.
         runs_jobs = self._apps.running() is None if self._runner.is_in_job else self.is_eager
-        has_thread = asgiref is not None and getattr(asgiref.AsyncToSync.executors, "current", None) is not None
+        has_thread = asgiref and getattr(asgiref.AsyncToSync.executors, "current", None) is not None
         if runs_jobs and has_thread and not trio.lowlevel.in_trio_task():
             return cast("T", await asgiref.sync_to_async(self.call_blocking)(function))
         return await super().call(function)

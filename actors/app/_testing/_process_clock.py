@@ -12,7 +12,7 @@ import sys
 import time
 from contextlib import ExitStack, suppress
 from contextvars import Context, ContextVar
-from typing import TYPE_CHECKING, Any, Final, final
+from typing import TYPE_CHECKING, Any, Final, cast, final
 
 from lifecycle._util._patching import has_mocked_wall_clock, replace_attribute, time_machine_travel
 from lifecycle._util._trio_internals import find_internal
@@ -38,13 +38,19 @@ def process_time() -> float:
 
 def unfreeze_event_loops(stack: ExitStack) -> None:
     """Keep sleeps and timeouts in real time until `stack` ends. freezegun would stop them, and make them jump."""
+
+    def asyncio_time(_loop: object) -> float:
+        return real_monotonic() + asyncio_offset
+
+    def trio_time(clock: Any) -> float:
+        return float(clock.offset) + real_monotonic() + trio_offset
+
     # Both clocks continue from their readings, because a loop may be running already.
-    loop_time: Any = asyncio.BaseEventLoop.time
-    loop_offset = loop_time(None) - real_monotonic()
-    replace_attribute(stack, asyncio.BaseEventLoop, "time", lambda _: real_monotonic() + loop_offset)
+    asyncio_offset: float = cast("Any", asyncio.BaseEventLoop).time(None) - real_monotonic()
+    replace_attribute(stack, asyncio.BaseEventLoop, "time", asyncio_time)
     if (trio_clock := find_internal("trio._core._run.SystemClock")) is not None:
-        offset = trio_clock(0.0).current_time() - real_monotonic()
-        replace_attribute(stack, trio_clock, "current_time", lambda clock: clock.offset + real_monotonic() + offset)
+        trio_offset: float = trio_clock(0.0).current_time() - real_monotonic()
+        replace_attribute(stack, trio_clock, "current_time", trio_time)
 
 
 @final
@@ -79,7 +85,7 @@ class ProcessClock:
                 if hasattr(time_machine, "traveller_stack"):
                     self._stack.enter_context(time_machine_travel(time.time()))
         if _travelers():
-            self._redirect(type(_travelers()[-1]), "time_ns", _shown_nanoseconds)
+            self._redirect(_travelers()[-1].__class__, "time_ns", _shown_nanoseconds)
         if (freezegun := sys.modules.get("freezegun.api")) is not None:
             self._redirect(freezegun, "get_current_time", _shown_datetime)
 

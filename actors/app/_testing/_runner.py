@@ -193,7 +193,7 @@ class Runner:
         )
 
     def _run_due(self, level: _Level) -> None:
-        """After `advance=`, the entities follow the jobs, so that a timeout does not overtake one that was due first."""
+        """After `advance=`, the entities follow the jobs, so that no timeout overtakes one that was due first."""
         while True:
             self._deliver(level, inf)
             if self._clock.lag:

@@ -231,12 +231,12 @@ def test_a_request_id_expires_on_the_same_clock(shop):
 @pytest.mark.parametrize("obstacle", ["no time-machine", "a mock"])
 def test_time_passes_in_the_store_if_the_clock_of_the_process_cannot_move(shop, obstacle):
     mocked = mock.patch("time.time", return_value=START.timestamp())
-    with mocked if obstacle == "a mock" else mock.patch.dict(sys.modules, time_machine=None):
-        with shop.app.testing() as jobs:
-            start = time.time()
-            shop.fail.enqueue_sync()
-            assert jobs.run(during=3600, raises=False) == 4
-            assert time.time() - start < 60
+    missing = mock.patch.dict(sys.modules, time_machine=None)
+    with mocked if obstacle == "a mock" else missing, shop.app.testing() as jobs:
+        start = time.time()
+        shop.fail.enqueue_sync()
+        assert jobs.run(during=3600, raises=False) == 4
+        assert time.time() - start < 60
 
 
 @pytest.mark.parametrize("library", [trio, asyncio])

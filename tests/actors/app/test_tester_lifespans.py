@@ -170,6 +170,17 @@ def test_an_actor_that_started_before_a_lifespan_reaches_the_entities(shop):
         assert trio.run(clerk.ask, Add()) == 2
 
 
+async def test_reminders_follow_a_virtual_clock_in_a_test_that_runs_no_jobs(shop, autojump_clock):
+    with shop.app.testing():
+        shop.ref().ask_sync(Add())
+        async with shop.app.open():
+            await shop.ref().ask(Plan())
+            await trio.sleep(50)
+            assert await shop.ref().ask(Add(0)) == 1
+            await trio.sleep(20)
+            assert await shop.ref().ask(Add(0)) == 101
+
+
 async def test_a_subscription_ends_when_the_entities_move_to_another_run(shop):
     with shop.app.testing():
         async with shop.totals.subscribe("a") as earlier, shop.app.open(), shop.totals.subscribe("a") as later:
