@@ -12,7 +12,7 @@ from __future__ import annotations
 import threading
 from collections import deque
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, contextmanager, suppress
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, suppress
 from contextvars import Context
 from functools import cached_property, partial
 from math import inf
@@ -23,10 +23,10 @@ import trio
 
 from actors._errors import SystemStopped
 
-from ._process_clock import real_monotonic
+from ._virtual_clock import call_through, move_on_after_real_time, virtual_stopwatch
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Callable, Generator
+    from collections.abc import AsyncGenerator, Callable
     from contextlib import AbstractAsyncContextManager
 
     from actors.app._client._route import Route, RunningApp
@@ -141,16 +141,16 @@ class BlockApps:
 
     async def _move_to_newest(self) -> None:
         shutdown_time = 0.0 if (host := self._host) is None else host.system.within_
-        with _move_on_after_real_time(ENTITY_TIMEOUT + shutdown_time):
+        with move_on_after_real_time(ENTITY_TIMEOUT + shutdown_time):
             while not self._moving.acquire(blocking=False):  # noqa: ASYNC110 (its holder is on another event loop)
                 await trio.sleep(0.001)
             try:
                 newest = next(reversed(self._runs), None)
                 if self._host is not None and self._host is not newest:
-                    await self._host.bridge.call(self._stop_hosting)
+                    await call_through(self._host.bridge, self._stop_hosting)
                 if self._host is None and newest is not None:
                     with suppress(SystemStopped):  # It is ending too.
-                        await newest.bridge.call(partial(self._start_hosting, newest, self._runs[newest]))
+                        await call_through(newest.bridge, partial(self._start_hosting, newest, self._runs[newest]))
                 return
             finally:
                 self._moving.release()
@@ -162,7 +162,7 @@ class BlockApps:
     async def _start_hosting(self, app: RunningApp, host: Host) -> None:
         with self._clock.shown():
             entities = await self._hosted.enter_async_context(host())
-        self._host, self._skipped = app, _virtual_time()
+        self._host, self._skipped = app, virtual_stopwatch()
         for each in [*self._runs]:
             each.entities = entities
         self._store_ends(app)
@@ -224,23 +224,3 @@ class BlockApps:
             )
 
         host.bridge.call_blocking(deliver)
-
-
-@contextmanager
-def _move_on_after_real_time(seconds: float) -> Generator[None, None, None]:
-    """A test's virtual clock would skip ahead while the block waits for another thread."""
-    with trio.CancelScope() as scope:
-        cancel = partial(trio.lowlevel.current_trio_token().run_sync_soon, scope.cancel)
-        (timer := threading.Timer(min(seconds, threading.TIMEOUT_MAX), cancel)).start()
-        try:
-            yield
-        finally:
-            timer.cancel()
-
-
-def _virtual_time() -> Callable[[], float] | None:
-    """Return a function for the seconds that this run's clock has skipped since this call, unless that is real."""
-    if not hasattr(clock := trio.lowlevel.current_clock(), "autojump_threshold"):
-        return None
-    start = clock.current_time() - real_monotonic()
-    return lambda: max(0.0, clock.current_time() - real_monotonic() - start)

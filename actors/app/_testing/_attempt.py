@@ -201,7 +201,7 @@ class ManualAttempt:
         handler: JobHandler[None] = job_handler(self._job, lambda _: call, on_loop=True)
         record, token = Attempt(), trio.lowlevel.current_trio_token()
         with trio.CancelScope() as scope:
-            self._on_cancel(call, partial(token.run_sync_soon, scope.cancel))
+            self._on_cancel(call, lambda: token.run_sync_soon(scope.cancel))
             await handler.run(record, None, lambda _cause, _text: None)
         self._was_interrupted = scope.cancelled_caught and record.error is None
         return record.error
@@ -212,7 +212,7 @@ class ManualAttempt:
         limit = asyncio.timeout(job.timeout)
         try:
             async with limit:
-                self._on_cancel(call, partial(loop.call_soon_threadsafe, task.cancel))
+                self._on_cancel(call, lambda: loop.call_soon_threadsafe(task.cancel))
                 if isawaitable(result := call()):
                     await result
         except TimeoutError as error:

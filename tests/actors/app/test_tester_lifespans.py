@@ -11,7 +11,7 @@ import trio
 from fastapi import FastAPI
 from fastapi.testclient import TestClient
 
-from actors import Actor, Request, handles
+from actors import Actor, HandlerMissing, Request, handles
 from actors.app import App, JobEnded
 from actors.entities import Entity
 
@@ -136,6 +136,15 @@ def test_an_overdue_handler_can_use_refs_as_soon_as_the_app_starts(shop):
             shop.app.ref(Forwarder, "a").ask_sync(Plan())
         jobs.run(during=60)
         assert shop.ref().ask_sync(Add(0)) == 1
+
+
+def test_an_invalid_entity_type_fails_the_start_with_its_own_error(shop):
+    @shop.app.entity
+    class Incomplete(Entity[Add, int]):
+        pass
+
+    with shop.app.testing(), pytest.raises(HandlerMissing):
+        shop.ref().ask_sync(Add())
 
 
 def test_the_resource_of_a_hook_is_open_before_during_and_after_a_lifespan(shop):
