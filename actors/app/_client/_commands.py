@@ -97,11 +97,13 @@ async def result(route: Route, job: JobDefinition, id: str, within: float | time
     if seconds is not None and not is_number(seconds, 0, allow_inf=True):
         raise InvalidSetting(f"timeout must be a timedelta, seconds or None (got {within!r})")
     job.require_result()
+    if (tester := route.override) is not None and not caller.is_async:
+        caller = tester.caller  # Its clock cannot be frozen.
     feature, clock = f"{job.name}.result()", caller.clock
     began, with_arguments = clock(), False
     deadline = inf if seconds is None else began + seconds
     await route.wait_for_earlier_turns(caller)
-    if (tester := route.override) is not None and _is_possible(id):
+    if tester is not None and _is_possible(id):
         deadline -= await caller.call(tester, partial(tester.run_awaited, stored_id(id), deadline - began))
     while True:
         problem: Exception | None = None

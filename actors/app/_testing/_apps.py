@@ -54,7 +54,7 @@ class BlockApps:
     def __init__(self, route: Route, open_app: OpenApp, table: ManualStore, clock: BlockClock) -> None:
         self.jobs: JobStore = table.jobs
         self.message_errors: deque[BaseException] = deque(maxlen=1)
-        """The last error of an entity's turn that had no caller."""
+        """The last error that no call of the test has raised, as that of a turn without a caller."""
         self._route = route
         self._open_app = open_app
         self._url = table.uid

@@ -166,7 +166,9 @@ class Runner:
         level = self._level.get() or _Level(_Call(self._block_context))
         yield level
         if not level.depth and level.call.error is not None:
-            raise level.call.error
+            if current_cell() is None:
+                raise level.call.error
+            self._apps.report_error(level.call.error)  # An actor or a handler would not get it, so the test does later.
 
     # ---------------------------------------------------------------- the order
 

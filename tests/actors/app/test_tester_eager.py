@@ -302,6 +302,26 @@ def test_a_handler_waits_for_the_job_of_an_earlier_turn(app, note):
         assert [app.ref(Order, "1").ask_sync(Place()) for _ in range(2)] == ["placed", "charged"]
 
 
+def test_a_handler_gets_job_failed_and_the_test_gets_the_error(app):
+    @app.job(retries=0)
+    def fail() -> None:
+        raise KeyError("planned")
+
+    @app.entity
+    class Order(Entity[Place, int]):
+        @handles(Place)
+        async def place(self, msg):
+            with pytest.raises(JobFailed):
+                await fail.result(id)
+            return "failed"
+
+    with app.testing() as jobs:
+        id = fail.enqueue_sync()
+        assert app.ref(Order, "1").ask_sync(Place()) == "failed"
+        with pytest.raises(KeyError, match="planned"):
+            jobs.run()
+
+
 def test_a_process_job_in_another_thread_fails_after_its_limit(app):
     @app.job(process=True, timeout=0.01)
     def slow() -> None:
