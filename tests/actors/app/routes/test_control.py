@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from datetime import UTC, timedelta
 
 import pytest
@@ -11,7 +10,6 @@ import trio
 from actors import InvalidSetting
 from actors.app import JobFailed
 
-from ._differences import CANCELLED_ATTEMPT
 from ._routes import on
 from ._shop import Order
 
@@ -110,13 +108,8 @@ def test_a_running_job_learns_of_its_cancellation(route):
     route.wait_until_started(id := route.hold.enqueue("a"))
     assert route.hold.get(id).state == "running"
     assert route.hold.cancel(id)
-    expected = "cancelled", ["InterruptedError: it saw the flag"]
-    if route.expected(CANCELLED_ATTEMPT) == "It runs to its end":
-        time.sleep(0.05)  # An interrupted job would end meanwhile.
-        route.release.set()
-        expected = "succeeded", [None]
     info = route.finish("hold", id)
-    assert (info.state, [each.error for each in info.attempts]) == expected
+    assert (info.state, [each.error for each in info.attempts]) == ("cancelled", ["InterruptedError: it saw the flag"])
 
 
 def test_only_a_failed_job_can_be_retried_and_it_keeps_its_attempts(route):
