@@ -144,7 +144,8 @@ class Client(ABC):
         """Like `call`, but block."""
         if cutoff() == inf:
             return run_blocking(function)
-        return run_blocking(BLOCKING.limit, function, inf)  # A signal handler has interrupted a call with a limit.
+        with time_limit(inf):  # A signal handler has interrupted a call that has a limit.
+            return run_blocking(function)
 
     @property
     def needs_this_thread(self) -> bool:

@@ -189,7 +189,7 @@ class Route:
 
     def run_blocking(self, method: str, command: Command[T], *, is_read: bool = False) -> T:
         """Like `run`, but block. `method` is the name of the caller's async twin."""
-        return run_blocking(self._run, self.blocking_client(method), BLOCKING, method, command, is_read)
+        return run_blocking(partial(self._run, self.blocking_client(method), BLOCKING, method, command, is_read))
 
     async def _run(self, client: Client, caller: Caller, method: str, command: Command[T], is_read: bool) -> T:
         await self.wait_for_earlier_turns(caller)
@@ -247,7 +247,7 @@ class Route:
     def find_blocking(self, method: str, id: str) -> JobDetails | None:
         """Return a job, even if it has not yet committed in the transaction of the web framework."""
         client = self.blocking_client(method)
-        found = run_blocking(self.read, client, BLOCKING, f"{method}()", lambda control: control.find(id))
+        found = run_blocking(lambda: self.read(client, BLOCKING, f"{method}()", lambda control: control.find(id)))
         if found is None and (connection := self._transaction(client)) is not None:
             return run_blocking(self._inserter_for(client).find, client, id, connection)
         return found

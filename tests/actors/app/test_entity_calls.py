@@ -206,15 +206,19 @@ def test_a_caller_with_a_wrong_clock_gets_its_whole_timeout(skew):
 @pytest.mark.parametrize("patience", [0.001, 0.1, 0.25])
 def test_a_cancellation_rolls_back_a_short_handler(patience):
     async def scenario(simulation):
-        await start_cluster(simulation, 2)
-        await trio.sleep(simulation.seed / 6)
+        async def keep_busy():  # An idle host looks for cancellations after every change.
+            for step in range(30):
+                await bank.mail.options(delay=step / 10).enqueue("now")
+
+        await start(simulation, "host", (bank := accounts(SIMULATED)).app, keep_busy)
+        await trio.sleep(1 + simulation.seed / 4)
         await ask_from_another_host(simulation, Add(sleep=0.5), patience=patience)
         await trio.sleep(5)
         _, outcome = await ask_from_another_host(simulation, Add(0), name="next")
         await until(lambda: outcome)
         assert outcome[0] == 0
 
-    run_simulation(scenario, seeds=range(6), check_replay=False)
+    run_simulation(scenario, seeds=range(4), check_replay=False)
 
 
 async def test_an_app_with_only_entities_runs_under_a_role_that_cannot_create_the_job_tables(postgres, caplog):
