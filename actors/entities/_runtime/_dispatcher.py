@@ -38,6 +38,8 @@ MAX_RECIPIENTS: Final = 512
 MAX_IN_FLIGHT_BYTES: Final = 64_000_000
 BACKLOG_MESSAGES: Final = PAGE_SIZE // 8
 """A recipient with this many messages in a full page probably has many more in the store."""
+RELAY_BACKLOG_BYTES: Final = 1_000_000
+"""A relay needs several writes for this much, so it is behind even if its page is not full."""
 
 
 @attrs.define
@@ -123,8 +125,12 @@ class Dispatcher:
             if not in_flight.is_saturated:
                 groups.setdefault(kind if in_flight.has_backlog else "", []).append(kind)
         times = [await self._dispatch_page(nursery, kinds, omitted) for kinds in groups.values()]
-        self._context.backpressure.update(is_behind=any(kind in self._context.relays for kind, _ in self._backlogged))
+        self._context.backpressure.update(is_behind=any(map(self._is_behind, self._context.relays)))
         return min(*times, inf, next_poll if self._backlogged else inf)
+
+    def _is_behind(self, kind: str) -> bool:
+        in_flight = self._in_flight[kind]
+        return in_flight.size >= RELAY_BACKLOG_BYTES or any(each in self._backlogged for each in in_flight.recipients)
 
     async def _dispatch_overdue(self, nursery: trio.Nursery) -> None:
         """Deliver the messages of entities whose calls wait for a reminder, whatever the limits; see `_overdue`."""
