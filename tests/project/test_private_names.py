@@ -37,6 +37,8 @@ TRIO_NAMES = {
     # A child that was forked in a worker thread ends when that thread does.
     "_core._thread_cache.WorkerThread": "_handle_job _thread_cache",
     "_core._thread_cache.ThreadCache": "_idle_workers",
+    # freezegun stops the sleeps and timeouts in `app.testing()`.
+    "_core._run.SystemClock": "offset",
     # A peer whose TLS handshake is refused does not learn the reason.
     "SSLStream": "_outgoing",
 }

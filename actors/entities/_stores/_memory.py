@@ -64,11 +64,17 @@ class MemoryEntityStore:
 
     def __init__(self) -> None:
         self.changes_: Changes = Changes()
+        self.now_: Callable[[], float] | None = None
+        """A clock to use instead of Trio's."""
         self._owner_changes = Changes()
         self._tables = MemoryTables()
         self._metadata_row: Sequence[object] | None = None
         self._clock: trio.abc.Clock | None = None
         self._offset = self._last_reading = 0.0
+
+    def next_due_(self) -> float:
+        """Return the wall-clock time of the first reminder or outbox message, or infinity."""
+        return next((due for due, _, _ in self._tables._messages_by_due[:1]), inf)
 
     def _initialize(self, row: Sequence[object]) -> Sequence[object]:
         self._now()  # Time in a new run counts from here.
@@ -78,6 +84,8 @@ class MemoryEntityStore:
 
     def _now(self) -> float:
         """Read a clock that continues across Trio runs, whose own clocks have unrelated origins."""
+        if self.now_ is not None:
+            return self.now_()
         clock = trio.lowlevel.current_clock()
         if clock is not self._clock:
             self._clock, self._offset = clock, self._last_reading - clock.current_time()

@@ -18,6 +18,8 @@ from actors import Request, handles
 from actors.app import App, current_job
 from actors.entities import Entity
 
+from ._workflows import Workflows
+
 CAPACITY = 3
 
 
@@ -102,7 +104,7 @@ class Outcome:
 class Shop:
     """An app with its jobs. Two of them with one name and store behave like two processes."""
 
-    SERVED = ("work", "price", "count", "hold", "serve_calls")
+    SERVED = ("work", "price", "count", "hold", "serve_calls", *Workflows.JOBS)
 
     def __init__(self, name, url=None):
         self.app = app = App(name, url, jobs=self.SERVED)
@@ -112,6 +114,7 @@ class Shop:
         self.release = threading.Event()
         app.entity(Counter)
         app.entity(Caller, self)
+        self.workflows = Workflows(app)
 
         @app.job
         def idle(label: str) -> None:
@@ -188,7 +191,7 @@ class Shop:
             return job(item).prepare(*item.args, **item.kwargs) if isinstance(item, Call) else item
 
         if call.target == "counter":
-            return self.app.ref(Counter, call.options["key"]), call.args
+            return self.app.ref(call.options.get("type", Counter), call.options["key"]), call.args
         if call.target == "app":
             return self.app, [map(prepare, call.args[0])]
         return job(call), call.args
