@@ -102,8 +102,10 @@ class _OnAsyncio(Caller):
     async def limit(self, function: Callable[[], Awaitable[T]], seconds: float) -> T:
         import asyncio
 
+        if seconds == inf:  # A test's call can run a job, whose own `TimeoutError` must pass.
+            return await function()
         try:
-            async with asyncio.timeout(None if seconds == inf else seconds):
+            async with asyncio.timeout(seconds):
                 return await function()
         except TimeoutError:
             raise CallTimedOut from None
