@@ -70,8 +70,13 @@ DUE_JOB = Situation(
     "A worker starts it",
     testing="It waits for `run`",
 )
-CANCELLED_ATTEMPT = Situation(
-    "A running job is cancelled",
-    "It is interrupted",
-    testing="It runs to its end",
+CRASH_CAUSE = Situation(
+    "`ActorCrashed.cause` for a caller that does not run the app",
+    "A `RemoteFailure`",
+    testing="The original exception",
+)
+SUBSCRIPTION = Situation(
+    "Subscribing without running the app",
+    "Raises `RuntimeError`",
+    testing="Starts the app",
 )

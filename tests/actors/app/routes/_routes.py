@@ -20,6 +20,7 @@ from tests._subprocess import TIMEOUT
 
 from ._differences import Raises
 from ._shop import CAPACITY, Call, Caller, MakeCall, Shop, Transaction
+from ._workflows import Events, Workflow
 
 DATABASES = "sqlite", "postgresql"
 UNFINISHED = "scheduled", "waiting", "running", "retrying"
@@ -161,6 +162,10 @@ class Route:
         """Return a ref to a new `Counter`, whose key begins with `key`."""
         return RemoteJob(self, "counter", {"key": key + uuid4().hex})
 
+    def workflow(self):
+        """Return a ref to a new `Workflow`."""
+        return RemoteJob(self, "counter", {"key": uuid4().hex, "type": Workflow})
+
     def batch(self, calls):
         """Describe a call of `enqueue_many` for `start`."""
         return Call("app", {}, "enqueue_many", (calls,))
@@ -241,6 +246,13 @@ class Route:
             return info.state not in UNFINISHED and info
 
         return eventually(ended)
+
+    def events(self, workflow, count):
+        """Let time pass until a workflow has recorded this many events, and return all that it has."""
+        if self.name.store == "testing":
+            self.deployment.tester.run(during=3600, raises=False)
+            return workflow.ask(Events())
+        return eventually(lambda: len(events := workflow.ask(Events())) >= count and events)
 
     @contextmanager
     def paused(self, job):

@@ -5,7 +5,9 @@ from __future__ import annotations
 import os
 import runpy
 import signal
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
+from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 from typing import NamedTuple
@@ -158,9 +160,25 @@ def test_a_job_that_kills_its_workers_is_announced_once(load, name):
 @pytest.mark.parametrize("ending", ["return", "error", "retry", "timeout"])
 def test_an_attempt_ends_alike_in_the_tester(load, ending):
     shop = load(ending, "embedded:")
-    jobs = [shop.on_trio, shop.on_asyncio] if ending == "timeout" else shop.JOBS  # A `def` has no time limit there.
+    jobs = shop.JOBS
     with shop.app.testing() as tester:
         ids = {job: job.enqueue_sync(ending) for job in jobs}
         for _ in range(3):
             tester.run(advance=1, raises=False)
         assert results(jobs, lambda job: job.get_sync(ids[job]).state) == expected(ending, jobs)
+
+
+def test_a_cancelled_attempt_ends_alike_in_the_tester(load):
+    shop = load("cancellation", "embedded:")
+
+    def cancel_each():
+        for job, id in ids.items():
+            wait_for(partial(noted, "start", job))
+            assert job.cancel_sync(id)
+
+    with shop.app.testing() as tester, ThreadPoolExecutor() as threads:
+        ids = {job: job.enqueue_sync("cancellation") for job in shop.JOBS}
+        cancelling = threads.submit(cancel_each)
+        tester.run()
+        cancelling.result()
+        assert results(shop.JOBS, lambda job: job.get_sync(ids[job]).state) == expected("cancellation", shop.JOBS)
