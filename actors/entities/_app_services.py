@@ -64,6 +64,18 @@ class Relay(Protocol):
     async def __call__(self, messages: Sequence[StoredMessage], write: FencedWrite, /) -> bool: ...
 
 
+class Clock(Protocol):
+    def now(self) -> float:
+        """Return the time in seconds since the epoch."""
+        ...
+
+
+class Tester(Clock, Protocol):
+    def report_error(self, error: BaseException, /) -> None:
+        """Take the error of a turn that has no caller."""
+        ...
+
+
 @attrs.frozen
 class AppServices:
     """The keys of `relays` are the names of outboxes."""
@@ -71,3 +83,4 @@ class AppServices:
     bridge: Bridge
     jobs: JobTable | None
     relays: Mapping[str, Relay]
+    tester: Tester | None = None

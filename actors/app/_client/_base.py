@@ -89,6 +89,11 @@ class _OnTrio(Caller):
 class _OnAsyncio(Caller):
     is_async = True
 
+    def clock(self) -> float:
+        import asyncio
+
+        return asyncio.get_running_loop().time()
+
     async def sleep(self, seconds: float) -> None:
         import asyncio
 
@@ -97,8 +102,10 @@ class _OnAsyncio(Caller):
     async def limit(self, function: Callable[[], Awaitable[T]], seconds: float) -> T:
         import asyncio
 
+        if seconds == inf:  # A test's call can run a job, whose own `TimeoutError` must pass.
+            return await function()
         try:
-            async with asyncio.timeout(None if seconds == inf else seconds):
+            async with asyncio.timeout(seconds):
                 return await function()
         except TimeoutError:
             raise CallTimedOut from None
@@ -144,7 +151,8 @@ class Client(ABC):
         """Like `call`, but block."""
         if cutoff() == inf:
             return run_blocking(function)
-        return run_blocking(BLOCKING.limit, function, inf)  # A signal handler has interrupted a call with a limit.
+        with time_limit(inf):  # A signal handler has interrupted a call that has a limit.
+            return run_blocking(function)
 
     @property
     def needs_this_thread(self) -> bool:

@@ -29,6 +29,7 @@ from ._on_demand import disconnect, on_demand
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Generator, Sequence
+    from contextlib import AbstractContextManager
 
     from actors import Ref, System
     from actors.app._queues import JobQueues, JobRequest
@@ -103,6 +104,9 @@ class RunningApp(Client):
 class Override(Client):
     """A client that takes all calls while it is installed, and decides how the app runs."""
 
+    is_eager: bool = False
+    """Whether a call runs the jobs that it makes due."""
+
     @abstractmethod
     def start_app(self) -> RunningApp:
         """Return the running app, and start it if necessary. Raises like `App.open`."""
@@ -110,6 +114,18 @@ class Override(Client):
     @abstractmethod
     def adapt(self, settings: AppSettings) -> AppSettings:
         """Return the settings with which the app runs."""
+
+    @abstractmethod
+    def deferring_jobs(self) -> AbstractContextManager[None]:
+        """Return a block whose eager jobs run only at its end."""
+
+    @abstractmethod
+    async def run_follow_ups(self) -> None:
+        """If it is eager, run the jobs that a request to an entity has made due."""
+
+    @abstractmethod
+    async def run_awaited(self, id: str, seconds: float) -> float:
+        """Run a job whose result the caller wants, if nothing else could. Return the part of `seconds` that passed."""
 
 
 @final
@@ -201,7 +217,7 @@ class Route:
 
     def run_blocking(self, method: str, command: Command[T], *, is_read: bool = False, id: object = None) -> T:
         """Like `run`, but block. `method` is the name of the caller's async twin."""
-        return run_blocking(self._run, self.blocking_client(method), BLOCKING, method, command, is_read, id)
+        return run_blocking(partial(self._run, self.blocking_client(method), BLOCKING, method, command, is_read, id))
 
     async def _run(
         self, client: Client, caller: Caller, method: str, command: Command[T], is_read: bool, id: object
@@ -275,7 +291,7 @@ class Route:
         """Return a job, even if it has not yet committed in the transaction of the web framework."""
         client = self.blocking_client(method)
         run_blocking(release_for_reader, BLOCKING, id)
-        found = run_blocking(self.read, client, BLOCKING, f"{method}()", lambda control: control.find(id))
+        found = run_blocking(lambda: self.read(client, BLOCKING, f"{method}()", lambda control: control.find(id)))
         if found is None and (connection := self._transaction(client)) is not None:
             return run_blocking(self._inserter_for(client).find, client, id, connection)
         return found
