@@ -85,8 +85,9 @@ class App:
         name: The namespace of its jobs and locks in the store. Changing it leaves the stored jobs behind.
         store: `sqlite:PATH`, `postgresql://...`, or `embedded:` (in memory) for tests. `TENURE_STORE` overrides it.
             With `actors.django`, it defaults to Django's database.
-        jobs: The jobs that a process serves: `"all"`, `"none"`, or names, in a list or separated by commas. Unless it
-            serves none, it also runs every schedule and singleton. `TENURE_JOBS` overrides it.
+        jobs: The jobs that a process serves: `"all"`, `"none"`, or names and `fnmatch` patterns such as `"mail.*"`, in
+            a list or separated by commas. Each must match a job. Unless it serves none, it also runs every schedule and
+            singleton. `TENURE_JOBS` overrides it.
         loop: The event loop of `async def` jobs, unless a job names its own. Actors and entities always run on Trio.
         threads: The most `def` jobs that a process runs at a time, apart from schedules. By default it is 16, or the
             highest `concurrency` of such a job, and a job with nothing running may exceed that, up to twice as many.

@@ -43,6 +43,17 @@ MAX_CALLS: Final = 10_000
 MAX_CALL_BYTES: Final = 32_000_000
 """The limits of `App.enqueue_many`, whose transaction holds up other writers."""
 
+_ENQUEUE_LATER: Final = "Use job.options(delay=SECONDS).enqueue_sync(*args, **kwargs), or options(at=DATETIME)."
+_PREPARE: Final = "Use app.enqueue_many([job.prepare(...), ...]) for a batch, and a workflow for a chain or a chord."
+_HINTS: Final = {
+    "delay": "Use job.enqueue_sync(...), or `await job.enqueue(...)` in async code.",
+    "apply_async": _ENQUEUE_LATER,
+    "schedule": _ENQUEUE_LATER,
+    "s": _PREPARE,
+    "si": _PREPARE,
+}
+"""What replaces the methods of Celery's and huey's tasks."""
+
 
 @final
 class Job(Generic[P, R_co]):
@@ -78,6 +89,13 @@ class Job(Generic[P, R_co]):
 
     def __repr__(self) -> str:
         return f"<Job {self.name} of app {self._route.registry.name}>"
+
+    if not TYPE_CHECKING:  # A type checker would accept every attribute.
+
+        def __getattr__(self, name: str) -> Any:
+            if name in _HINTS:
+                raise AttributeError(f"'Job' object has no attribute {name!r}. {_HINTS[name]}")
+            return object.__getattribute__(self, name)  # Raises the usual error.
 
     @property
     def name(self) -> str:

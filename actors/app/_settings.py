@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from difflib import get_close_matches
+from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING, Any, Protocol
 
 import attrs
@@ -96,16 +97,21 @@ class AppSettings:
         return check_count("TENURE_THREADS", int(text) if text.isdecimal() and len(text) < 20 else text)
 
     def served(self, registry: Registry) -> frozenset[str] | None:
-        """Return the names of the jobs to serve, or None for all. Raises `InvalidSetting`."""
+        """Return the names of the jobs to serve, or None for all. Raises `InvalidSetting`.
+
+        A name cannot contain `*`, `?` or `[`, so as a pattern it matches only itself.
+        """
         jobs = self.jobs
         if isinstance(jobs, str):
             if (word := jobs.strip().lower()) in ("all", "none"):
                 return None if word == "all" else frozenset()
             jobs = jobs.replace(",", " ").split()
-        names = frozenset(each if isinstance(each, str) else each.name for each in jobs)
-        for name in sorted(names - registry.jobs.keys()):
-            choices = ", ".join(get_close_matches(name, registry.jobs, 1) or registry.jobs)
-            raise InvalidSetting(
-                f"App {registry.name!r} has no job named {name!r}. Use all, none, or a name: {choices}"
-            )
-        return names
+        names: set[str] = set()
+        for pattern in sorted({each if isinstance(each, str) else each.name for each in jobs}):
+            if not (matches := [name for name in registry.jobs if fnmatchcase(name, pattern)]):
+                choices = ", ".join(get_close_matches(pattern, registry.jobs, 1) or registry.jobs)
+                raise InvalidSetting(
+                    f"App {registry.name!r} has no job named {pattern!r}. Use all, none, or a name: {choices}"
+                )
+            names.update(matches)
+        return frozenset(names)

@@ -67,7 +67,12 @@ class TaskBackend(BaseTaskBackend):
         except ImportError as error:
             advice = "Define it with @task as its outermost decorator, in an importable module."
             raise InvalidTask(f"A worker could not import the task {task.module_path}: {error}. {advice}") from None
-        (args, kwargs), now, after = as_json([args, kwargs]), datetime.now(UTC), task.run_after
+        try:
+            args, kwargs = as_json([args, kwargs])
+        except TypeError as error:
+            advice = "A task takes only JSON data, so convert the value, as with str(), or pass a primary key."
+            raise TypeError(f"Cannot enqueue {task.module_path}: {error}. {advice}") from None
+        now, after = datetime.now(UTC), task.run_after
         if after is not None:
             after = after.replace(tzinfo=after.tzinfo or timezone.get_default_timezone()).astimezone(UTC)
         extras = {"backend": self.alias != "default" and self.alias, "priority": int(task.priority), "run_after": after}

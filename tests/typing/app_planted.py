@@ -87,6 +87,7 @@ async def main() -> None:
 
         await send_receipt.enqueue("tea")  # BAD: another type
         await send_receipt.enqueue()  # BAD: a missing argument
+        send_receipt.delay(Order("tea"))  # BAD: no such method
         await send_receipt.enqueue(Order("tea"), delay=5)  # BAD: an option is not an argument
         await send_receipt.options(delay=5).enqueue(Order("tea"), 2)  # BAD: keyword-only
         await export.list("done")  # BAD: no such state

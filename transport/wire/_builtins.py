@@ -84,4 +84,4 @@ def builtin_data(value: Any) -> Any:
     """Return checked plain data with built-in containers at every depth."""
     if issubclass(type_of(value), Mapping):
         return {key: builtin_data(item) for key, item in builtin_dict(value).items()}
-    return list(map(builtin_data, value)) if issubclass(type(value), list) else value
+    return list(map(builtin_data, value)) if issubclass(type(value), list | tuple) else value

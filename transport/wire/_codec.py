@@ -46,25 +46,34 @@ class TypeCodec(Struct, frozen=True):
 
 
 def build_codec(
-    name: str, kind: Kind, untagged: UntaggedResolver, *, for_storage: bool = False, allows_references: bool = False
+    name: str,
+    kind: Kind,
+    untagged: UntaggedResolver,
+    *,
+    for_storage: bool = False,
+    allows_references: bool = False,
+    like_json: bool = False,
 ) -> TypeCodec:
     """Build the codec for `kind`. Raises `UnsupportedType`.
 
     With `for_storage`, bytes stay in the fields, and a value is written as it would be after loading, with sorted sets.
+    `like_json` is as in `ValueChecker`.
     """
     # Hooks are not shared, so a codec never depends on what was registered, or rejected, before it.
     new_hooks = partial(Hooks, untagged, for_storage=for_storage, allows_references=allows_references)
     try:
-        return _build_codec(name, kind, new_hooks(), cache(partial(new_hooks, copies=True)), for_storage)
+        return _build_codec(name, kind, new_hooks(), cache(partial(new_hooks, copies=True)), for_storage, like_json)
     except UnsupportedType:
         raise
     except Exception as error:
         raise UnsupportedType(f"unsupported type ({type(error).__name__}: {error})") from error
 
 
-def _build_codec(name: str, kind: Kind, hooks: Hooks, copying: Callable[[], Hooks], for_storage: bool) -> TypeCodec:
+def _build_codec(
+    name: str, kind: Kind, hooks: Hooks, copying: Callable[[], Hooks], for_storage: bool, like_json: bool
+) -> TypeCodec:
     packs, unpacks = hooks.packs(kind), hooks.decoding.is_simple(kind)
-    checker, remover = ValueChecker(kind), TagRemover()
+    checker, remover = ValueChecker(kind, like_json=like_json), TagRemover()
     lossless, check, needs_trial = checker.lossless, checker.check, not is_plain(kind)
     fields = field_kinds(kind) if class_of(kind) and not for_storage else {}
     bodies = [field for field, of in fields.items() if unwrap(of) is bytes]

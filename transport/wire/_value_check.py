@@ -32,6 +32,7 @@ from ._type_check import (
     is_map,
     is_typed_dict,
     members,
+    nested_kinds,
     origin_of,
     required,
 )
@@ -86,9 +87,14 @@ class CustomMembers:
 
 @final
 class ValueChecker:
-    """The checks for one supported type. `check(value)` raises `InvalidValue`."""
+    """The checks for one supported type. `check(value)` raises `InvalidValue`.
 
-    def __init__(self, kind: Kind) -> None:
+    With `like_json`, plain data also takes tuples and the members of str and int enums, which arrive as lists and as
+    their values. A type that contains a class ignores it, because an instance must arrive equal.
+    """
+
+    def __init__(self, kind: Kind, *, like_json: bool = False) -> None:
+        self._like_json = like_json and not any(map(class_of, nested_kinds(kind)))
         self._records: dict[Kind, Callable[[Any], None]] = {}
         self._open: set[Kind] = set()
         self._depth: list[None] = []  # Unlike a counter, a list loses no update between threads.
@@ -158,21 +164,22 @@ class ValueChecker:
     def _check_plain_data(self, value: Any, depth: int = 0) -> None:
         cls = type_of(value)
         if cls is not dict and cls is not list:
-            # An enum would lose its class, and nothing declares that a bare value is meant.
-            if not issubclass(cls, Enum) and type(builtin_scalar(value)) in PLAIN_SCALARS:
+            if not self._is_refused_member(value) and type(builtin_scalar(value)) in PLAIN_SCALARS:
                 return
-            if not issubclass(cls, Mapping | list):
+            is_converted = self._like_json and issubclass(cls, tuple) and not issubclass(cls, Enum)
+            if not is_converted and not issubclass(cls, Mapping | list):
                 remedy = _remedy(value, "pass its .value" if issubclass(cls, Enum) else "convert it")
                 raise InvalidValue(
-                    f"{cls.__qualname__} is not plain data ({_PLAIN_DATA}); {remedy}, or declare its type"
+                    f"{cls.__qualname__} is not plain data ({_PLAIN_DATA}); {remedy}, or declare its type in an "
+                    "annotation"
                 )
             self._count_irregular()
-            value = list(value) if issubclass(cls, list) else builtin_dict(value)
+            value = list(value) if issubclass(cls, list | tuple) else builtin_dict(value)
         if depth >= MAX_DEPTH:
             raise InvalidValue(f"it contains itself or is nested over {MAX_DEPTH} levels deep; flatten it")
         is_dict = type_of(value) is dict
         if is_dict and not _TEXT.issuperset(map(type, value)):
-            _check_text_keys(value)
+            self._check_text_keys(value)
         if not PLAIN_SCALARS.issuperset(map(type, value.values() if is_dict else value)):
             for key, item in value.items() if is_dict else enumerate(value):
                 if type(item) not in PLAIN_SCALARS:
@@ -180,6 +187,18 @@ class ValueChecker:
                         self._check_plain_data(item, depth + 1)
                     except InvalidValue as error:
                         raise error.within(Key(key)) from None
+
+    def _is_refused_member(self, value: object) -> bool:
+        """A member of an enum loses its class, so it must at least be equal to the value that arrives."""
+        return isinstance(value, Enum) and not (
+            self._like_json and isinstance(value, str | int) and value == value.value
+        )
+
+    def _check_text_keys(self, value: dict[Any, Any]) -> None:
+        for key in value:
+            if self._is_refused_member(key) or not issubclass(type(key), str):
+                problem = f"the key is {type(key).__qualname__}, but plain data has only str keys"
+                raise InvalidValue(f"{problem}; convert it, or declare the key type, as in dict[int, Any]", Key(key))
 
     def _custom_rule(self, find: CustomMembers) -> _Rule:
         others = self._rule(find.others) if find.others else None
@@ -271,7 +290,7 @@ class ValueChecker:
         def check(value: Any) -> None:
             value = builtin_dict(value, of_lists=of_lists)
             if not _TEXT.issuperset(map(type, value)):
-                _check_text_keys(value)
+                self._check_text_keys(value)
             if not value.keys() >= needed:
                 problem = f"{name} requires this key; add it, or declare it as NotRequired"
                 raise InvalidValue(problem, Key(min(needed - value.keys())))
@@ -327,13 +346,6 @@ _TEXT: Final = frozenset({str})
 def _wrong_class(record: object, cls: type[object]) -> InvalidValue:
     found = record.__class__.__qualname__
     return InvalidValue(f"expected exactly {cls.__qualname__}, got {found}; declare a union to allow both")
-
-
-def _check_text_keys(value: dict[Any, Any]) -> None:
-    for key in value:
-        if isinstance(key, Enum) or not issubclass(type(key), str):
-            problem = f"the key is {type(key).__qualname__}, but plain data has only str keys"
-            raise InvalidValue(f"{problem}; convert it, or declare the key type, as in dict[int, Any]", Key(key))
 
 
 def _check_each(values: Any, rule: _Rule, keys: Any = None) -> None:

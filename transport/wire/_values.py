@@ -66,9 +66,11 @@ class ValueCodec:
         "omitted_fields",
     )
 
-    def __init__(self, annotation: object, max_bytes: int) -> None:
+    def __init__(self, annotation: object, max_bytes: int, *, like_json: bool = False) -> None:
         try:
-            self._codec = codec = build_codec("value", annotation, UntaggedResolver(), for_storage=True)
+            self._codec = codec = build_codec(
+                "value", annotation, UntaggedResolver(), for_storage=True, like_json=like_json
+            )
             self._schema = schema = Schema(annotation)
         except UnsupportedType as error:
             field = ".".join(error.path)

@@ -279,7 +279,7 @@ class ArgumentCodec:
         elif parameter.kind is parameter.VAR_KEYWORD:
             kind = GenericAlias(dict, (str, kind))
         try:
-            codec = ValueCodec(kind, MAX_ARGUMENT_BYTES)
+            codec = ValueCodec(kind, MAX_ARGUMENT_BYTES, like_json=True)
         except ValueError as error:
             raise InvalidSetting(f"{prefix}: it cannot be serialized: {error}") from None
         if codec.omitted_fields:

@@ -46,7 +46,7 @@ def parser() -> Parser:
         "--jobs",
         metavar="NAMES",
         help="The jobs of an App to serve: all, none, or NAME,NAME, which includes all cron jobs and singletons. "
-        "Overrides TENURE_JOBS.",
+        "A name can be a pattern, such as 'mail.*'. Overrides TENURE_JOBS.",
     )
     add(
         "--within",

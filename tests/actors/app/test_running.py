@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass
 from typing import Never
 
@@ -91,6 +92,9 @@ async def test_errors_before_and_after_the_app_runs_say_what_to_do():
         (None, "first, second", {"first", "second", "tick", "singleton"}),
         (None, "None", set()),
         ([], "all", set()),
+        (None, "f*", {"first", "tick", "singleton"}),
+        ("*", "none", {"first", "second", "tick", "singleton"}),
+        (["fir?t", "first", "[st]*"], None, {"first", "second", "tick", "singleton"}),
     ],
 )
 async def test_a_process_serves_all_jobs_some_or_none(autojump_clock, monkeypatch, jobs, variable, served):
@@ -111,6 +115,28 @@ async def test_a_process_serves_all_jobs_some_or_none(autojump_clock, monkeypatc
         await trio.sleep(61)
         assert await app.ref(Greeter).ask(Get()) == "Hello, world"
         assert ran | {"singleton" for _ in active} == served
+
+
+def app_with_mail_jobs(**settings):
+    app = App("shop", store="embedded:", **settings)
+    names = ("mail", "mail.send", "mail.bulk.send", "mailbox", "Mail.send", "old.mail.send")
+    return app, [app.job(name=name)(lambda: None) for name in names]
+
+
+@pytest.mark.parametrize(("jobs", "served"), [("mail.*", {"mail.send", "mail.bulk.send"}), (["mail"], {"mail"})])
+async def test_a_pattern_matches_whole_names_and_their_case(autojump_clock, jobs, served):
+    app, defined = app_with_mail_jobs(jobs=jobs)
+    async with app.open():
+        ids = {job: await job.enqueue() for job in defined}
+        await trio.sleep(60)
+        assert {job.name for job, id in ids.items() if (await job.get(id)).state != "waiting"} == served
+
+
+@pytest.mark.parametrize("pattern", ["video.*", "mail.[", "mail.send?"])
+def test_a_pattern_that_matches_no_job_is_refused(pattern):
+    app, _ = app_with_mail_jobs()
+    with pytest.raises(InvalidSetting, match=re.escape(f"no job named {pattern!r}")):
+        app.open(jobs=["mail.*", pattern])
 
 
 async def test_actors_get_their_arguments_and_are_found_by_class_and_name(autojump_clock):

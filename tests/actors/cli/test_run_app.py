@@ -76,6 +76,7 @@ def test_sigterm_lets_a_running_job_finish():
         ("all", ["--jobs", "none"], set()),
         ("none", ["--jobs", "greet,charge"], {"greet", "charge"}),
         ("greet", [], {"greet"}),
+        ("none", ["--jobs", "gr*"], {"greet"}),
     ],
 )
 def test_process_becomes_ready_and_serves_the_selected_jobs(monkeypatch, variable, options, served):

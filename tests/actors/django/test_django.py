@@ -138,13 +138,16 @@ def test_long_tasks_do_not_exhaust_a_pool_and_a_blocked_thread_delays_no_timeout
 
 
 @on_sqlite
-def test_a_worker_serves_the_selected_queues_of_the_default_app_also_in_a_child_process(project):
+@pytest.mark.parametrize(
+    "selection", [("--queues", "heavy"), pytest.param(("--jobs", "django.h*"), marks=pytest.mark.system)]
+)
+def test_a_worker_serves_the_selected_queues_of_the_default_app_also_in_a_child_process(project, selection):
     queues = {"QUEUES": ["default", "heavy"], "OPTIONS": {"queues": {"heavy": {"process": True}}}}
     project.settings["TASKS"] = {"default": {"BACKEND": "actors.django.TaskBackend", **queues}}
     project.manage("migrate")
     assert (project.folder / "db.tenure.sqlite3").exists()
     left = project.shell("print(tasks.say.enqueue('left').id); tasks.say.using(queue_name='heavy').enqueue('ran')")
-    with project.start("tenure_worker", "--queues", "heavy", "--within", "1m") as worker:
+    with project.start("tenure_worker", *selection, "--within", "1m") as worker:
         _, text, _, pid = worker.read_line().split()
         assert (text, int(pid) != worker.process.pid) == ("ran", True)
         worker.signal(signal.SIGTERM)

@@ -10,8 +10,9 @@ from collections import OrderedDict, deque
 from collections.abc import Sequence
 from datetime import UTC, date, datetime, time
 from decimal import Decimal
-from enum import StrEnum
+from enum import Enum, StrEnum
 from typing import Annotated, Any, Final, Generic, NotRequired, Required, TypedDict, TypeVar
+from uuid import UUID
 from zoneinfo import ZoneInfo
 
 import attrs
@@ -20,6 +21,7 @@ import numpy as np
 import pydantic
 import pytest
 from dateutil import tz
+from django.db.models import IntegerChoices, TextChoices
 from django.template import Context, Engine
 from django.utils.datastructures import MultiValueDict
 from django.utils.functional import SimpleLazyObject, lazy
@@ -34,7 +36,7 @@ from actors.testing import eventually
 from transport.wire import register_type
 from transport.wire._values import ValueCodec
 
-from ._generated import Plan, describe
+from ._generated import Color, Level, Plan, Point as Pair, describe
 
 T = TypeVar("T")
 UNANNOTATED = inspect.Parameter.empty
@@ -244,6 +246,50 @@ async def test_value_arrives_as_the_declared_type(deliver, kind, value, arrives)
     assert describe(await deliver(kind, value)) == describe(arrives)
 
 
+class Size(TextChoices):
+    LARGE = "L", "Large"
+
+
+class Stars(IntegerChoices):
+    FIVE = 5, "Excellent"
+
+
+@dataclasses.dataclass
+class Envelope:
+    content: Any
+
+
+@pytest.mark.parametrize("kind", [UNANNOTATED, Any, dict, dict[str, Any] | None], ids=str)
+@pytest.mark.parametrize(
+    ("value", "arrives"),
+    [
+        ((), []),
+        ([(1, ("a", OrderedDict(b=Pair(2, 3))))], [[1, ["a", {"b": [2, 3]}]]]),
+        ([Size.LARGE, Stars.FIVE, Plan.PRO, *Level], ["L", 5, "pro", *map(int, Level)]),
+        ({Size.LARGE: (Stars.FIVE,)}, {"L": [5]}),
+    ],
+    ids=["empty", "tuples", "choices", "key"],
+)
+async def test_tuples_and_choices_in_plain_data_arrive_as_lists_and_values(deliver, kind, value, arrives):
+    assert describe(await deliver(kind, {"a": value})) == describe({"a": arrives})
+
+
+def test_converted_arguments_are_stored_like_the_values_that_arrive():
+    """That is why earlier releases can read them."""
+
+    @App("shop", "embedded:").job
+    def order(first, *others, **options): ...
+
+    converted = order.prepare(Size.LARGE, (1, 2), Stars.FIVE, size=(Size.LARGE,))
+    assert converted.arguments_ == order.prepare("L", [1, 2], 5, size=["L"]).arguments_
+
+
+@pytest.mark.parametrize("value", [(1, 2), Size.LARGE, {Size.LARGE: 1}])
+def test_other_stored_values_refuse_tuples_and_choices_as_plain_data(value):
+    with pytest.raises(ValueError, match="plain data"):
+        ValueCodec(dict[str, Any], 100).encode({"a": value})
+
+
 def test_frozen_time_arrives_as_the_declared_type():
     codec = ValueCodec(tuple[datetime, date], 100)
     with freeze_time("2030-01-02"):  # It also stops the clock of the event loop, so no app runs here.
@@ -275,8 +321,17 @@ BAG["key"] = 1
     ("kind", "value", "text"),
     [
         (UNANNOTATED, {"lines": [{"due": date.max}]}, r"at lines\[0\]\.due: date is not plain data.*declare its type"),
-        (Any, {"a b": (1, 2)}, r"at \['a b'\]: tuple is not plain data"),
-        (Any, [Plan.PRO], r"at \[0\]: Plan is not plain data.*\.value"),
+        (Any, {"a b": {1, 2}}, r"at \['a b'\]: set is not plain data"),
+        (Any, [Color.RED], r"at \[0\]: Color is not plain data.*\.value"),
+        *(
+            (UNANNOTATED, (Size.LARGE, [value]), rf"at \[1\]\[0\]: {type(value).__name__} is not .*in an annotation")
+            for value in (UUID(int=1), datetime.max, Decimal(1), Enum("Corner", {"ORIGIN": (0, 0)}, type=tuple).ORIGIN)
+        ),
+        *((UNANNOTATED, ({key: 1},), r"the key is .*dict\[int, Any\]") for key in (1, Stars.FIVE, ("a",))),
+        (dict[Any, Any], {("a",): 1}, "convert it"),
+        (UNANNOTATED, nested(65, lambda inner: (inner,)), "nested over 64 levels"),
+        (Envelope, Envelope((1, 2)), "tuple is not plain data"),
+        (Envelope, Envelope(Size.LARGE), r"Size is not plain data.*\.value"),
         (dict, {"counts": {1: 2}}, r"at counts\[1\]: the key is int.*dict\[int, Any\]"),
         (dict, {"id": 2**64}, "at id: the integer exceeds 64 bits; use a str"),
         (list[Note], [Note("\ud800")], r"at \[0\]\.text: the string has an unpaired surrogate"),

@@ -68,7 +68,7 @@ class Contract(TestCase):
     def test_all_json_arrives(self):
         values = [2**63, -0.0, float("inf"), "\0 é 😀", api.TaskResultStatus.READY, {True: []}]
         assert json.dumps(self.finished(tasks.echo.enqueue(*values)).return_value[0]) == json.dumps(values)
-        with pytest.raises(TypeError, match="Unsupported type"):
+        with pytest.raises(TypeError, match=r"Unsupported type.*datetime.*as with str\(\)"):
             tasks.echo.enqueue(timezone.now())
 
     async def test_the_async_methods(self):
