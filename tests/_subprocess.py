@@ -36,7 +36,12 @@ def environment() -> dict[str, str]:
     return {**inner, "TMPDIR": str(quick_place())}
 
 
-def start(*arguments: str | Path, prepare: Callable[[], object] | None = None, **options: Any) -> Popen[str]:
+def start(
+    *arguments: str | Path,
+    python: str | Path = sys.executable,
+    prepare: Callable[[], object] | None = None,
+    **options: Any,
+) -> Popen[str]:
     """Start `python -W error ARGUMENTS` in the repository root, with piped stdout and stderr in text mode.
 
     `prepare` runs in the child before Python starts. `options` override the arguments of `Popen`.
@@ -48,7 +53,7 @@ def start(*arguments: str | Path, prepare: Callable[[], object] | None = None, *
             prepare()
 
     options = {"cwd": ROOT, "env": environment(), "stdout": PIPE, "stderr": PIPE, **options}
-    return Popen([sys.executable, "-W", "error", *arguments], text=True, preexec_fn=before_exec, **options)
+    return Popen([python, "-W", "error", *arguments], text=True, preexec_fn=before_exec, **options)
 
 
 class Child:

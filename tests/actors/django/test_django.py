@@ -11,6 +11,7 @@ from actors.django._framework import postgres_url, sqlite_url
 from leases.postgres._url import PostgresUrl
 from tests._polling import wait_for
 from tests._postgres import sql
+from tests.project.tutorial_runner import marked_blocks
 
 from .conftest import database_settings
 
@@ -290,3 +291,42 @@ def test_the_store_is_beside_the_sqlite_file():
     names = "/a/db.sqlite3", "/a/db", "file:/a/b%20c.db?mode=rwc", ":memory:"
     urls = ["sqlite:/a/db.tenure.sqlite3", "sqlite:/a/db.tenure", "sqlite:/a/b c.tenure.db", None]
     assert [sqlite_url({"NAME": name}) for name in names] == urls
+
+
+SCHEDULE = """
+from datetime import timedelta
+from django.db import models
+from django.utils import timezone
+from shop.jobs import app
+
+class Schedule(models.Model):
+    next_run, interval = models.DateTimeField(), models.DurationField()
+
+    class Meta:
+        app_label = "shop"
+
+@app.job
+def send_report(schedule: int) -> None:
+    print("report", schedule)
+"""
+
+
+@on_sqlite
+@pytest.mark.system
+def test_the_celery_recipe_follows_an_edited_schedule(project):
+    (recipe,) = marked_blocks("test_the_celery_recipe_follows_an_edited_schedule")
+    (project.folder / "shop/reports.py").write_text(SCHEDULE + recipe)
+    output = project.shell("""
+        from shop.reports import *
+        with connection.schema_editor() as editor:
+            editor.create_model(Schedule)
+        for hours in 0, 1:
+            Schedule.objects.create(next_run=timezone.now() + timedelta(hours=hours), interval=timedelta(hours=1))
+        with app.testing() as tester:
+            for edited in None, None, 2:
+                Schedule.objects.filter(pk=edited).update(next_run=timezone.now() - timedelta(minutes=1))
+                enqueue_due_reports.enqueue_sync()
+                tester.run()
+                print("tick")
+    """)
+    assert output.splitlines() == ["report 1", "tick", "tick", "report 2", "tick"]
