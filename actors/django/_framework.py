@@ -58,7 +58,7 @@ class Django(Framework):
 
     def open_blocks(self) -> Sequence[Block]:
         """Django reports no commit of a transaction that is managed by hand, and that of a `TestCase` never comes."""
-        opened: list[Any] = connections.all(initialized_only=True)
+        opened: Sequence[Any] = connections.all(initialized_only=True)
         blocks = [each for each in opened if each.in_atomic_block and each.commit_on_exit]
         return () if not blocks or is_testing() else blocks
 

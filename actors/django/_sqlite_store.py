@@ -9,10 +9,8 @@ from __future__ import annotations
 
 import os
 import shlex
-import threading
-from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, Never
 from urllib.parse import unquote, urlsplit
 
 import trio
@@ -21,11 +19,14 @@ from django.db import DEFAULT_DB_ALIAS, connections
 from actors.app._framework import Framework
 from leases import LeasesError, open_store
 from leases._jobs._protocol import open_job_store
+from lifecycle._util._background import running
 from lifecycle._util._logs import get_logger
 
 if TYPE_CHECKING:
-    from collections.abc import Generator, Mapping
+    from collections.abc import Mapping
 
+    from actors import Inbox
+    from actors.app import App
     from leases._jobs._protocol import JobStore
 
 RELEASE_DEPTH: Final = 3
@@ -91,7 +92,7 @@ def collect_jobs(url: str) -> set[Path]:
         )
     others = _stores_beside_links(link) - {own}
     for path in others:
-        if problem := _collect(path, url):
+        if problem := trio.run(_collect, path, url):
             _log.warning(
                 "The store %s, beside a link to the database, has jobs that cannot move to %s yet: %s. Keep that file "
                 "until `manage.py migrate` no longer warns of it.",
@@ -100,31 +101,29 @@ def collect_jobs(url: str) -> set[Path]:
     return others
 
 
-@contextmanager
-def collecting_jobs(url: str) -> Generator[None]:
-    """Call `collect_jobs`, and keep moving jobs during the block, because the old release may still be running."""
-    if not (others := collect_jobs(url)):
-        yield
-        return
-    has_ended = threading.Event()
+def keep_collecting_jobs(app: App) -> None:
+    """Call `collect_jobs`, and give the app an actor that goes on, because the old release may still be running."""
+    url = app.route_.settings.default_store() or ""
 
-    def repeat() -> None:
-        while not has_ended.wait(COLLECT_INTERVAL):
+    async def repeat() -> None:
+        while True:
+            await trio.sleep(COLLECT_INTERVAL)
             for path in others:
-                _collect(path, url)
+                await _collect(path, url)
 
-    (thread := threading.Thread(target=repeat, name="tenure linked stores", daemon=True)).start()
-    try:
-        yield
-    finally:
-        has_ended.set()
-        thread.join()
+    async def collector(inbox: Inbox[Never]) -> None:
+        async with running(repeat):
+            async for _ in inbox:
+                pass
+
+    if others := collect_jobs(url):
+        app.actor(collector, name="tenure.linked-stores")
 
 
-def _collect(path: Path, url: str) -> str:
+async def _collect(path: Path, url: str) -> str:
     """Return why jobs remain in the file, or nothing."""
     try:
-        return trio.run(_move_all, path, url) if path.exists() else ""
+        return await _move_all(path, url) if os.path.exists(path) else ""  # noqa: ASYNC240 (one system call)
     except LeasesError as error:
         return str(error)
 

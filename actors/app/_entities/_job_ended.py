@@ -96,9 +96,9 @@ class JobEnded:
             raise LookupError(f"Job {self.name} {self.id} has no result, because its state is {self.state!r}")
         if not data and definition.result is None and not definition.returns_none:
             raise InvalidSetting(
-                f"This JobEnded lacks the result of job {self.name} {self.id}. The value did not match the return "
-                "annotation or was too large, an older release ran the job, or the message is a stored copy. Pass "
-                "keep_result= to the job's decorator, which fails a job whose result cannot be stored."
+                f"This JobEnded lacks the result of job {self.name} {self.id}. Pass keep_result= to its decorator. "
+                "Without that, the value is missing if it did not match the return annotation or was too large, if an "
+                "older release ran the job, or if the message is a stored copy."
             )
         return definition.decode_result(self.id, data)
 

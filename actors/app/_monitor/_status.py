@@ -243,7 +243,8 @@ class JobMonitor:
 
     def why_not_retried(self, job: JobStatus) -> str:
         """Return the reason that failed jobs remain after `retry`."""
-        return "its queue is full" + (", or a record is corrupt" if job.has_channel else "")
+        advice = "Repeat this when workers have made room, or raise its capacity"
+        return f"its queue is full{', or a record is corrupt' if job.has_channel else ''}. {advice}"
 
     async def _is_failed_row(self, job: JobStatus, id: str) -> bool:
         table = await self.table() if id.isprintable() else None  # PostgreSQL cannot compare a NUL.

@@ -61,7 +61,9 @@ class BlockClient(ManualClient, Override):
 
     @property
     def needs_this_thread(self) -> bool:
-        return self.is_eager and (running := self._apps.running()) is not None and running.bridge.is_own_thread
+        """Elsewhere on the app's loop, released tests rely on blocking calls. A turn's would wait for a commit."""
+        is_on_loop = (running := self._apps.running()) is not None and running.bridge.is_own_thread
+        return is_on_loop and (self.is_eager or _is_in_turn())
 
     async def call(self, function: Callable[[], Awaitable[T]]) -> T:
         """In an async test or view of Django, run jobs in the thread that waits for it, which has the transaction."""
@@ -121,6 +123,6 @@ class BlockClient(ManualClient, Override):
 def _is_in_turn() -> bool:
     if current_cell() is None:
         return False
-    from actors.entities._for_app import is_in_turn
+    from actors.entities._for_app import calling_turn
 
-    return is_in_turn()
+    return calling_turn() is not None

@@ -72,6 +72,8 @@ def shop(url, **options):
             id = self.state[-1]
             if msg.how == "thread":
                 return await trio.to_thread.run_sync(made.grant.cancel_sync, id)
+            if msg.how == "blocking":
+                return made.grant.cancel_sync(id)
             if msg.how == "actor":
                 return await app.ref(Canceller).ask(CancelJob(id))
             if msg.how == "get":
@@ -96,6 +98,14 @@ async def test_a_turn_cancels_the_job_of_a_turn_that_has_not_committed_yet(any_u
             [id], was_cancelled = await in_order(order.ask(Place(["grant"], delay=3600)), order.ask(Cancel(how)))
             assert (was_cancelled, (await made.grant.get(id)).state) == (True, "cancelled")
         await until(lambda: len(made.ends) == 10)
+
+
+def test_a_blocking_call_in_a_turn_fails_in_a_test_as_in_production():
+    made = shop("embedded:")
+    with made.app.testing():
+        made.order().ask_sync(Place(["grant"]))
+        with pytest.raises(ActorCrashed, match="would block the app's event loop"):
+            made.order().ask_sync(Cancel("blocking"))
 
 
 async def test_jobs_with_one_lock_key_run_in_the_order_of_their_turns(any_url):

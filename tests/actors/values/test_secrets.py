@@ -253,7 +253,7 @@ class Save(Request[Login]):
 
 
 async def test_entity_shows_no_secret(app, capsys):
-    @app.job(capacity=1)
+    @app.job
     async def sync(key: SecretStr): ...
 
     @app.entity
@@ -262,16 +262,14 @@ async def test_entity_shows_no_secret(app, capsys):
         def save(self, msg):
             self.state = msg.login
             self.remind("again", msg, after=3600)
-            for _ in range(3):  # The queue is full, so jobs stay in the outbox.
-                self.enqueue(sync, KEY)
+            self.enqueue(sync, KEY)
             return self.state
 
     async with app.open(jobs=[]):
         assert await app.ref(Account, "a").ask(Save(LOGIN)) == LOGIN
         text = await shown(capsys, "entities", "show", "crm:app", "Account", "a")
         assert all(part in text for part in ("ada", "again", "**********"))
-        outbox = await shown(capsys, "entities", "show", "crm:app", "channel:crm jobs", "sync")
-        assert "**********" in outbox
+        assert "**********" in await shown(capsys, "jobs", "crm:app", "sync", "--list", "waiting")
 
 
 class Short(pydantic.BaseModel):

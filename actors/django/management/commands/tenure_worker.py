@@ -23,7 +23,7 @@ from actors.django._discovery import is_library
 from actors.django._framework import replace_pools
 from actors.django._project import JOB_PREFIX, configured_apps, module_apps
 from actors.django._sqlite_settings import locking_warning
-from actors.django._sqlite_store import collecting_jobs
+from actors.django._sqlite_store import keep_collecting_jobs
 
 if TYPE_CHECKING:
     from argparse import ArgumentParser
@@ -67,8 +67,8 @@ class Command(AppCommand):
             logger.handlers[:] = [each for each in logger.handlers if each.name != "console"]
         with suppress(InvalidSetting):  # `tenure run` reports it.
             Framework.current.start_warning = locking_warning(app, app.served_(options["jobs"]))
-        with collecting_jobs(app.route_.settings.default_store() or ""):
-            self.forward(target, options)
+        keep_collecting_jobs(app)
+        self.forward(target, options)
 
 
 def _selection(app: App, given: str | list[str], jobs: str | None) -> str:
