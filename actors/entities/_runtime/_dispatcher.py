@@ -7,6 +7,7 @@ it. So it takes effect once, with no deduplication window and no cursor that cou
 from __future__ import annotations
 
 from collections import Counter
+from heapq import merge
 from math import inf
 from typing import TYPE_CHECKING, Final, final
 
@@ -204,4 +205,16 @@ def _by_recipient(messages: Sequence[StoredMessage]) -> dict[EntityId, list[Stor
     groups: dict[EntityId, list[StoredMessage]] = {}
     for message in messages:
         groups.setdefault((message.kind, message.key), []).append(message)
-    return groups
+    return {entity: _in_time_order(group) if len(group) > 1 else group for entity, group in groups.items()}
+
+
+def _in_time_order(group: list[StoredMessage]) -> list[StoredMessage]:
+    """Put each reminder or retry before the messages that were sent after it was due.
+
+    A delivery can take only the first of a group, and a message that is held would otherwise stay in front forever.
+    """
+    timed = [each for each in group if each.due or each.reminder is not None]
+    if not timed:
+        return group
+    immediate = [each for each in group if not each.due and each.reminder is None]
+    return [*merge(immediate, timed, key=lambda each: each.due or each.scheduled or 0.0)]

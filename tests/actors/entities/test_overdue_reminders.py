@@ -227,3 +227,21 @@ async def test_interrupted_reminders_that_ask_each_other_do_not_deadlock(autojum
         with trio.fail_after(2):
             for key in "ab":
                 assert await entities.ref(Ticker, key).ask(Count()) == 1
+
+
+@pytest.mark.parametrize("interrupted", [{"x"}, {"y"}, {"r"}, {"x", "y", "r"}], ids=lambda each: "".join(sorted(each)))
+async def test_interrupted_messages_follow_an_earlier_reminder_too(autojump_clock, serve, interrupted):
+    tables = serve.store._tables
+    async with serve() as entities:
+        await entities.ref(Journal, "a").ask(Script(remind="r", after=5))
+        tables.due = lambda *_: ([], float("inf"))  # as if the recipient's owner were down
+        await trio.sleep(7)
+        await entities.ref(Journal, "b").ask(Script(tell=(("a", "x"), ("a", "y"))))
+    del tables.due
+    for line, (message_id, (_, message)) in zip("rxy", [*tables._messages.items()], strict=True):
+        if line in interrupted:
+            tables._insert(tables._remove(message_id), replace(message, attempts=2, unfinished=2))
+    async with serve() as entities:
+        await trio.sleep(2)
+        assert not tables._messages
+        assert await read(entities, "a") == ["r", "x", "y"]
