@@ -76,10 +76,10 @@ class _Hold:
             self.blocks.clear()
             run_blocking(self.release, BLOCKING, [*self.jobs.values()])
 
-    def on_commit(self) -> None:
-        if self.jobs and (first := next(iter(self.jobs.values()))).expires < time.monotonic():
+    def on_commit(self, id: str) -> None:
+        if (held := self.jobs.get(id)) is not None and held.expires < time.monotonic():
             text = "Job %s may have started before its transaction committed, because that took over %g s."
-            _log.warning(text, first.job.queue, HOLD_TIME)
+            _log.warning(text, held.job.queue, HOLD_TIME)
         self.release_if_ended()
 
     async def release_early(self, caller: Caller) -> None:
@@ -132,7 +132,7 @@ def enqueue_held(
             hold.counts[request.channel] += 1
     hold.blocks.update(blocks)
     for block in blocks:
-        block.on_commit(hold.on_commit)
+        block.on_commit(partial(hold.on_commit, ids[0]))
     return ids
 
 
