@@ -109,10 +109,12 @@ def enqueue_held(
     requests: Sequence[JobRequest],
     blocks: Sequence[Block],
     enqueue: Callable[[Sequence[JobRequest]], list[str]],
-    *,
-    is_joined: bool,
+    joined: object,
 ) -> list[str]:
-    """Store jobs through `enqueue` so that they wait for the end of `blocks`, and return their ids."""
+    """Store jobs so that they wait for the end of `blocks`, and return their ids.
+
+    `enqueue` stores them in the transaction of the block `joined`, unless that is None.
+    """
     if (hold := _HOLD.get()) is None or hold.thread != get_ident():
         _HOLD.set(hold := _Hold())
         Framework.current.call_after_requests(release_ended)
@@ -124,11 +126,12 @@ def enqueue_held(
     ids = enqueue(stored)
     for request, copy, id in zip(requests, stored, ids, strict=True):
         if id != request.id:
-            for block in () if is_joined or id in hold.jobs else blocks:
-                block.on_commit(partial(_repeat_if_started, route, request, id))
+            for block in () if id in hold.jobs else blocks:
+                if block is not joined:  # That transaction locks the duplicate itself.
+                    block.on_commit(partial(_repeat_if_started, route, request, id))
         elif copy is not request:
             due = None if request.due is msgspec.UNSET else request.due
-            hold.jobs[id] = _Held(route, Release(id, request.channel, request.delay, due), expires, not is_joined)
+            hold.jobs[id] = _Held(route, Release(id, request.channel, request.delay, due), expires, joined is None)
             hold.counts[request.channel] += 1
     hold.blocks.update(blocks)
     for block in blocks:

@@ -272,7 +272,7 @@ class Route:
         blocks = Framework.current.open_blocks()
         if blocks and self.override is None and client.has_table and any(each is not joined for each in blocks):
             store = partial(self._store_blocking, client, joined, is_batch)
-            return enqueue_held(self, requests, blocks, store, is_joined=joined is not None)
+            return enqueue_held(self, requests, blocks, store, joined)
         return self._store_blocking(client, joined, is_batch, requests)
 
     def _store_blocking(

@@ -176,6 +176,19 @@ def test_a_job_waits_for_the_blocks_of_every_alias(project, request):
     """
     run(project, dedent(code))
 
+    unique = """
+        note.pause_sync()
+        early = note.options(unique="u").enqueue_sync("early")
+        with atomic(using="other"):
+            with atomic():
+                assert note.options(unique="u").enqueue_sync("late") == early
+            note.resume_sync()
+            elsewhere(note.result_sync, early)
+        note.result_sync(note.list_sync()[0].id, timeout=10)
+        assert [each for each in runs if each] == ["early", "late"]
+    """
+    run(project, dedent(unique), with_worker=True)
+
 
 @pytest.mark.system
 def test_a_job_runs_although_its_process_dies_at_the_commit(apart):
