@@ -117,7 +117,8 @@ class Release(NamedTuple):
 
     id: str
     queue: str
-    delay: float
+    delay: float | None
+    """None deletes the job."""
     due: float | None
 
 

@@ -2,11 +2,14 @@
 
 Invariants:
 - A held job is durable. It is stored at once with a delay of `HOLD_TIME`, so after a crash it starts by itself.
-- Nothing deletes it. After a rollback it runs too, as in releases that held nothing.
+- After a rollback it runs too, as in releases that held nothing.
 
 Design: The jobs of one thread are released together, in order, when none of their transactions is open. A commit
 reports that. A rollback does not, so the thread's next enqueue and the end of a request look too. A caller that may be
 waiting for a held job releases them early.
+
+A unique call that is merged into another job cannot hold that one. So a held copy without the key stands in for it. At
+the end, the call is enqueued again if the other job has started, and the copy is deleted. It runs only after a crash.
 
 Rejected:
 - Enqueueing after the commit. A crash would lose the job, and the block could neither use its id nor catch its error.
@@ -14,12 +17,13 @@ Rejected:
 
 from __future__ import annotations
 
+import threading
 import time
 from collections import Counter
+from contextlib import suppress
 from contextvars import ContextVar
 from functools import partial
 from itertools import groupby
-from threading import get_ident
 from typing import TYPE_CHECKING, Final, NamedTuple, final
 
 import msgspec
@@ -29,7 +33,7 @@ from actors.app._framework import Framework
 from actors.app._info import stored_id
 from leases import LeasesError
 from leases._jobs._control import Release, run_blocking
-from lifecycle._util._environment import wall_time
+from lifecycle._util._environment import id_random, wall_time
 from lifecycle._util._logs import get_logger
 from lifecycle._util._struct import replace
 
@@ -48,6 +52,7 @@ if TYPE_CHECKING:
 HOLD_TIME: Final = 20.0
 """Seconds. It is below `ENQUEUE_TIMEOUT`, so that a queue that is full of held jobs fails no enqueue."""
 _STEP: Final = 1000
+_ERRORS: Final = ActorError, LeasesError, RuntimeError  # The last means that an app in memory has stopped.
 
 _log = get_logger("tenure.app")
 
@@ -56,8 +61,10 @@ class _Held(NamedTuple):
     route: Route
     job: Release
     expires: float
-    is_committed: bool
-    """False if it has joined one of the transactions, so that only their end can release it."""
+    may_start_early: bool
+    """False for a copy, and for a job that has joined one of the transactions."""
+    merged: tuple[JobRequest, str] | None = None
+    """For a copy, the call and the id of the job that it was merged into."""
 
 
 @final
@@ -65,25 +72,28 @@ class _Hold:
     """The held jobs of one thread, by id and in order, and the transactions that they wait for."""
 
     def __init__(self) -> None:
-        self.thread = get_ident()
+        self.thread = threading.get_ident()
         self.blocks: set[Block] = set()
         self.jobs: dict[str, _Held] = {}
         self.counts = Counter[str]()
         """The jobs of each queue since the last release."""
 
-    def release_if_ended(self) -> None:
+    def release_if_ended(self, *, is_commit: bool = False) -> None:
         if self.jobs and not any(each.in_atomic_block for each in self.blocks):
-            self.blocks.clear()
-            run_blocking(self.release, BLOCKING, [*self.jobs.values()])
+            held, self.jobs, self.blocks = [*self.jobs.values()], {}, set()
+            run_blocking(self.release, BLOCKING, [each for each in held if each.merged is None])
+            # Long after a rollback, a copy has run by itself.
+            copies = [each for each in held if each.merged and (is_commit or each.expires > time.monotonic())]
+            run_blocking(self.release, BLOCKING, [*filter(_is_replaced, copies)])
 
     def on_commit(self, id: str) -> None:
         if (held := self.jobs.get(id)) is not None and held.expires < time.monotonic():
             text = "Job %s may have started before its transaction committed, because that took over %g s."
             _log.warning(text, held.job.queue, HOLD_TIME)
-        self.release_if_ended()
+        self.release_if_ended(is_commit=True)
 
     async def release_early(self, caller: Caller) -> None:
-        await self.release(caller, [each for each in self.jobs.values() if each.is_committed])
+        await self.release(caller, [each for each in self.jobs.values() if each.may_start_early])
 
     async def release(self, caller: Caller, held: Sequence[_Held]) -> None:
         self.counts.clear()
@@ -95,13 +105,15 @@ class _Hold:
             try:
                 for start in range(0, len(jobs), _STEP):
                     await caller.run(route.client(), "enqueue()", partial(_release, jobs[start : start + _STEP]))
-            except (ActorError, LeasesError, RuntimeError) as error:  # The last means that an embedded app has stopped.
+            except _ERRORS as error:
                 text = "The jobs of a transaction will start up to %g s late, because app %s cannot release them: %s"
                 _log.warning(text, HOLD_TIME, route.registry.name, error)
 
 
 _HOLD: Final = ContextVar[_Hold | None]("tenure_held_jobs", default=None)
 """An event loop that the thread runs inherits it."""
+_last: Final = threading.local()
+"""Under ASGI, a request ends in the same thread, but in another context."""
 
 
 def enqueue_held(
@@ -115,9 +127,10 @@ def enqueue_held(
 
     `enqueue` stores them in the transaction of the block `joined`, unless that is None.
     """
-    if (hold := _HOLD.get()) is None or hold.thread != get_ident():
+    if (hold := _HOLD.get()) is None or hold.thread != threading.get_ident():
         _HOLD.set(hold := _Hold())
         Framework.current.call_after_requests(release_ended)
+    _last.hold = hold
     counts = Counter(each.channel for each in requests)
     if any(hold.counts[queue] + count > route.registry.capacity(queue) for queue, count in counts.items()):
         run_blocking(hold.release_early, BLOCKING)  # Otherwise no worker could make room.
@@ -126,9 +139,11 @@ def enqueue_held(
     ids = enqueue(stored)
     for request, copy, id in zip(requests, stored, ids, strict=True):
         if id != request.id:
-            for block in () if id in hold.jobs else blocks:
-                if block is not joined:  # That transaction locks the duplicate itself.
-                    block.on_commit(partial(_repeat_if_started, route, request, id))
+            if id not in hold.jobs:
+                release = Release(_store_copy(route, request, now), request.channel, None, None)
+                hold.jobs[release.id] = _Held(
+                    route, release, expires + max(0.0, request.delay - HOLD_TIME), False, (request, id)
+                )
         elif copy is not request:
             due = None if request.due is msgspec.UNSET else request.due
             hold.jobs[id] = _Held(route, Release(id, request.channel, request.delay, due), expires, joined is None)
@@ -141,7 +156,8 @@ def enqueue_held(
 
 def release_ended(**_: object) -> None:
     """Release this thread's jobs if their transactions have ended, even if no commit has reported that."""
-    if (hold := _HOLD.get()) is not None and hold.thread == get_ident():
+    hold: _Hold | None = _HOLD.get() or getattr(_last, "hold", None)
+    if hold is not None and hold.thread == threading.get_ident():
         hold.release_if_ended()
 
 
@@ -160,11 +176,24 @@ async def _release(jobs: Sequence[Release], control: JobControl) -> None:
     await control.release(jobs)
 
 
-def _repeat_if_started(route: Route, request: JobRequest, duplicate: str) -> None:
-    """After a commit, store a unique job after all if the one that stood for it has started too early to see that."""
+def _store_copy(route: Route, request: JobRequest, now: float) -> str:
+    """Return the id of a held copy of a unique call. Like that call, it does not wait for room."""
+    id, client = f"{request.id[:-13]}{id_random().getrandbits(52):013x}", route.client()
+    copy = replace(_delayed(request, now), id=id, unique=msgspec.UNSET, held_for=max(HOLD_TIME, request.delay))
+    with suppress(*_ERRORS):
+        client.call_blocking(partial(client.insert_request, copy.row(route.registry, now), HOLD_TIME))
+    return id
+
+
+def _is_replaced(copy: _Held) -> bool:
+    """Enqueue a merged call again if its job has started too early. Return False if the copy must run instead."""
+    assert copy.merged is not None
+    route, (request, duplicate) = copy.route, copy.merged
     try:
         found = route.run_blocking("enqueue", lambda control: control.find(duplicate, with_arguments=False))
         if found is None or found.state not in ("scheduled", "waiting", "cancelled"):
             route.enqueue_blocking("enqueue", [request], None, is_batch=True)
-    except (ActorError, LeasesError, RuntimeError) as error:
-        _log.warning("Job %s %s may have started before a transaction committed: %s", request.channel, duplicate, error)
+    except _ERRORS as error:
+        _log.warning("Job %s may run once more, because the store cannot confirm its call: %s", request.channel, error)
+        return False
+    return True

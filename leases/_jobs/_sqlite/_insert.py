@@ -140,6 +140,9 @@ def release(tx: JobTransaction, jobs: Sequence[Release]) -> None:
     for id, queue, delay, due in jobs:
         if (row := execute(_UNRELEASED, (tx.app, id, tx.now)).fetchone()) is not None:
             rowid, lock_key, enqueued_at = row
+            if delay is None:
+                execute("DELETE FROM tenure_jobs WHERE rowid = ?", (rowid,))
+                continue
             at = enqueued_at + delay if due is None else due
             if at <= tx.now:
                 execute(_RELEASE_NOW, (tx.take_at(), rowid))

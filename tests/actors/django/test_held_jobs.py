@@ -9,7 +9,7 @@ import pytest
 from .conftest import database_settings
 
 PRELUDE = """
-import asyncio, os, threading, time, trio
+import asyncio, contextvars, os, threading, time, trio
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from asgiref.sync import async_to_sync
@@ -87,6 +87,18 @@ due = lambda id: app.route_.find_blocking("get", id).job
 assert round(due(delayed).at - due(delayed).enqueued_at, 3) == 15 and is_held(far) and not is_held(past)
 times = [due(each).at - at.timestamp() for each in ties]
 assert 0 <= times[0] < times[1] < times[2] < times[3] < 0.001, times
+
+# A merged call leaves no second job, unless the end of its block goes unnoticed.
+waiting, count = note.options(unique="u").enqueue_sync("first"), len(note.list_sync())
+with atomic():
+    assert note.options(unique="u").enqueue_sync("second") == waiting
+assert len(note.list_sync()) == count
+with suppress(ZeroDivisionError), atomic():
+    transaction.on_commit(lambda: 1 / 0)
+    assert note.options(unique="u").enqueue_sync("third") == waiting
+assert [(each.arguments["label"], each.state) for each in note.list_sync(limit=1)] == [("third", "scheduled")]
+contextvars.Context().run(request_finished.send, None)  # as under ASGI
+assert len(note.list_sync()) == count
 
 # A commit is reported although the store is not there.
 with atomic():
@@ -193,10 +205,12 @@ def test_a_job_waits_for_the_blocks_of_every_alias(project, request):
 @pytest.mark.system
 def test_a_job_runs_although_its_process_dies_at_the_commit(apart):
     code = """
+        note.options(unique="u").enqueue_sync("early")
         with atomic():
             transaction.on_commit(lambda: os.kill(os.getpid(), 9))
             note.enqueue_sync("kept")
+            note.options(unique="u").enqueue_sync("merged")
     """
     run(apart, dedent(code), status=-9)
-    check = "\n[job] = note.list_sync()\nprint(note.result_sync(job.id, timeout=60))"
-    assert run(apart, check, with_worker=True) == "kept\n"
+    check = "\nprint(*sorted(note.result_sync(job.id, timeout=60) for job in note.list_sync()))"
+    assert run(apart, check, with_worker=True) == "early kept merged\n"
