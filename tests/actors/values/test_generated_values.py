@@ -4,6 +4,7 @@
 # The generated classes need annotations that are objects.
 
 import dataclasses
+import enum
 import inspect
 import types
 from random import Random
@@ -41,6 +42,23 @@ def check_loaded(accepted, loaded):
     assert [(one.value, other) for one, other in zip(accepted, loaded, strict=True) if not one.matches(other)] == []
 
 
+def like_json(value):
+    """Apply the conversions that only the plain data in a job's arguments has."""
+    if isinstance(value, dict):
+        return {like_json(key): like_json(item) for key, item in value.items()}
+    if isinstance(value, list | tuple):
+        return [*map(like_json, value)]
+    return value.value if isinstance(value, enum.StrEnum | enum.IntEnum) else value
+
+
+def as_argument(sample):
+    """A value that other places refuse may arrive with those conversions."""
+    if sample.is_ordinary:
+        return sample
+    expected = repr(like_json(sample.value))
+    return sample._replace(matches=lambda loaded: sample.matches(loaded) or repr(like_json(loaded)) == expected)
+
+
 async def test_job_arguments(autojump_clock, seed):
     kinds, drawn = samples(seed)
     app, accepted, loaded, absent = App("shop", "embedded:"), [], [], object()
@@ -61,7 +79,7 @@ async def test_job_arguments(autojump_clock, seed):
                 if sample.is_ordinary:
                     raise
             else:
-                accepted.append(sample)
+                accepted.append(as_argument(sample))
         await eventually(lambda: len(loaded) == len(accepted))
     check_loaded(accepted, loaded)
 
