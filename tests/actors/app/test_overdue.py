@@ -167,5 +167,6 @@ async def test_a_job_that_shutdowns_keep_cutting_off_goes_behind_the_others_and_
         await app.enqueue_many(map(call.prepare, ("silent", "silent", "healthy")))
     for number in range(5):
         await run_for(simulation, app, 30, f"host{number}")
-    assert starts == ["silent"] * 4 + ["healthy"] + ["silent"] * 6
+    assert starts.index("healthy") in (4, 5)  # The third host starts two jobs at once.
+    assert sorted(starts) == ["healthy"] + ["silent"] * 10
     assert await failed_jobs(SIMULATED, "call") == ()

@@ -139,7 +139,7 @@ async def test_an_own_insert_names_its_queue_and_does_not_swallow_an_earlier_sig
         await trio.testing.wait_all_tasks_blocked()
         assert hints == [None, "q"]
         _file.send_signal(path)
-        table.jobs._executor._send(["r"])
+        table.jobs._executor.send(["r"])
         assert hints[2:] == ["r", None]
         nursery.cancel_scope.cancel()
 
