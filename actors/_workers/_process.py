@@ -43,7 +43,7 @@ class Attempt(Struct, eq=False):
     is_on_loop: bool = False
     """Whether its task awaits the handler, so that a cancellation reaches that."""
     result: bytes = b""
-    """What the handler has returned, if its job keeps that or `is_awaited`."""
+    """The serialized return value, if the job has `keep_result` or `is_awaited` is true."""
     stack: Callable[[], tuple[str, ...]] | None = None
     """Returns the handler's stack, if that is neither in its task nor in its thread."""
     # The rest is for the jobs of an app. Times are those of `time.monotonic`, like that of a signal.

@@ -53,7 +53,7 @@ _HINTS: Final = {
     "s": _PREPARE,
     "si": _PREPARE,
 }
-"""What replaces the methods of Celery's and huey's tasks."""
+"""The replacement for each method of Celery's and huey's tasks, for error messages."""
 
 
 @final

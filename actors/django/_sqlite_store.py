@@ -102,7 +102,7 @@ def collect_jobs(url: str) -> set[Path]:
 
 
 def keep_collecting_jobs(app: App) -> None:
-    """Call `collect_jobs`, and give the app an actor that goes on, because the old release may still be running."""
+    """Call `collect_jobs`, and add an actor that repeats the move, because the old release may still be running."""
     url = app.route_.settings.default_store() or ""
 
     async def repeat() -> None:

@@ -63,7 +63,7 @@ class RunningApp(Client):
         """The `TopicFeed` of each topic."""
         self.actors: dict[str, Ref[Any]] = {}
         self.declared: Registry = copy(registry)
-        """What had been registered when it started; see `Registry.detach`."""
+        """A snapshot of the registry from the start of the app; see `Registry.detach`."""
 
     def hosts(self, entity_type: type[object]) -> bool:
         """Return False for an entity type that was registered too late, so that only other processes can run it."""

@@ -61,7 +61,7 @@ M = TypeVar("M")
 T = TypeVar("T")
 
 MAX_REPEATS: Final = 4
-"""How often a request is stored again: for the three owners that a fatal request can stop, and for a wrong clock."""
+"""The maximum number of resubmissions: three for the owners that a fatal request can stop, and one for clock skew."""
 
 # All in seconds.
 MIN_POLL: Final = 0.002

@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 WRITE_TIME: Final = 2.0
 """After this, the handler starts, and the earlier record remains."""
 LEASE_MARGIN: Final = 30.0
-"""It lets later writes use the same lease."""
+"""Extra TTL, so that later writes can reuse the lease."""
 
 
 @final

@@ -39,7 +39,7 @@ MAX_DEPTH: Final = 10
 
 # In seconds.
 END_MARGIN: Final = 0.001
-"""What is due this soon after the end of `during=` is part of it, because a sum of periods has rounding errors."""
+"""The tolerance at the end of `during=`, for rounding errors in a sum of periods."""
 OTHER_THREAD_TIMEOUT: Final = 30.0
 
 

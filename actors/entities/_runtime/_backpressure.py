@@ -22,7 +22,7 @@ MAX_HOLD: Final = 1.0
 
 @final
 class RelayBackpressure:
-    """It holds a turn if one with the same entity type and message type has published."""
+    """Delays a turn if an earlier turn with the same entity type and message type has published."""
 
     def __init__(self) -> None:
         self._publishers: set[tuple[str, str]] = set()

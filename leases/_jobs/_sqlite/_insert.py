@@ -48,7 +48,7 @@ _AFTER_TIES: Final = f"""(
     SELECT max(max(next), {LAST_BLOCKED_BY.format(f"?7 + {CLOCK_STEP}")} + {2 * TICK}) FROM ties)"""
 _INSERT_AT: Final = _TEMPLATE.format(_AFTER_TIES, SCHEDULED, 0)
 INSERTS: Final = _INSERT_READY, _INSERT_DELAYED, _INSERT_LOCKED, _INSERT_AT
-"""What `insert_statement` chooses from."""
+"""The statements that `insert_statement` can return."""
 
 _EXISTS: Final = "SELECT 1 FROM tenure_jobs WHERE app = ? AND id = ?"
 

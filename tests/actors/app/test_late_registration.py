@@ -1,4 +1,4 @@
-"""What is registered while the app runs is accepted, and takes effect at its next start."""
+"""A registration while the app is running is accepted, and takes effect at the next start."""
 
 from __future__ import annotations
 
