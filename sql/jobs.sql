@@ -101,7 +101,7 @@ DECLARE
     missing name[]; command text; path text := current_setting('search_path');
     timeout text := current_setting('lock_timeout');
 BEGIN IF ARRAY(SELECT format FROM tenure_job_meta) = '{1}' THEN
-missing := ARRAY(SELECT name FROM unnest('{tenure_job_meta_pkey,tenure_job_queues_pkey,tenure_job_queues_by_id,tenure_job_counts_pkey,tenure_job_workers_pkey,tenure_jobs_pkey,tenure_jobs_by_queue,tenure_jobs_by_time,tenure_jobs_failed,tenure_jobs_delayed,tenure_jobs_kept,tenure_jobs_by_message,tenure_jobs_by_unique_key,tenure_jobs_by_lock_key,tenure_job_lock_timeout,tenure_job_next_holder_42b87a33,tenure_job_note_skipped_13446965,tenure_job_place_0d39f01e,tenure_job_insert_65016408,tenure_job_all_or_none_dd14b99d,tenure_job_release_d9cd779c,tenure_job_admit_889ddf3d,tenure_job_first_full_56df1b84,tenure_job_declare_e274f893,tenure_job_configure_526ee15a,tenure_job_apps_9843af38,tenure_job_now_3372911f,tenure_job_queue_ids_3a6a0a96,tenure_job_queues_4b56224f,tenure_job_delete_queue_cc4b20cd,tenure_job_get_b135b3b2,tenure_job_queue_of_failed_6f2fe738,tenure_job_page_274d2bcb,tenure_job_retry_6f7bb907,tenure_job_discard_b57261a8,tenure_job_clean_up_cdff9c5a,tenure_job_copy_327a9014,tenure_job_copy_finished_826b19ad,tenure_job_hold_stored_64a92340,tenure_job_held_7d9bd0fb,tenure_job_release_held_2e0c62b3,tenure_job_drop_held_f24841d5,tenure_job_find_7df74115,tenure_job_newest_1a64b20f,tenure_job_cancel_2660d5ca,tenure_job_cancelled_a5433afc,tenure_job_has_room_08563e1c,tenure_job_pause_4efcb6b6,tenure_job_overview_00063dbe,tenure_job_reserve_0e17e4f8,tenure_job_enqueue_lines_1c0a842f,tenure_job_enqueue_dcdab883,tenure_job_count_running_48b3b9b2,tenure_job_join_d28881e4,tenure_job_exchange_ae175177,tenure_job_survey_0a871b8e,tenure_job_beat_b91fab1f,tenure_job_leave_14f5280c}'::name[]) name, (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_job_meta')) store (schema)
+missing := ARRAY(SELECT name FROM unnest('{tenure_job_meta_pkey,tenure_job_queues_pkey,tenure_job_queues_by_id,tenure_job_counts_pkey,tenure_job_workers_pkey,tenure_jobs_pkey,tenure_jobs_by_queue,tenure_jobs_by_time,tenure_jobs_failed,tenure_jobs_delayed,tenure_jobs_kept,tenure_jobs_by_message,tenure_jobs_by_unique_key,tenure_jobs_by_lock_key,tenure_job_lock_timeout,tenure_job_next_holder_42b87a33,tenure_job_note_skipped_13446965,tenure_job_place_0d39f01e,tenure_job_insert_65016408,tenure_job_all_or_none_dd14b99d,tenure_job_release_d9cd779c,tenure_job_admit_889ddf3d,tenure_job_first_full_56df1b84,tenure_job_declare_e274f893,tenure_job_configure_526ee15a,tenure_job_apps_9843af38,tenure_job_now_3372911f,tenure_job_queue_ids_3a6a0a96,tenure_job_queues_4b56224f,tenure_job_delete_queue_cc4b20cd,tenure_job_get_b135b3b2,tenure_job_queue_of_failed_6f2fe738,tenure_job_page_274d2bcb,tenure_job_retry_6f7bb907,tenure_job_discard_b57261a8,tenure_job_clean_up_cdff9c5a,tenure_job_copy_327a9014,tenure_job_copy_finished_826b19ad,tenure_job_hold_stored_64a92340,tenure_job_held_7d9bd0fb,tenure_job_release_held_2e0c62b3,tenure_job_drop_held_f24841d5,tenure_job_find_7e120151,tenure_job_newest_497e203e,tenure_job_oldest_failed_7ed0c537,tenure_job_change_9f33d0c0,tenure_job_cancel_9f6e7ae0,tenure_job_cancelled_a5433afc,tenure_job_has_room_08563e1c,tenure_job_pause_4efcb6b6,tenure_job_overview_00063dbe,tenure_job_reserve_0e17e4f8,tenure_job_enqueue_lines_1c0a842f,tenure_job_enqueue_dcdab883,tenure_job_count_running_48b3b9b2,tenure_job_join_d28881e4,tenure_job_exchange_ae175177,tenure_job_survey_0a871b8e,tenure_job_beat_b91fab1f,tenure_job_leave_14f5280c}'::name[]) name, (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_job_meta')) store (schema)
     WHERE coalesce((SELECT indisvalid FROM pg_index JOIN pg_class c ON c.oid = indexrelid
             WHERE relname = name AND relnamespace = schema),
         EXISTS (SELECT FROM pg_proc WHERE proname = name AND pronamespace = schema LIMIT 1 OFFSET 0)
@@ -1245,10 +1245,10 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_find_7df74115' = ANY (missing) THEN
-CREATE FUNCTION tenure_job_find_7df74115(app_ text, id_ text, with_arguments boolean) RETURNS bytea LANGUAGE plpgsql
+IF 'tenure_job_find_7e120151' = ANY (missing) THEN
+CREATE FUNCTION tenure_job_find_7e120151(app_ text, id_ text, prefix bigint) RETURNS bytea LANGUAGE plpgsql
     STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
-DECLARE clock float8 := date_part('epoch', clock_timestamp()); j tenure_jobs; worker text; holder text;
+DECLARE clock float8 := date_part('epoch', clock_timestamp()); j tenure_jobs; worker text; holder text; whole integer;
 BEGIN
     IF pg_is_in_recovery() THEN
         RAISE read_only_sql_transaction USING MESSAGE = 'the server is a standby';
@@ -1256,16 +1256,18 @@ BEGIN
     SELECT * INTO j FROM tenure_jobs WHERE app = app_ AND id = id_;
     IF NOT FOUND OR j.state = 6 OR j.expires_at <= clock THEN
         RETURN NULL;
-    ELSIF NOT with_arguments THEN
-        j.arguments := '';
     END IF;
     worker := coalesce(CASE j.state
             WHEN 3 THEN (
                 SELECT format('{"worker": %s}', name) FROM tenure_job_workers WHERE app = app_ AND id = j.owner)
             WHEN 8 THEN j.attempts[cardinality(j.attempts)]::text END, '{}'); holder := coalesce(CASE WHEN j.lock_key IS NOT NULL AND j.state < 6 AND NOT j.holds
             THEN (SELECT id FROM tenure_jobs WHERE app = app_ AND lock_key = j.lock_key AND lock_key IS NOT NULL AND (state < 6 OR holds) AND holds = true ORDER BY holds DESC, at, id LIMIT 1) END, '');
+        whole := octet_length(j.arguments);
+        IF whole > prefix THEN
+            j.arguments := substring(j.arguments FOR prefix::integer);
+        END IF;
     RETURN float8send(clock) || float8send(coalesce(j.started_at, 'NaN')) || boolsend(j.is_cancelled)
-            || float8send(coalesce(j.expires_at, 'NaN'))
+            || float8send(coalesce(j.expires_at, 'NaN')) || int4send(j.runs) || int4send(whole)
             || int8send(octet_length(worker)) || textsend(worker) || int8send(octet_length(holder)) || textsend(holder) || int8send(coalesce(octet_length(j.result), 0))
             || coalesce(j.result, '') || float8send(j.at) || float8send(j.enqueued_at) || float8send(j.scheduled_at) || int4send(j.failures)
             || int4send(j.crashes) || int2send((j.state)::smallint) || int2send(j.rank) || boolsend(j.holds)
@@ -1275,11 +1277,11 @@ BEGIN
             || int8send(octet_length(j.arguments)) || j.arguments;
 END $$;
 END IF;
-IF 'tenure_job_newest_1a64b20f' = ANY (missing) THEN
-CREATE FUNCTION tenure_job_newest_1a64b20f(app_ text, name_ text, states bigint[], causes bigint[], most bigint, after_time float8, after_at float8, after_id text,
-    below_at float8, below_id text) RETURNS SETOF bytea LANGUAGE plpgsql
+IF 'tenure_job_newest_497e203e' = ANY (missing) THEN
+CREATE FUNCTION tenure_job_newest_497e203e(app_ text, name_ text, states bigint[], causes bigint[], most bigint, after_time float8, after_at float8, after_id text,
+    below_at float8, below_id text, prefix bigint) RETURNS SETOF bytea LANGUAGE plpgsql
     STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
-DECLARE clock float8 := date_part('epoch', clock_timestamp()); j tenure_jobs; worker text; holder text; queue_ text; one bigint; rank_ integer; due float8; job tid; jobs tid[] := '{}';
+DECLARE clock float8 := date_part('epoch', clock_timestamp()); j tenure_jobs; worker text; holder text; whole integer; queue_ text; one bigint; rank_ integer; due float8; job tid; jobs tid[] := '{}';
     size bigint := 0;
 BEGIN
     IF pg_is_in_recovery() THEN
@@ -1328,8 +1330,12 @@ BEGIN
                 SELECT format('{"worker": %s}', name) FROM tenure_job_workers WHERE app = app_ AND id = j.owner)
             WHEN 8 THEN j.attempts[cardinality(j.attempts)]::text END, '{}'); holder := coalesce(CASE WHEN j.lock_key IS NOT NULL AND j.state < 6 AND NOT j.holds
             THEN (SELECT id FROM tenure_jobs WHERE app = app_ AND lock_key = j.lock_key AND lock_key IS NOT NULL AND (state < 6 OR holds) AND holds = true ORDER BY holds DESC, at, id LIMIT 1) END, '');
+        whole := octet_length(j.arguments);
+        IF whole > prefix THEN
+            j.arguments := substring(j.arguments FOR prefix::integer);
+        END IF;
         RETURN NEXT float8send(clock) || float8send(coalesce(j.started_at, 'NaN')) || boolsend(j.is_cancelled)
-            || float8send(coalesce(j.expires_at, 'NaN'))
+            || float8send(coalesce(j.expires_at, 'NaN')) || int4send(j.runs) || int4send(whole)
             || int8send(octet_length(worker)) || textsend(worker) || int8send(octet_length(holder)) || textsend(holder) || int8send(coalesce(octet_length(j.result), 0))
             || coalesce(j.result, '') || float8send(j.at) || float8send(j.enqueued_at) || float8send(j.scheduled_at) || int4send(j.failures)
             || int4send(j.crashes) || int2send((j.state)::smallint) || int2send(j.rank) || boolsend(j.holds)
@@ -1342,11 +1348,90 @@ BEGIN
     END LOOP;
 END $$;
 END IF;
-IF 'tenure_job_cancel_2660d5ca' = ANY (missing) THEN
-CREATE PROCEDURE tenure_job_cancel_2660d5ca(INOUT reply bytea, app_ text, queue_ text, ids text[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+IF 'tenure_job_oldest_failed_7ed0c537' = ANY (missing) THEN
+CREATE FUNCTION tenure_job_oldest_failed_7ed0c537(app_ text, queue_ text, most bigint, after_at float8, after_id text, prefix bigint) RETURNS SETOF bytea LANGUAGE plpgsql
+    STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
+DECLARE clock float8 := date_part('epoch', clock_timestamp()); j tenure_jobs; worker text; holder text; whole integer; size bigint := 0;
+BEGIN
+    IF pg_is_in_recovery() THEN
+        RAISE read_only_sql_transaction USING MESSAGE = 'the server is a standby';
+    END IF;
+    FOR j IN SELECT * FROM tenure_jobs WHERE app = app_ AND state = 7 AND queue = queue_ AND (at, id) > (after_at, after_id) ORDER BY at, id LIMIT most LOOP
+        IF j.state = 8 THEN
+            j.result := NULL;
+        END IF;
+        worker := coalesce(CASE j.state
+            WHEN 3 THEN (
+                SELECT format('{"worker": %s}', name) FROM tenure_job_workers WHERE app = app_ AND id = j.owner)
+            WHEN 8 THEN j.attempts[cardinality(j.attempts)]::text END, '{}'); holder := coalesce(CASE WHEN j.lock_key IS NOT NULL AND j.state < 6 AND NOT j.holds
+            THEN (SELECT id FROM tenure_jobs WHERE app = app_ AND lock_key = j.lock_key AND lock_key IS NOT NULL AND (state < 6 OR holds) AND holds = true ORDER BY holds DESC, at, id LIMIT 1) END, '');
+        whole := octet_length(j.arguments);
+        IF whole > prefix THEN
+            j.arguments := substring(j.arguments FOR prefix::integer);
+        END IF;
+        RETURN NEXT float8send(clock) || float8send(coalesce(j.started_at, 'NaN')) || boolsend(j.is_cancelled)
+            || float8send(coalesce(j.expires_at, 'NaN')) || int4send(j.runs) || int4send(whole)
+            || int8send(octet_length(worker)) || textsend(worker) || int8send(octet_length(holder)) || textsend(holder) || int8send(coalesce(octet_length(j.result), 0))
+            || coalesce(j.result, '') || float8send(j.at) || float8send(j.enqueued_at) || float8send(j.scheduled_at) || int4send(j.failures)
+            || int4send(j.crashes) || int2send((j.state)::smallint) || int2send(j.rank) || boolsend(j.holds)
+            || int8send(octet_length(j.id)) || textsend(j.id) || int8send(octet_length(j.queue)) || textsend(j.queue) || int8send(octet_length(j.secret)) || textsend(j.secret)
+            || int8send(octet_length(coalesce(j.message_id, ''))) || textsend(coalesce(j.message_id, '')) || int8send(octet_length(coalesce(j.module, ''))) || textsend(coalesce(j.module, '')) || int8send(octet_length(coalesce(j.headers, ''))) || textsend(coalesce(j.headers, '')) || int8send(octet_length(coalesce(j.lock_key, ''))) || textsend(coalesce(j.lock_key, '')) || int8send(octet_length(coalesce(split_part(j.unique_key, chr(9), 1), ''))) || textsend(coalesce(split_part(j.unique_key, chr(9), 1), '')) || int8send(octet_length(coalesce(array_to_json(j.attempts)::text, '[]'))) || textsend(coalesce(array_to_json(j.attempts)::text, '[]'))
+            || int8send(coalesce(octet_length(j.entity), 0)) || coalesce(j.entity, '')
+            || int8send(octet_length(j.arguments)) || j.arguments;
+        size := size + octet_length(j.arguments);
+        EXIT WHEN size >= 16777216;
+    END LOOP;
+END $$;
+END IF;
+IF 'tenure_job_change_9f33d0c0' = ANY (missing) THEN
+CREATE PROCEDURE tenure_job_change_9f33d0c0(INOUT reply bytea, app_ text, queue_ text, is_retry boolean, ids text[], states bigint[], claims bigint[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+DECLARE
+    settings text; clock float8 := date_part('epoch', clock_timestamp()); job tid; n bigint := 0; retried bigint := 0;
+BEGIN
+    IF NOT (current_setting('transaction_isolation') = 'read committed'
+        AND current_setting('synchronous_commit') <> 'off' AND current_setting('client_min_messages') <> 'error') THEN
+        COMMIT;
+        SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
+        PERFORM set_config('client_min_messages', 'warning', true),
+        set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true);
+    END IF;
+    settings := set_config('lock_timeout', lock_timeout::text, true);
+    settings := set_config('plan_cache_mode', 'force_generic_plan', true) || set_config('enable_seqscan', 'off', true) || set_config('enable_bitmapscan', 'off', true) || set_config('enable_sort', 'off', true) || set_config('enable_incremental_sort', 'off', true) || set_config('max_parallel_workers_per_gather', '0', true) || set_config('jit', 'off', true);
+    settings := pg_current_xact_id();
+    FOR i IN 1 .. cardinality(ids) LOOP
+        IF states[i] = 7 THEN
+            SELECT ctid INTO job FROM tenure_jobs WHERE app = app_ AND id = ids[i] AND queue = queue_ AND state + 0 = 7
+                AND runs = claims[i] FOR NO KEY UPDATE;
+            CONTINUE WHEN NOT FOUND;
+            IF is_retry THEN
+                UPDATE tenure_jobs SET state = CASE WHEN lock_key IS NULL THEN 1 ELSE 4 END,
+            rank = 0, failures = 0, crashes = 0, at = tenure_job_place_0d39f01e(app_, lock_key, NULL, 0, date_part('epoch', clock_timestamp()), 1e-06::float8) WHERE ctid = job;
+                retried := retried + 1;
+            ELSE
+                DELETE FROM tenure_jobs WHERE ctid = job;
+            END IF;
+        ELSE
+            SELECT ctid INTO job FROM tenure_jobs WHERE app = app_ AND id = ids[i] AND queue = queue_ AND state + 0 = 0
+                AND runs = claims[i] AND at + 0 > date_part('epoch', clock_timestamp()) AND is_retry FOR NO KEY UPDATE SKIP LOCKED;
+            CONTINUE WHEN NOT FOUND;
+            UPDATE tenure_jobs SET state = CASE WHEN clock > clock THEN 0 WHEN lock_key IS NOT NULL AND NOT holds THEN 4
+        WHEN crashes >= 2 THEN 2 ELSE 1 END, at = tenure_job_place_0d39f01e(app_, lock_key, NULL, 0, date_part('epoch', clock_timestamp()), 0)
+            WHERE ctid = job;
+        END IF;
+        n := n + 1;
+    END LOOP;
+    IF retried > 0 THEN
+        UPDATE tenure_job_queues SET full_until = 0 WHERE app = app_ AND name = queue_;
+    END IF;
+    reply := int8send(n);
+    COMMIT;
+END $$;
+END IF;
+IF 'tenure_job_cancel_9f6e7ae0' = ANY (missing) THEN
+CREATE PROCEDURE tenure_job_cancel_9f6e7ae0(INOUT reply bytea, app_ text, queue_ text, ids text[], seen_ text, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); id_ text; next record; ended text[]; rest text[]; n bigint := 0; has_passed boolean := false;
-    reported text[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];
+    seen jsonb := seen_; reported text[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];
 BEGIN
     IF NOT (current_setting('transaction_isolation') = 'read committed'
         AND current_setting('synchronous_commit') <> 'off' AND current_setting('client_min_messages') <> 'error') THEN
@@ -1363,7 +1448,7 @@ BEGIN
             UPDATE tenure_jobs SET state = 9, at = clock, expires_at = clock + 604800.0, is_cancelled = true,
             owner = NULL, holds = false, unique_key = NULL WHERE ctid = ANY (ARRAY(
                 SELECT job FROM unnest(ids) wanted (id), LATERAL (SELECT ctid AS job FROM tenure_jobs WHERE app = app_ AND id = wanted.id
-                    AND queue = queue_ AND state + 0 < 6 AND state + 0 <> 3
+                    AND queue = queue_ AND state + 0 < 6 AND state + 0 <> 3 AND (seen IS NULL OR seen -> id = jsonb_build_array(runs, state = 3))
                     FOR NO KEY UPDATE SKIP LOCKED) locked))
             RETURNING id, lock_key, entity)
         SELECT array_agg(id), array_agg(DISTINCT lock_key), array_agg(id) FILTER (WHERE entity IS NOT NULL) INTO ended, keys, reported FROM cancelled;
@@ -1397,7 +1482,7 @@ BEGIN
         END IF;
         rest := '{}';
         FOREACH id_ IN ARRAY ARRAY(SELECT unnest(ids) EXCEPT SELECT unnest(ended)) LOOP
-            SELECT state, owner INTO next FROM tenure_jobs WHERE app = app_ AND id = id_ AND queue = queue_;
+            SELECT state, owner INTO next FROM tenure_jobs WHERE app = app_ AND id = id_ AND queue = queue_ AND (seen IS NULL OR seen -> id = jsonb_build_array(runs, state = 3));
             CONTINUE WHEN NOT FOUND OR next.state >= 6;
             COMMIT AND CHAIN;
         settings := set_config('plan_cache_mode', 'force_generic_plan', true) || set_config('enable_seqscan', 'off', true) || set_config('enable_bitmapscan', 'off', true) || set_config('enable_sort', 'off', true) || set_config('enable_incremental_sort', 'off', true) || set_config('max_parallel_workers_per_gather', '0', true) || set_config('jit', 'off', true) || set_config('lock_timeout', lock_timeout::text, true);
@@ -1406,7 +1491,7 @@ BEGIN
             IF next.state = 3 THEN
                 PERFORM pg_advisory_xact_lock(next.owner);
                 UPDATE tenure_jobs SET is_cancelled = true
-                WHERE app = app_ AND id = id_ AND owner = next.owner AND state + 0 = 3;
+                WHERE app = app_ AND id = id_ AND owner = next.owner AND state + 0 = 3 AND (seen IS NULL OR seen -> id = jsonb_build_array(runs, state = 3));
                 n := n + FOUND::integer;
                 CONTINUE WHEN FOUND;
             ELSE
@@ -2301,7 +2386,7 @@ END IF;
 FOR command IN
     WITH copies (object, owner, acl) AS (
         SELECT object, proowner, CASE WHEN is_routine THEN coalesce(proacl, acldefault('f', proowner)) END
-        FROM (SELECT proowner, proacl FROM pg_proc WHERE proname = ANY (ARRAY['tenure_job_lock_timeout', 'tenure_job_next_holder_42b87a33', 'tenure_job_note_skipped_13446965', 'tenure_job_place_0d39f01e', 'tenure_job_insert_65016408', 'tenure_job_all_or_none_dd14b99d', 'tenure_job_release_d9cd779c', 'tenure_job_admit_889ddf3d', 'tenure_job_first_full_56df1b84', 'tenure_job_declare_e274f893', 'tenure_job_configure_526ee15a', 'tenure_job_apps_9843af38', 'tenure_job_now_3372911f', 'tenure_job_queue_ids_3a6a0a96', 'tenure_job_queues_4b56224f', 'tenure_job_delete_queue_cc4b20cd', 'tenure_job_get_b135b3b2', 'tenure_job_queue_of_failed_6f2fe738', 'tenure_job_page_274d2bcb', 'tenure_job_retry_6f7bb907', 'tenure_job_discard_b57261a8', 'tenure_job_clean_up_cdff9c5a', 'tenure_job_copy_327a9014', 'tenure_job_copy_finished_826b19ad', 'tenure_job_hold_stored_64a92340', 'tenure_job_held_7d9bd0fb', 'tenure_job_release_held_2e0c62b3', 'tenure_job_drop_held_f24841d5', 'tenure_job_find_7df74115', 'tenure_job_newest_1a64b20f', 'tenure_job_cancel_2660d5ca', 'tenure_job_cancelled_a5433afc', 'tenure_job_has_room_08563e1c', 'tenure_job_pause_4efcb6b6', 'tenure_job_overview_00063dbe', 'tenure_job_reserve_0e17e4f8', 'tenure_job_enqueue_lines_1c0a842f', 'tenure_job_enqueue_dcdab883', 'tenure_job_count_running_48b3b9b2', 'tenure_job_join_d28881e4', 'tenure_job_exchange_ae175177', 'tenure_job_survey_0a871b8e', 'tenure_job_beat_b91fab1f', 'tenure_job_leave_14f5280c', 'tenure_confirm_1']::name[])
+        FROM (SELECT proowner, proacl FROM pg_proc WHERE proname = ANY (ARRAY['tenure_job_lock_timeout', 'tenure_job_next_holder_42b87a33', 'tenure_job_note_skipped_13446965', 'tenure_job_place_0d39f01e', 'tenure_job_insert_65016408', 'tenure_job_all_or_none_dd14b99d', 'tenure_job_release_d9cd779c', 'tenure_job_admit_889ddf3d', 'tenure_job_first_full_56df1b84', 'tenure_job_declare_e274f893', 'tenure_job_configure_526ee15a', 'tenure_job_apps_9843af38', 'tenure_job_now_3372911f', 'tenure_job_queue_ids_3a6a0a96', 'tenure_job_queues_4b56224f', 'tenure_job_delete_queue_cc4b20cd', 'tenure_job_get_b135b3b2', 'tenure_job_queue_of_failed_6f2fe738', 'tenure_job_page_274d2bcb', 'tenure_job_retry_6f7bb907', 'tenure_job_discard_b57261a8', 'tenure_job_clean_up_cdff9c5a', 'tenure_job_copy_327a9014', 'tenure_job_copy_finished_826b19ad', 'tenure_job_hold_stored_64a92340', 'tenure_job_held_7d9bd0fb', 'tenure_job_release_held_2e0c62b3', 'tenure_job_drop_held_f24841d5', 'tenure_job_find_7e120151', 'tenure_job_newest_497e203e', 'tenure_job_oldest_failed_7ed0c537', 'tenure_job_change_9f33d0c0', 'tenure_job_cancel_9f6e7ae0', 'tenure_job_cancelled_a5433afc', 'tenure_job_has_room_08563e1c', 'tenure_job_pause_4efcb6b6', 'tenure_job_overview_00063dbe', 'tenure_job_reserve_0e17e4f8', 'tenure_job_enqueue_lines_1c0a842f', 'tenure_job_enqueue_dcdab883', 'tenure_job_count_running_48b3b9b2', 'tenure_job_join_d28881e4', 'tenure_job_exchange_ae175177', 'tenure_job_survey_0a871b8e', 'tenure_job_beat_b91fab1f', 'tenure_job_leave_14f5280c', 'tenure_confirm_1']::name[])
             AND proname <> ALL (missing) AND pronamespace = (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_job_meta')) ORDER BY oid LIMIT 1) model,
             (SELECT 'ROUTINE ' || oid::regprocedure, true FROM pg_proc
             WHERE proname = ANY (missing) AND pronamespace = (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_job_meta'))

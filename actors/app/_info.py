@@ -1,4 +1,4 @@
-"""The descriptions of a stored job for applications and for operators, and their conversion from a row. Sans-I/O."""
+"""The descriptions of a stored job for applications, and their conversion from a row. Sans-I/O."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import re
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, ClassVar, Final, Literal, NamedTuple
+from typing import TYPE_CHECKING, ClassVar, Final
 
 import attrs
 import msgspec
@@ -90,65 +90,6 @@ class JobFailed(ActorError):
         return f"Job {info.name} {info.id} has failed" + (f": {info.attempts[-1].error}" if info.attempts else "")
 
 
-class Reason(NamedTuple):
-    """Why a job does not start or end. `text` has no application data, and `detail` may."""
-
-    code: Literal["paused", "not_served", "lock", "newer_code", "limit", "isolation", "queued", "no_worker"]
-    text: str
-    detail: str = ""
-
-
-@attrs.frozen(kw_only=True)
-class JobView:
-    """A job for operators, with plain data and masked secrets. Times are seconds since the epoch."""
-
-    id: str
-    name: str
-    state: JobState
-    arguments: dict[str, object]
-    enqueued_at: float | None
-    attempts: tuple[AttemptRecord, ...]
-    failures: int
-    """Those since it was enqueued or retried. `attempts` has at most ten, and also earlier ones."""
-    time: float | None = None
-    """When it is due, has started or has finished, according to its state."""
-    scheduled_at: float | None = None
-    priority: int = 0
-    is_cancelling: bool = False
-    result: tuple[object] | None = None
-    lock_key: str = ""
-    unique_key: str = ""
-    holder: str = ""
-    """The id of another job that has its lock key."""
-    reason: Reason | None = None
-    position: Position | None = None
-    source: object = attrs.field(default=None, repr=False)
-    """In a page of `JobMonitor.failed`, its row or dead letter, after which the next page begins."""
-
-    def fields(self) -> dict[str, object]:
-        """Return its simple values under their names in JSON. Those that do not apply are None."""
-        name = {"running": "started_at"}.get(self.state, "due_at" if self.state in UNFINISHED_STATES else "finished_at")
-        return {
-            "id": self.id,
-            "job": self.name,
-            **{key: getattr(self, key) for key in ("state", "is_cancelling", "priority", "failures")},
-            **{key: getattr(self, key) for key in ("enqueued_at", "scheduled_at")},
-            **{key: self.time if key == name else None for key in ("due_at", "started_at", "finished_at")},
-            **{key: getattr(self, key) or None for key in ("lock_key", "unique_key", "holder")},
-        }
-
-    @property
-    def error(self) -> str:
-        """The error of its last failed attempt, unless it has succeeded since."""
-        errors = [error for each in self.attempts if (error := each.problem)]
-        return errors[-1] if errors and self.state != "succeeded" else ""
-
-    @property
-    def worker(self) -> str:
-        """The process of its last attempt."""
-        return self.attempts[-1].worker if self.attempts else ""
-
-
 def job_info(job: JobDefinition, details: JobDetails) -> JobInfo:
     """Describe one of the calls of `job`."""
     row = details.job
@@ -202,11 +143,6 @@ def stored_arguments(job: StoredJob) -> dict[str, bytes]:
     with suppress(msgspec.MsgspecError, UnicodeError):
         return _decode_arguments(job.arguments)
     return {}
-
-
-def shown_arguments(job: StoredJob, codec: ArgumentCodec | None) -> dict[str, object]:
-    """Return a row's arguments as plain data, with secrets masked."""
-    return {name: shown_argument(name, data, job.secret, codec) for name, data in stored_arguments(job).items()}
 
 
 def shown_argument(name: str, value: object, secret: str, codec: ArgumentCodec | None) -> object:

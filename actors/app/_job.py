@@ -307,7 +307,7 @@ class Job(Generic[P, R_co]):
             priority=priority,
             delay=delay,
             at=at if delay else None,
-            secret=job.arguments.secret or msgspec.UNSET,
+            secret=job.secret or msgspec.UNSET,
             module=job.origin,
             lock=lock or msgspec.UNSET,
             unique=unique or msgspec.UNSET,

@@ -33,7 +33,9 @@ class AppCommand(BaseCommand):
         parser.add_argument("--backend", metavar="ALIAS", help="The entry of TASKS, if they name different apps.")
         for action in self._actions:
             shape: dict[str, Any] = {"nargs": action.nargs, "const": action.const, "metavar": action.metavar}
+            # Each value is passed on, and the subcommand decides what a repeated option means.
             shape = {"action": "store_true"} if action.nargs == 0 else shape
+            shape |= {"action": "append"} if action.option_strings and action.nargs != 0 else {}
             parser.add_argument(*action.option_strings, dest=action.dest, help=action.help, **shape)
 
     def find_app(self, alias: str | None) -> Binding:
@@ -56,8 +58,8 @@ class AppCommand(BaseCommand):
         """Run the subcommand, and exit with its status unless that is 0."""
         words = [self.subcommand, target]
         for action in self._actions:
-            if (value := options[action.dest]) is not None and value is not False:
-                flag = action.option_strings[-1:]
-                words.append("=".join(flag if value is True else [*flag, str(value)]))
+            given, flag = options[action.dest], action.option_strings[-1:]
+            values = given if given.__class__ in (list, tuple) else [] if given is None or given is False else [given]
+            words += ["=".join(flag if value is True else [*flag, str(value)]) for value in values]
         if status := cli.main(words):
             raise SystemExit(status)

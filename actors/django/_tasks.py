@@ -85,7 +85,16 @@ def _announce_failure(*args: Any, **kwargs: Any) -> None:
     signals.task_finished.send_robust(type(cast("Any", result).task.get_backend()), task_result=result)
 
 
-vars(run_task)["on_failure_"] = _announce_failure
+def _shown_call(arguments: dict[str, Any]) -> tuple[str | None, list[tuple[str, object]]]:
+    """Return the path and the arguments of a task from those of `run_task`, of which a listing may have only a part."""
+    if not isinstance(task := arguments.get("task"), str):
+        return None, [*arguments.items()]
+    args, kwargs = arguments.get("args", ()), arguments.get("kwargs", arguments.get("", {}))
+    named = [*kwargs.items()] if kwargs.__class__ is dict else [("", kwargs)]
+    return task, [*(("", each) for each in (args if args.__class__ in (list, tuple) else [args])), *named]
+
+
+vars(run_task).update(on_failure_=_announce_failure, shown_call_=_shown_call)
 
 
 def _start(result: TaskResult, attempt: int) -> None:

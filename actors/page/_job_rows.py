@@ -1,16 +1,17 @@
-"""Jobs as values for the `Presenter`. Only ids, names, states, times, workers and reasons are public."""
+"""Jobs as values for the `Presenter`. Only ids, names, states, times, workers and reasons are public.
+
+Nothing is decoded for a client that is `redacted`.
+"""
 
 from __future__ import annotations
 
 import reprlib
 from typing import TYPE_CHECKING, Final
 
-from ._text import MAX_NAME, MAX_TEXT, public
+from ._text import MAX_NAME, MAX_TEXT, REDACTED, public
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from actors.app._monitor import JobView
+    from actors.app._monitor import Call, JobView
 
 
 def _repr(length: int, items: int) -> reprlib.Repr:
@@ -26,9 +27,9 @@ _LONG: Final = _repr(MAX_TEXT - MAX_NAME, 100).repr
 _PUBLIC_FIELDS: Final = ("id", "job", "state", "holder")
 
 
-def _arguments(values: Mapping[str, object]) -> str:
+def _arguments(call: Call) -> str:
     """Return one text, because the presenter does not redact dictionary keys."""
-    return ", ".join(f"{name}={_SHORT(value)}" for name, value in values.items())
+    return ", ".join(call.texts(_SHORT))
 
 
 def _lines(lines: list[str], *, redacted: bool) -> list[str]:
@@ -36,26 +37,32 @@ def _lines(lines: list[str], *, redacted: bool) -> list[str]:
     return [""] if redacted and lines else lines
 
 
-def failed_row(job: JobView) -> dict[str, object]:
+def failed_row(job: JobView, *, redacted: bool) -> dict[str, object]:
     """Return an item of `/jobs/failed.json`."""
     return {
         "id": public(job.id),
         "enqueued_at": job.enqueued_at,
         "failed_at": job.time,
         "attempts": job.failures,
-        "arguments": _arguments(job.arguments),
+        "arguments": REDACTED if redacted else _arguments(job.call()),
         "error": job.error,
         "location": job.attempts[-1].location,
     }
 
 
-def job_row(job: JobView) -> dict[str, object]:
+def job_row(job: JobView, *, redacted: bool) -> dict[str, object]:
     """Return an item of `/jobs/list.json`."""
-    fields, reason = job.fields(), job.reason
+    return _row(job, None if redacted else job.call())
+
+
+def _row(job: JobView, call: Call | None) -> dict[str, object]:
+    fields, reason, entity = job.fields(), job.reason, job.entity
     return {
         **{name: public(str(value)) if value and name in _PUBLIC_FIELDS else value for name, value in fields.items()},
         "worker": public(job.worker) or None,
-        "arguments": _arguments(job.arguments) or None,
+        "task": call and call.task,
+        "arguments": (REDACTED * job.has_arguments if call is None else _arguments(call)) or None,
+        "entity": entity and {"type": public(entity[0]), "key": entity[1]},
         "error": job.error or None,
         "reason": reason
         and {"code": public(reason.code), "text": public(reason.text), "detail": reason.detail or None},
@@ -75,10 +82,11 @@ def job_page(job: JobView, stack: tuple[str, ...], *, redacted: bool) -> dict[st
         }
         for each in job.attempts
     ]
+    call = None if redacted else job.call()
     return {
-        **job_row(job),
-        "arguments": _lines([f"{name}={_LONG(value)}" for name, value in job.arguments.items()], redacted=redacted),
-        "result": job.result and _LONG(job.result[0]),
+        **_row(job, call),
+        "arguments": [REDACTED] * job.has_arguments if call is None else call.texts(_LONG),
+        "result": (REDACTED if redacted else _LONG(job.result())) if job.has_result else None,
         "attempts": attempts,
         "stack": _lines([*stack], redacted=redacted),
     }

@@ -121,6 +121,7 @@ class JobsPanel:
             "has_table": monitor is not None and monitor.can_have_table,
             "unserved": [public(job.name) for job in jobs if job.is_unserved and job.is_defined][:MAX_ROWS],
             "removed": [public(job.name) for job in jobs if job.is_unserved and not job.is_defined][:MAX_ROWS],
+            "schedules": [public(job.name) for job in jobs if job.schedule][:MAX_ROWS],
             "missed": [public(job.name) for job in jobs if job.has_missed_tick][:MAX_ROWS],
             "workers": [(public(name), since, names[:MAX_ROWS]) for (name, since), names in workers.items()][:MAX_ROWS],
         }

@@ -7,7 +7,8 @@ from __future__ import annotations
 
 from difflib import get_close_matches
 from functools import partial
-from typing import TYPE_CHECKING, Final, Literal, TypeAlias, TypeVar, final
+from math import inf
+from typing import TYPE_CHECKING, Final, Literal, TypeVar, final
 from urllib.parse import parse_qsl
 
 import msgspec
@@ -20,20 +21,19 @@ from lifecycle._util._text import describe_error
 
 from ._api import FORMAT, json_answer, text_answer
 from ._job_rows import failed_row, job_page, job_row
-from ._text import public
+from ._text import PublicText, public
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from actors.app._monitor import JobBrowser, JobMonitor, JobStatus
-    from leases._jobs._control import Position
+    from actors.app._monitor import JobBrowser, JobMonitor, JobSelection, JobStatus
+    from leases._jobs._control import Action, JobState, Position
     from transport import HttpRequest, HttpResponse
 
     from ._jobs import JobsPanel
     from ._presenter import Presenter
 
 T = TypeVar("T")
-Action: TypeAlias = Literal["retry", "discard", "cancel"]
 
 MAX_FAILED: Final = 50
 """Maximum failed jobs per response."""
@@ -42,8 +42,10 @@ MAX_LIMIT: Final = 200
 
 STORE_TIMEOUT: Final = 9.0
 """Seconds per request. The HTTP server allows ten, and its own timeout response would not say what to do."""
-PART_TIME: Final = 2.0
-"""Seconds after which an action on all jobs ends its step, if the client will continue it."""
+PART_TIME: Final = 1.0
+"""Seconds after which a search, a count or an action on many jobs responds, if the client will continue it."""
+
+_REQUESTED: Final = "%s: %s of %s of %s requested through the dashboard"
 
 _log = get_logger("tenure.page")
 
@@ -54,12 +56,13 @@ class QueueAction(Struct, frozen=True, forbid_unknown_fields=True):
     job: str
 
 
-class JobAction(QueueAction, frozen=True):
-    """The JSON body of a retry, discard or cancel. `id` has no default, so that a missing one cannot discard all."""
+class JobAction(Struct, frozen=True, forbid_unknown_fields=True):
+    """The JSON body of a retry, discard or cancel. A missing `job` or `id` is an error, so it cannot discard all."""
 
+    job: str | None
     id: str | None
     state: Literal["waiting", "scheduled", "retrying", "running", "failed"] | None = None
-    """The state of the jobs to cancel."""
+    match: str | None = None
     after: str | None = None
     """If present, the response may cover a part, and then has the `after` of the next request."""
 
@@ -79,7 +82,7 @@ class JobsApi:
         self._presenter_for = presenter_for
         self._listing = {False: trio.Lock(), True: trio.Lock()}
         """Limits the load on the store. Anonymous clients have their own lock, so that they delay nobody else."""
-        views = {"failed": self._failed, "list": self._list, "job": self._job}
+        views = {"failed": self._failed, "list": self._list, "count": self._count, "job": self._job}
         self.views: dict[str, Callable[[HttpRequest], Awaitable[HttpResponse]]] = {
             f"/jobs/{name}.json": partial(self._read, view) for name, view in views.items()
         }
@@ -123,36 +126,50 @@ class JobsApi:
 
     # ---------------------------------------------------------------- reads
 
-    async def _failed(self, query: dict[str, str], _: Presenter) -> dict[str, object]:
+    async def _select(
+        self, name: str | None, state: JobState | None, text: str | None, after: str = "", *, redacted: bool = False
+    ) -> JobSelection:
+        if text is not None and redacted:  # The results would confirm a guess.
+            raise _Refused(403, "Sign in to search. Without that, a job can be found only by its id.")
+        browser, job = self._browser(name or ""), None if name is None else await self._named(name)
+        try:
+            return browser.select(job, state, () if text is None else [text], after)
+        except ValueError:
+            raise _Refused(400, "match must have text, and after must be a value from a previous response") from None
+
+    async def _failed(self, query: dict[str, str], presenter: Presenter) -> dict[str, object]:
         """`GET /jobs/failed.json?job=name&order=oldest`"""
         name, order = _required(query, "job"), query.get("order", "oldest")
         if order not in ("oldest", "newest"):
             raise _Refused(400, "order must be oldest or newest")
-        monitor, job = self._monitor(name), await self._named(name)
-        found = await (
-            monitor.failed(job, limit=MAX_FAILED) if order == "oldest" else monitor.newest_failed(job, MAX_FAILED)
-        )
-        return {"failed": [*map(failed_row, found)]}
+        selection = await self._select(name, "failed", query.get("match"), redacted=presenter.redacted)
+        found = await (selection.oldest_failed if order == "oldest" else selection.last_failed)(MAX_FAILED)
+        return {"failed": [failed_row(each.as_dead_letter(), redacted=presenter.redacted) for each in found]}
 
-    async def _list(self, query: dict[str, str], _: Presenter) -> dict[str, object]:
-        """`GET /jobs/list.json?job=name&state=failed&limit=50&after=position`"""
-        from leases._jobs._control import JOB_STATES
-
-        name, state, limit = query.get("job", ""), query.get("state"), query.get("limit", str(DEFAULT_LIMIT))
-        if state is not None and state not in JOB_STATES:
-            raise _Refused(400, f"state must be one of {', '.join(JOB_STATES)}")
+    async def _list(self, query: dict[str, str], presenter: Presenter) -> dict[str, object]:
+        """`GET /jobs/list.json?job=name&state=failed&match=text&limit=50&after=position`"""
+        state, limit, text = _state(query), query.get("limit", str(DEFAULT_LIMIT)), query.get("match")
         if not (limit.isascii() and limit.isdecimal() and len(limit) <= 3 and 1 <= int(limit) <= MAX_LIMIT):
             raise _Refused(400, f"limit must be an integer from 1 to {MAX_LIMIT}")
-        browser, job = self._browser(name), await self._named(name) if name else None
-        page = await browser.newest(job, state, int(limit), _position(query.get("after", "")))
-        last = page[-1].position if page else None
-        has_more = last is not None and bool(await browser.newest(job, state, 1, last))
-        return {"jobs": [*map(job_row, page)], "after": public(last.text()) if last and has_more else None}
+        selection = await self._select(query.get("job"), state, text, redacted=presenter.redacted)
+        page, after = await selection.newest(int(limit), _position(query.get("after", "")), PART_TIME)
+        rows = [job_row(each, redacted=presenter.redacted) for each in page]
+        progress = {} if text is None else {"searched": selection.searched}
+        return {"jobs": rows, "after": after and public(after.text()), **progress}
+
+    async def _count(self, query: dict[str, str], presenter: Presenter) -> dict[str, object]:
+        """`GET /jobs/count.json?job=name&state=failed&match=text&after=cursor`"""
+        _required(query, "state")
+        where = query.get("job"), _state(query), query.get("match"), query.get("after", "")
+        selection = await self._select(*where, redacted=presenter.redacted)
+        after = None if await selection.count_step(PART_TIME) else PublicText(selection.after)
+        counts = {"count": selection.count, "searched": selection.searched}
+        return {**counts, "after": after, "start": PublicText(selection.start)}
 
     async def _job(self, query: dict[str, str], presenter: Presenter) -> dict[str, object]:
         """`GET /jobs/job.json?id=ID`"""
-        id = _required(query, "id").strip()
-        if (job := await self._browser(id).find(id)) is None:
+        browser = self._browser(id := _required(query, "id").strip())
+        if (job := await (browser.find(id, 0) if presenter.redacted else browser.find(id))) is None:
             near = get_close_matches(id.lower(), self._jobs.names, 1)
             advice = (
                 f"Did you mean the job {near[0]}?" if near else "It may have succeeded and expired, or been discarded."
@@ -172,56 +189,32 @@ class JobsApi:
         return {"is_paused": action == "pause"}
 
     async def _act(self, action: Action, body: bytes) -> object:
-        """`POST /jobs/retry`, `/jobs/discard` or `/jobs/cancel` with a `JobAction`. The id null stands for all."""
-        from leases._jobs._control import UNFINISHED_STATES
-
+        """`POST /jobs/retry`, `/jobs/discard` or `/jobs/cancel` with a `JobAction`. Null stands for all."""
         target = _decode(body, JobAction, '{"job": "name", "id": "ID" or null for all}')
-        states = UNFINISHED_STATES if action == "cancel" else ("failed", None)
-        if target.id is None and target.state not in states:
-            raise _Refused(400, f"To {action} all jobs, state must be one of {', '.join(filter(None, states))}")
-        monitor, job = self._monitor(target.job), await self._named(target.job)
-        state = (target.state or "") if action == "cancel" else "failed"
-        which = f"all {state} jobs" if target.id is None else f"{state} job {public(target.id)}".strip()
-        _log.warning("%s: %s of %s of %s requested through the dashboard", monitor.name, action, which, target.job)
+        browser = self._browser(target.job or "")
         if target.id is None:
-            return await (
-                self._cancel_all(job, target) if action == "cancel" else _change_all(monitor, action, job, target)
-            )
-        if action == "cancel":
-            count, reason = int(await self._browser(target.job).cancel(job, target.id)), "it is unknown or has finished"
-        else:
-            count = await (monitor.retry if action == "retry" else monitor.discard)(job, target.id)
-            remains = not count and action == "retry" and await monitor.has_failed(job, target.id)
-            reason = monitor.why_not_retried(job) if remains else "it is not among the failed jobs"
-        if not count:
-            raise _Refused(404, f"Cannot {action} {which}: {reason}.")
-        return {"count": count}
+            return await self._act_on_all(browser, action, target)
+        if target.job is None or target.match is not None:
+            raise _Refused(400, "An action on one id needs its job, and takes no match")
+        job, which = await self._named(target.job), f"job {public(target.id)}"
+        _log.warning(_REQUESTED, browser.monitor.name, action, which, job.name)
+        try:
+            changed = await browser.change(action, job, target.id)
+        except browser.NotChanged as error:
+            raise _Refused(404, f"Cannot {action} {which}: {error}.") from None
+        return {"count": 1, "id": changed.id} if changed.state == "schedule" else {"count": 1}
 
-    async def _cancel_all(self, job: JobStatus, target: JobAction) -> object:
-        assert target.state is not None
-        browser, total, until = self._browser(target.job), 0, trio.current_time() + PART_TIME
-        after: Position | None = _position(target.after or "")
-        while after is not None:
-            count, after = await browser.cancel_step(job, target.state, after)
-            total += count
-            if target.after is not None and trio.current_time() >= until:
-                break
-        return {"count": total} if after is None else {"count": total, "after": after.text()}
-
-
-async def _change_all(monitor: JobMonitor, action: Action, job: JobStatus, target: JobAction) -> object:
-    """Retry or discard all failed jobs. These go oldest first, so a later part needs no position."""
-    total, until = 0, trio.current_time() + PART_TIME
-
-    def on_step(count: int) -> None:
-        nonlocal total
-        total += count
-        if target.after is not None and count and trio.current_time() >= until:
-            scope.cancel()
-
-    with trio.CancelScope() as scope:
-        return {"count": await (monitor.retry if action == "retry" else monitor.discard)(job, None, on_step)}
-    return {"count": total, "after": ""}
+    async def _act_on_all(self, browser: JobBrowser, action: Action, target: JobAction) -> object:
+        state, states = target.state or (None if action == "cancel" else "failed"), browser.states_for[action]
+        if state is None or state not in states:
+            raise _Refused(400, f"To {action} all jobs, state must be one of {', '.join(states)}")
+        selection = await self._select(target.job, state, target.match, target.after or "")
+        if selection.after == selection.start:  # The text may be application data.
+            which = f"all {'' if target.match is None else 'matching '}{state} jobs"
+            _log.warning(_REQUESTED, browser.monitor.name, action, which, target.job or "the app")
+        is_done = await selection.change_step(action, inf if target.after is None else PART_TIME)
+        problems = {"problems": selection.problems} if selection.problems else {}
+        return {"count": selection.count, **problems, **({} if is_done else {"after": selection.after})}
 
 
 async def _answer(call: Callable[[], Awaitable[object]], presenter: Presenter, failure: str) -> HttpResponse:
@@ -243,6 +236,14 @@ def _required(query: dict[str, str], name: str) -> str:
     if not (value := query.get(name, "")):
         raise _Refused(400, f"Missing parameter: {name}")
     return value
+
+
+def _state(query: dict[str, str]) -> JobState | None:
+    from leases._jobs._control import JOB_STATES
+
+    if (state := query.get("state")) is not None and state not in JOB_STATES:
+        raise _Refused(400, f"state must be one of {', '.join(JOB_STATES)}")
+    return state
 
 
 def _decode(body: bytes, kind: type[T], expected: str) -> T:

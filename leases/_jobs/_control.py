@@ -26,6 +26,11 @@ JobState: TypeAlias = Literal["waiting", "scheduled", "retrying", "running", "su
 JOB_STATES: Final[tuple[JobState, ...]] = get_args(JobState)
 UNFINISHED_STATES: Final = JOB_STATES[:4]
 
+Action: TypeAlias = Literal["retry", "discard", "cancel"]
+
+WHOLE: Final = 2**31 - 1
+"""The `prefix` that reads all arguments."""
+
 RECENT: Final = 60.0
 """The seconds that `QueueOverview.recent_failures` covers."""
 DURATION_SAMPLE: Final = 1000
@@ -78,6 +83,7 @@ class Position(NamedTuple):
 
 
 START: Final = Position(inf, inf, "")
+OLDEST: Final = Position(-1e300, -1e300, "")
 
 
 class JobDetails(Struct, frozen=True, kw_only=True):
@@ -96,6 +102,10 @@ class JobDetails(Struct, frozen=True, kw_only=True):
     """The id of another job that holds its lock key."""
     expires_at: float | None = None
     """When it expires, if it was cancelled or keeps its result."""
+    runs: int = 0
+    """Its claims. While this and its state stay the same, so do its attempts."""
+    size: int = 0
+    """The bytes of its arguments, of which `job` may have only the first."""
 
     @property
     def is_delayed(self) -> bool:
@@ -146,15 +156,30 @@ class QueueOverview(Struct, frozen=True, kw_only=True):
 class JobControl(Protocol):
     """The rules of `leases._jobs._protocol` apply. `HELD` jobs and expired ones do not exist for these calls."""
 
-    async def find(self, id: str, *, with_arguments: bool = True) -> JobDetails | None:
-        """Return the job with this id."""
+    async def find(self, id: str, *, prefix: int = WHOLE) -> JobDetails | None:
+        """Return the job with this id. It reads only the first `prefix` bytes of the arguments."""
         ...
 
-    async def newest(self, queue: str | None, state: JobState | None, limit: int, after: Position) -> list[JobDetails]:
+    async def newest(
+        self, queue: str | None, state: JobState | None, limit: int, after: Position, prefix: int = WHOLE
+    ) -> list[JobDetails]:
         """Return the next jobs of one queue or all, in one state or all, by descending `Position`.
 
         A page also ends with the job that brings it to `MAX_PAGE_BYTES`. Its cost does not grow with the number of
         jobs, except that it can read all succeeded ones that keep no result, which `clean_up` limits.
+        """
+        ...
+
+    async def oldest_failed(self, queue: str, limit: int, after: Position, prefix: int = WHOLE) -> list[JobDetails]:
+        """Like `newest`, for a queue's failed jobs by ascending `Position`. The first page is after `OLDEST`."""
+        ...
+
+    async def change(self, action: Action, queue: str, jobs: Sequence[JobDetails]) -> int:
+        """Apply an action to those of a queue's jobs that are still as they were read, and return their number.
+
+        "cancel" is as in `cancel`. "discard" deletes failed jobs. "retry" is as in `retry` for failed jobs, and makes
+        delayed ones due now, with their priority and their failures. A job that has only become due counts as unchanged
+        for "cancel". Workers get a hint.
         """
         ...
 

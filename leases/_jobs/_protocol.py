@@ -24,7 +24,7 @@ even if the worker that freed it claims no more. A queue at its limit causes no 
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Protocol, TypeAlias
+from typing import TYPE_CHECKING, Protocol
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Mapping, Sequence
@@ -49,13 +49,6 @@ if TYPE_CHECKING:
         Survey,
         WorkerDeclaration,
     )
-
-OnStep: TypeAlias = "Callable[[int], None]"
-"""Receives the number of jobs that a step has changed, after its commit."""
-
-
-def ignore_step(_: int) -> None:
-    """The `OnStep` of a caller that shows no progress."""
 
 
 async def open_job_store(store: CoordinationStore, app: str, *, create: bool = True) -> JobStore | None:
@@ -160,7 +153,7 @@ class JobStore(Protocol):
         """
         ...
 
-    async def retry(self, queue: str, id: str | None = None, on_step: OnStep = ignore_step) -> int:
+    async def retry(self, queue: str, id: str | None = None) -> int:
         """Make one failed job ready, as `get` finds it, or in steps all that fit the capacity. Return their number.
 
         Each gets priority 0 and no failures or crashes, and keeps its `attempts`. A job that fails during the call is
@@ -168,7 +161,7 @@ class JobStore(Protocol):
         """
         ...
 
-    async def discard(self, queue: str, *, failed: bool, id: str | None = None, on_step: OnStep = ignore_step) -> int:
+    async def discard(self, queue: str, *, failed: bool, id: str | None = None) -> int:
         """Delete one failed job, or in steps all that are failed or all that are unfinished. Return their number."""
         ...
 

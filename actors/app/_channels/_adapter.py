@@ -6,21 +6,20 @@ from contextlib import suppress
 from math import inf
 from typing import TYPE_CHECKING, Final, NamedTuple, final
 
-from actors.app._info import JobView, shown_argument
 from actors.mq import ChannelNotFound, FailedMessage, NoMessage
 from actors.mq._jobs._admin import channel_letters, finish_import, purge_channel, redrive_channel
 from actors.mq._jobs._conversion import ID_HEADER
-from actors.mq._payload._codec import SECRET_HEADER
-from leases._jobs._values import AttemptRecord
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Mapping, Sequence
 
-    from actors.app._registry._definition import ArgumentCodec
+    from actors.app._queues import JobRequest
     from actors.mq import ChannelClient, ChannelSnapshot
     from leases._jobs._protocol import JobStore
 
 _PAGE: Final = 200
+FIRST_LETTER: Final = (0, "")
+"""The position before all dead letters."""
 
 
 class ChannelCounts(NamedTuple):
@@ -44,6 +43,7 @@ class ChannelJobs:
 
     def __init__(self, client: ChannelClient) -> None:
         self.stores = client.stores
+        self._client = client
         self._inspector = client.stores.directory.inspector
 
     async def counts(self, concurrency: Mapping[str, int]) -> dict[str, ChannelCounts]:
@@ -58,40 +58,59 @@ class ChannelJobs:
             return found.messages, found.oldest
         return 0, None
 
-    async def failed(
-        self, queue: str, name: str, codec: ArgumentCodec | None, limit: int, after: JobView | None
-    ) -> tuple[list[JobView], bool]:
-        """Return a page of a channel's failed jobs, oldest first, and whether the rest of `limit` is left for rows."""
-        last = after.source if after is not None and isinstance(after.source, FailedMessage) else None
-        letters, is_last = await channel_letters(self.stores, await self._inspector.named(queue), limit, last)
-        return [_failed_job(letter, name, codec) for letter in letters], is_last
+    async def revision(self) -> int:
+        """Return the store's revision. The position of a later dead letter begins with a higher one."""
+        return (await self.stores.control.range(f"apps/{self.stores.cluster}/", limit=1, keys_only=True)).revision
 
-    async def letter_ids(self, queue: str, id: str) -> list[str]:
-        """Return the ids of the dead letters that have this job id or message id. A crash can leave several.
+    async def letters(
+        self, queue: str, limit: int, after: tuple[int, str]
+    ) -> list[tuple[tuple[int, str], FailedMessage]]:
+        """Return a page of a channel's failed jobs with their positions, oldest first. The last page is empty."""
+        last = FailedMessage("", None, {}, None, None, "", after)
+        page, _ = await channel_letters(self.stores, await self._inspector.named(queue), limit, last)
+        return [(each.position_, each) for each in page if isinstance(each.position_, tuple)]
+
+    async def letters_with_id(self, queue: str, id: str) -> list[FailedMessage]:
+        """Return the dead letters that have this job id or message id. A crash can leave several.
 
         A channel has no index, so all of its dead letters are read.
         """
-        channel, found, last, is_last = await self._inspector.named(queue), list[str](), None, False
-        while not is_last:
-            page, is_last = await channel_letters(self.stores, channel, _PAGE, last)
-            found += [letter.id for letter in page if id in (letter.id, letter.headers.get(ID_HEADER))]
-            last = page[-1] if page else None
+        found, after = list[FailedMessage](), FIRST_LETTER
+        while page := await self.letters(queue, _PAGE, after):
+            found += [letter for _, letter in page if id in (letter.id, letter.headers.get(ID_HEADER))]
+            after = page[-1][0]
         return found
 
-    async def change(self, queue: str, id: str | None, table: JobStore | None, *, retry: bool) -> int:
-        """Retry or else discard the failed job `id` of a channel, or all, and return their number.
+    async def change(self, queue: str, letters: Sequence[str], *, retry: bool) -> tuple[int, bool]:
+        """Retry or else discard dead letters by their ids. Return their number, and whether one did not fit.
 
-        For all, this also releases the rows that an interrupted import holds in `table`, which the caller would miss.
         Raises `ConsumerPresent` while another process reads the dead letters.
         """
         count, action = 0, redrive_channel if retry else purge_channel
-        channel = await self._inspector.named(queue)
-        for letter in [None] if id is None else await self.letter_ids(queue, id):
+        channel = await self._inspector.named(queue) if letters else None
+        for letter in letters:
             with suppress(NoMessage):
-                count += await action(self.stores, channel, letter) or 0
-        if id is None and table is not None:
+                if (changed := await action(self.stores, channel, letter)) == 0 and retry:
+                    return count, True
+                count += changed or 0
+        return count, False
+
+    async def change_all(self, queue: str, table: JobStore | None, *, retry: bool) -> tuple[int, bool]:
+        """Like `change`, for all. It also releases the rows that an interrupted import holds in `table`."""
+        channel, count, is_full = await self._inspector.named(queue), 0, False
+        if channel is not None:
+            revision = await self.revision()
+            count = await (redrive_channel if retry else purge_channel)(self.stores, channel, None) or 0
+            is_full = retry and any(first <= revision for (first, _), _ in await self.letters(queue, 1, FIRST_LETTER))
+        if table is not None:
             await finish_import(self.stores, table, queue)
-        return count
+        return count, is_full
+
+    async def put(self, request: JobRequest, capacity: int) -> None:
+        """Store one job through a producer of its own. Raises channel errors too."""
+        from ._queues import put_once
+
+        await put_once(self._client, request, capacity)
 
 
 def _counts(channel: ChannelSnapshot, concurrency: float) -> ChannelCounts:
@@ -99,19 +118,3 @@ def _counts(channel: ChannelSnapshot, concurrency: float) -> ChannelCounts:
     running = int(min(sum(min(sub.in_hand, concurrency) for sub in channel.subs), channel.messages))
     failed, workers = channel.dead_letters.messages, tuple(each.instance for each in channel.consumers)
     return ChannelCounts(channel.messages - running, running, failed, channel.finished, channel.oldest, workers)
-
-
-def _failed_job(letter: FailedMessage, job: str, codec: ArgumentCodec | None) -> JobView:
-    info, payload, secret = letter.fate, letter.payload, str(letter.headers.get(SECRET_HEADER, ""))
-    fields: dict[str, object] = payload if isinstance(payload, dict) else {}  # pyright: ignore[reportUnknownVariableType]
-    error = letter.problem or ("" if info is None else info.error or info.reason)
-    return JobView(
-        id=str(letter.headers.get(ID_HEADER, letter.id)),
-        name=job,
-        state="failed",
-        arguments={name: shown_argument(name, value, secret, codec) for name, value in fields.items()},
-        enqueued_at=letter.put_at,
-        attempts=(AttemptRecord(error=error, location="" if info is None else info.location),),
-        failures=0 if info is None else info.deliveries,
-        source=letter,
-    )

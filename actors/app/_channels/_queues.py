@@ -10,6 +10,7 @@ import threading
 import time
 from collections import defaultdict
 from concurrent.futures import Future
+from contextlib import aclosing
 from contextvars import Context
 from functools import partial
 from math import inf
@@ -129,6 +130,14 @@ class ChannelQueues(JobQueues):
             if isinstance(error, ChannelError):
                 raise
             raise ClientClosed(self.client.stores.instance) from error  # The system is shutting down.
+
+
+async def put_once(client: ChannelClient, request: JobRequest, capacity: int) -> None:
+    """Store one job without a running app. Raises channel and store errors."""
+    settings = ChannelSettings.of(channel_options(client, request.channel, capacity))
+    async with aclosing(await client.open_tolerant_producer_(request.channel, settings)) as producer:
+        headers, delay = _schedule(request, client.stores.clock.now())
+        await producer.put(request.arguments, headers=headers, delay=delay, priority=request.priority)
 
 
 def _schedule(request: JobRequest, now: float) -> tuple[dict[str, str | float], float]:

@@ -15,7 +15,7 @@ import trio
 from actors._errors import InvalidSetting
 from actors.app._info import JobFailed, JobInfo, job_info, stored_id
 from leases import LeasesError
-from leases._jobs._control import JOB_STATES, START
+from leases._jobs._control import JOB_STATES, START, WHOLE
 from lifecycle._util._durations import to_optional_seconds
 from lifecycle._util._environment import wall_time
 from lifecycle._util._validation import is_integer, is_number
@@ -51,7 +51,7 @@ async def get(job: JobDefinition, id: str, control: JobControl) -> JobInfo | Non
 
 
 async def _find(job: JobDefinition, id: str, with_arguments: bool, control: JobControl) -> JobDetails | None:
-    found = await control.find(stored_id(id), with_arguments=with_arguments) if _is_possible(id) else None
+    found = await control.find(stored_id(id), prefix=WHOLE if with_arguments else 0) if _is_possible(id) else None
     return found if found is not None and found.job.queue == job.channel else None
 
 

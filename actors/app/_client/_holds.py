@@ -190,7 +190,7 @@ def _is_replaced(copy: _Held) -> bool:
     assert copy.merged is not None
     route, (request, duplicate) = copy.route, copy.merged
     try:
-        found = route.run_blocking("enqueue", lambda control: control.find(duplicate, with_arguments=False))
+        found = route.run_blocking("enqueue", lambda control: control.find(duplicate, prefix=0))
         if found is None or found.state not in ("scheduled", "waiting", "cancelled"):
             route.enqueue_blocking("enqueue", [request], None, is_batch=True)
     except _ERRORS as error:

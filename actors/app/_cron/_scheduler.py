@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final, Never, final
 
 import msgspec
@@ -16,7 +15,7 @@ from leases import NO_LEASE, InstantStore, LeasesError, Put
 from leases._jobs._values import QueueDeclaration
 from lifecycle._util._rate_limited_log import RateLimitedLog
 
-from ._ticks import CHECK_INTERVAL, is_displaced, plan, read_record, record_key
+from ._ticks import CHECK_INTERVAL, is_displaced, plan, read_record, record_key, tick_id
 
 if TYPE_CHECKING:
     from actors.app._channels._adapter import ChannelJobs
@@ -178,8 +177,7 @@ class Scheduler:
         return 0, None
 
     def _request(self, tick: float) -> JobRequest:
-        job_id = f"{self._job.name}-{datetime.fromtimestamp(tick, UTC):%Y%m%dT%H%M%SZ}"
-        return JobRequest(channel=self._job.channel, id=job_id, arguments={}, at=tick)
+        return JobRequest(channel=self._job.channel, id=tick_id(self._job.name, tick), arguments={}, at=tick)
 
 
 async def _either(one: trio.Event, other: trio.Event) -> None:

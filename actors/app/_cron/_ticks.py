@@ -14,6 +14,7 @@ going to reach, and a clock that was once wrong by a year would stop the schedul
 from __future__ import annotations
 
 import re
+from datetime import UTC, datetime
 from math import inf
 from typing import TYPE_CHECKING, Final, TypeAlias
 
@@ -114,6 +115,19 @@ def first_open_tick(cron: Cron, record: TickRecord | None, started: float, now: 
         return inf
     recorded = max((end for start, end in record.spans if start <= now), default=now)
     return cron.after(max(recorded, record.applies_since or -inf))
+
+
+def missed_tick(cron: Cron, record: TickRecord | None, now: float) -> float | None:
+    """Return the latest tick if the schedule applied then, and no process has enqueued it."""
+    if record is None or not record.spans or is_displaced(cron, record):
+        return None
+    since = record.spans[0][0] if record.last_tick is None else record.last_tick
+    return _latest_tick(cron, max(since, record.applies_since or -inf), now)
+
+
+def tick_id(job: str, tick: float) -> str:
+    """Return the id of a schedule's run."""
+    return f"{job}-{datetime.fromtimestamp(tick, UTC):%Y%m%dT%H%M%SZ}"
 
 
 def _schedule(cron: Cron) -> str:

@@ -274,7 +274,7 @@ class _PendingRequest:
         )
 
     async def _find(self) -> JobDetails | None:
-        if (found := await self._run(lambda control: control.find(self._id, with_arguments=False))) is not None:
+        if (found := await self._run(lambda control: control.find(self._id, prefix=0))) is not None:
             self._client.clock_offset = found.now - wall_time()
         return found
 

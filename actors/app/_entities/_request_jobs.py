@@ -77,7 +77,7 @@ async def _serve(running: Callable[[], RunningApp], records: BlameRecords, reque
     assert app.jobs is not None
     assert app.entities is not None
     try:  # The store's clock decides when it expires, because those of two machines can differ.
-        found = await app.jobs.control.find(current_job().id, with_arguments=False)
+        found = await app.jobs.control.find(current_job().id, prefix=0)
         if found is None or found.is_cancelled:
             return EXPIRED
         blame = await records.read(request) if found.job.crashes or request.is_repeat else None

@@ -5,14 +5,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
+    from ._browser import Changed as Changed, JobBrowser as JobBrowser, NotChanged as NotChanged
     from ._metrics import METRICS as METRICS, JobMetrics as JobMetrics
-    from ._status import (
-        ChannelJobs as ChannelJobs,
-        JobBrowser as JobBrowser,
-        JobMonitor as JobMonitor,
-        JobStatus as JobStatus,
-        JobView as JobView,
-    )
+    from ._selection import JobSelection as JobSelection
+    from ._status import ChannelJobs as ChannelJobs, JobMonitor as JobMonitor, JobStatus as JobStatus
+    from ._view import LISTED_BYTES as LISTED_BYTES, Call as Call, JobView as JobView, Omitted as Omitted
 else:
     from lifecycle._util._lazy import export_lazily
 

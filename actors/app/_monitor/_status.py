@@ -1,43 +1,34 @@
-"""Count, find, retry, discard, cancel and pause an app's jobs in its store, and say why a job waits.
+"""Count an app's jobs in its store, queue by queue.
 
 The dashboard and `tenure jobs` are both built on this. It needs no running app.
 """
 
 from __future__ import annotations
 
-from collections import defaultdict, deque
-from contextlib import suppress
+from collections import defaultdict
 from math import inf
-from typing import TYPE_CHECKING, Final, final
+from typing import TYPE_CHECKING, final
 
 import attrs
 
 from actors.app._channels._adapter import ChannelCounts, ChannelJobs as ChannelJobs
 from actors.app._cron._ticks import MAX_LATENESS, first_open_tick, read_records, zone_name
-from actors.app._info import JobView as JobView, Reason, attempts_of, shown_arguments, stored_id
-from actors.app._queues import needs_table
-from actors.app._registry._definition import CRON_PREFIX, DEFAULT_CAPACITY, ENTITY_PREFIX
-from leases._jobs._control import JOB_STATES, START, UNFINISHED_STATES, Position
-from leases._jobs._protocol import ignore_step, open_job_store
-from leases._jobs._values import AttemptRecord, State, StoredJob
+from actors.app._registry._definition import CRON_PREFIX, ENTITY_PREFIX
+from leases._jobs._control import JOB_STATES
+from leases._jobs._protocol import open_job_store
 from lifecycle._metrics._histogram import Durations
-from lifecycle._util._struct import replace
-from transport.wire._values import MASK
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Container, Mapping, Sequence
+    from collections.abc import Callable, Container, Mapping
 
     from actors.app._cron._ticks import TickRecord
-    from actors.app._registry._definition import ArgumentCodec, JobDefinition
-    from leases._jobs._control import JobControl, JobDetails, JobState, QueueOverview
-    from leases._jobs._protocol import JobStore, OnStep
+    from actors.app._registry._definition import JobDefinition
+    from leases._jobs._control import JobState, QueueOverview
+    from leases._jobs._protocol import JobStore
     from leases._jobs._values import QueueRecord
 
+    from ._browser import JobBrowser
     from ._metrics import JobMetrics
-
-_PAGE: Final = 200
-
-CANCEL_STEP: Final = 500
 
 
 @attrs.frozen
@@ -116,12 +107,12 @@ class JobMonitor:
     """The operator's view of an app. All methods raise store errors, and are safe to cancel and to repeat.
 
     It reads the job table itself, after `channels`, which has the jobs on etcd and those of release 0.2.0 that no
-    process has moved yet. Methods that take a `JobStatus` get it from `jobs` or `named`.
+    process has moved yet. Callers get a `JobStatus` from `jobs` or `named`.
     """
 
     def __init__(self, channels: ChannelJobs, definitions: Mapping[str, JobDefinition]) -> None:
         self.name = channels.stores.cluster
-        self._channels = channels
+        self.channels = channels
         self._store, self._clock = channels.stores.control, channels.stores.clock
         self._definitions = definitions
         self._created_at = self._clock.now()
@@ -136,6 +127,8 @@ class JobMonitor:
 
     def browser(self) -> JobBrowser:
         """Return the view of single jobs. The dashboard is a lower layer, so it cannot import that class."""
+        from ._browser import JobBrowser
+
         return JobBrowser(self)
 
     def metrics(self) -> JobMetrics:
@@ -171,7 +164,7 @@ class JobMonitor:
         The number of calls is constant, except that each real channel takes about ten.
         """
         definitions = self._definitions.values()
-        channels = await self._channels.counts({job.channel: job.concurrency for job in definitions})
+        channels = await self.channels.counts({job.channel: job.concurrency for job in definitions})
         records = await read_records(self._store, self.name, [job.name for job in definitions if job.cron is not None])
         table = await self.table()
         rows = {each.name: each for each in await table.queues()} if table else {}
@@ -183,90 +176,6 @@ class JobMonitor:
             if self.definition(name) or status.backlog or status.running or status.failed or status.workers:
                 found.append(status)
         return sorted(found, key=lambda each: each.name)
-
-    async def failed(self, job: JobStatus, *, limit: int = 100, after: JobView | None = None) -> list[JobView]:
-        """Return a page of failed jobs, oldest first. Only an empty page means that there are no more."""
-        last = after.source if after is not None and isinstance(after.source, StoredJob) else None
-        found, is_last = list[JobView](), True
-        if last is None:
-            found, is_last = await self._channels.failed(job.channel, job.name, self._codec(job), limit, after)
-        if is_last and (table := await self.table()) is not None:
-            rows = await table.page(job.channel, State.FAILED, limit - len(found), last)
-            found += [self._failed_job(job, row) for row in rows]
-        return found
-
-    async def newest_failed(self, job: JobStatus, limit: int, id: str | None = None) -> list[JobView]:
-        """Return the last failed jobs, or those with this id, newest first. It reads all of a real channel's."""
-        if id is None and (table := await self.table()) is not None:
-            rows = await table.control.newest(job.channel, "failed", limit, START)
-            if len(rows) == limit:
-                return [self._failed_job(job, each.job) for each in rows]
-        found, last = deque[JobView](maxlen=limit), None
-        while page := await self.failed(job, limit=_PAGE, after=last):
-            found.extendleft(each for each in page if id in (None, each.id))
-            last = page[-1]
-        return [*found]
-
-    async def retry(self, job: JobStatus, id: str | None = None, on_step: OnStep = ignore_step) -> int:
-        """Enqueue one failed job again, or all that fit, and return their number. It is 0 for an unknown `id`.
-
-        Raises `ConsumerPresent` while another process reads the dead letters of a real channel of this name.
-        """
-        table = await self.table()
-        count = await self._channels.change(job.channel, id, table, retry=True)
-        if table and (id is None or (await self._is_failed_row(job, id) and await table.control.has_room(job.channel))):
-            count += await table.retry(job.channel, id, on_step)
-        return count
-
-    async def discard(self, job: JobStatus, id: str | None = None, on_step: OnStep = ignore_step) -> int:
-        """Delete one failed job or all, and return their number. Otherwise like `retry`."""
-        table = await self.table()
-        count = await self._channels.change(job.channel, id, table, retry=False)
-        if table and (id is None or await self._is_failed_row(job, id)):
-            count += await table.discard(job.channel, failed=True, id=id, on_step=on_step)
-        return count
-
-    async def candidates(self, jobs: Sequence[JobStatus], id: str | None) -> list[JobStatus]:
-        """Return those of `jobs` that can have a failed job with this id, or any. It takes at most one call."""
-        failing = [job for job in jobs if job.failed]
-        if id is None or len(failing) < 2:
-            return failing
-        if id.isprintable() and (table := await self.table()) and (queue := await table.queue_of_failed(id)):
-            return [job for job in failing if job.channel == queue]
-        return [job for job in failing if job.has_channel]
-
-    async def has_failed(self, job: JobStatus, id: str | None = None) -> bool:
-        """Return whether there is a failed job with this id, or any."""
-        if id is None:
-            return bool(await self.failed(job, limit=1))
-        return bool(await self._channels.letter_ids(job.channel, id)) or await self._is_failed_row(job, id)
-
-    def why_not_retried(self, job: JobStatus) -> str:
-        """Return the reason that failed jobs remain after `retry`."""
-        advice = "Repeat this when workers have made room, or raise its capacity"
-        return f"its queue is full{', or a record is corrupt' if job.has_channel else ''}. {advice}"
-
-    async def _is_failed_row(self, job: JobStatus, id: str) -> bool:
-        table = await self.table() if id.isprintable() else None  # PostgreSQL cannot compare a NUL.
-        row = None if table is None else await table.get(job.channel, id)
-        return row is not None and row.state == State.FAILED
-
-    def _codec(self, job: JobStatus) -> ArgumentCodec | None:
-        return None if (definition := self.definition(job.channel)) is None else definition.arguments
-
-    def _failed_job(self, job: JobStatus, row: StoredJob) -> JobView:
-        last = row.attempts[-1] if row.attempts else AttemptRecord()
-        return JobView(
-            id=row.id,
-            name=job.name,
-            state="failed",
-            arguments=shown_arguments(row, self._codec(job)),
-            enqueued_at=row.enqueued_at,
-            attempts=(replace(last, error=last.error or row.failure_reason),),
-            failures=row.failed_deliveries,
-            time=row.at,
-            source=replace(row, arguments=b"", attempts=()),
-        )
 
     def _without_counts(self, channel: str, channels: Container[str], record: TickRecord | None) -> JobStatus:
         if (job := self.definition(channel)) is None:
@@ -317,128 +226,3 @@ def _with_counts(
 
 def _longest(*times: float | None) -> float | None:
     return max((max(0.0, each) for each in times if each is not None), default=None)
-
-
-@final
-class JobBrowser:
-    """The single jobs behind a `JobMonitor`. No call counts jobs, except on etcd.
-
-    Methods raise store errors, and `InvalidSetting` on etcd, where only failed jobs can be found.
-    """
-
-    def __init__(self, monitor: JobMonitor) -> None:
-        self._monitor = monitor
-
-    async def _control(self, feature: str, *, create: bool = False) -> JobControl | None:
-        """Return None if no process has created the tables yet."""
-        if not self._monitor.can_have_table:
-            raise needs_table(feature)
-        table = await self._monitor.table(create=create)
-        return None if table is None else table.control
-
-    async def find(self, id: str) -> JobView | None:
-        """Return the job with this id."""
-        id = stored_id(id)
-        if not self._monitor.can_have_table:
-            for job in await self._monitor.jobs():
-                if job.failed and (found := await self._monitor.newest_failed(job, 1, id)):
-                    return found[0]
-            return None
-        control = await self._control("Finding a job")
-        details = await control.find(id) if control is not None and id.isprintable() else None
-        return None if control is None or details is None else (await self._views(control, [details]))[0]
-
-    async def newest(
-        self, job: JobStatus | None, state: JobState | None, limit: int, after: Position = START
-    ) -> list[JobView]:
-        """Return a page of one queue or all, in one state or all. Only an empty page means that there are no more."""
-        if state == "failed" and not self._monitor.can_have_table:
-            jobs = [each for each in await self._monitor.jobs() if each.failed] if job is None else [job]
-            views = [each for one in jobs for each in await self._monitor.newest_failed(one, limit)]
-            return views[:limit] if after == START else []
-        if (control := await self._control("Listing jobs that have not failed")) is None:
-            return []
-        return await self._views(control, await control.newest(job.channel if job else None, state, limit, after))
-
-    async def cancel(self, job: JobStatus, id: str) -> bool:
-        """Cancel one job, and return whether it was unfinished."""
-        control = await self._control("Cancelling a job")
-        return control is not None and id.isprintable() and await control.cancel(job.channel, [id]) > 0
-
-    async def cancel_step(self, job: JobStatus, state: JobState, after: Position) -> tuple[int, Position | None]:
-        """Cancel the next jobs in a state, newest first. Return their number and where to continue, if anywhere."""
-        control = await self._control("Cancelling jobs")
-        if control is None or not (page := await control.newest(job.channel, state, CANCEL_STEP, after)):
-            return 0, None
-        return await control.cancel(job.channel, [each.job.id for each in page]), page[-1].position
-
-    async def set_paused(self, job: JobStatus, *, is_paused: bool) -> None:
-        """Pause or resume a queue."""
-        control, definition = await self._control("Pausing a job", create=True), self._monitor.definition(job.channel)
-        assert control is not None
-        capacity = DEFAULT_CAPACITY if definition is None else definition.capacity
-        await control.set_paused(job.channel, capacity, is_paused=is_paused)
-
-    async def _views(self, control: JobControl, rows: Sequence[JobDetails]) -> list[JobView]:
-        names = {each.job.queue for each in rows if each.state in ("waiting", "running")}
-        found = await control.overview(min(names) if len(names) == 1 else None, with_counts=False) if names else []
-        queues = {each.name: each for each in found}
-        return [self._view(each, queues.get(each.job.queue)) for each in rows]
-
-    def _view(self, details: JobDetails, queue: QueueOverview | None) -> JobView:
-        row, state, definition = details.job, details.state, self._monitor.definition(details.job.queue)
-        codec = None if definition is None else definition.arguments
-        time = details.started_at if state == "running" else row.at
-        return JobView(
-            id=row.id,
-            name=self._monitor.name_of(row.queue),
-            state=state,
-            arguments=shown_arguments(row, codec),
-            enqueued_at=row.enqueued_at,
-            attempts=attempts_of(details),
-            failures=row.failures,
-            time=row.scheduled_at if state == "waiting" and details.result else time,
-            scheduled_at=row.scheduled_at,
-            priority=row.priority,
-            is_cancelling=details.is_cancelled and state in UNFINISHED_STATES,
-            result=(_shown_result(details.result, definition),) if state == "succeeded" and details.result else None,
-            lock_key=row.lock_key,
-            unique_key=row.unique_key,
-            holder=details.holder,
-            reason=None if queue is None else _reason(details, queue, definition),
-            position=details.position,
-        )
-
-
-def _shown_result(data: bytes, job: JobDefinition | None) -> object:
-    """Without the return type, it is unknown whether the whole result is a secret."""
-    with suppress(ValueError):
-        return MASK if job is None or job.result is None else job.result.codec.show(data)
-    return MASK
-
-
-def _reason(details: JobDetails, queue: QueueOverview, job: JobDefinition | None) -> Reason | None:
-    processes = len(queue.workers)
-    if details.state == "running" and all(each.name != details.worker for each in queue.workers):
-        return Reason("no_worker", "Its process has stopped responding. Another process of the app will take it over.")
-    if details.state != "waiting":
-        return None
-    if queue.is_paused:
-        return Reason("paused", "The job is paused.")
-    if not processes:
-        return Reason("not_served", "No process serves this job.")
-    if details.holder:
-        return Reason("lock", f"It is behind job {details.holder}, which has its lock key.")
-    if details.result:
-        text = "It was enqueued for newer or other code than its workers run."
-        return Reason("newer_code", text, details.result.decode(errors="replace"))
-    if queue.max_running is not None and queue.running >= queue.max_running:
-        limit = "a schedule" if job is not None and job.cron is not None else "global_concurrency"
-        return Reason("limit", f"The job is at its limit: {limit} allows {queue.max_running:,} at a time.")
-    if job is not None and queue.running >= job.concurrency * processes:
-        where = "its only process" if processes == 1 else f"each of its {processes:,} processes"
-        return Reason("limit", f"The job is at its limit: concurrency allows {job.concurrency:,} at a time in {where}.")
-    if details.job.state == State.SUSPECT:
-        return Reason("isolation", "It was running in two crashes, and each process runs one such job at a time.")
-    threads = ", or its processes are at their limit of threads" if job is None or not job.is_async else ""
-    return Reason("queued", f"It is about to start after the jobs before it{threads}.")

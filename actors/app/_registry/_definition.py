@@ -52,6 +52,8 @@ _NIL: Final = b"\xc0"
 _VARIADIC: Final = (inspect.Parameter.VAR_POSITIONAL, inspect.Parameter.VAR_KEYWORD)
 
 MAX_RESULT_BYTES: Final = 1_000_000
+SECRET_RESULT: Final = "return"
+"""Stands for the result among a job's parameters with secrets. No parameter can have this name."""
 
 
 def check_name(what: str, name: object) -> str:
@@ -134,6 +136,12 @@ class JobDefinition:
         is_valid = is_number(self.keep_result, 0, MAX_DELAY) and self.keep_result != 0
         self._require(is_valid, "keep_result", "a positive timedelta or number of seconds, up to 100 years")
         return self._annotated_codec()
+
+    @cached_property
+    def secret(self) -> str:
+        """What each call stores as `NewJob.secret`, so that a version with other types still masks it."""
+        has_secret_result = self.result is not None and self.result.codec.has_secrets
+        return ",".join(filter(None, (self.arguments.secret, SECRET_RESULT * has_secret_result)))
 
     @cached_property
     def unkept_result(self) -> ResultCodec | None:

@@ -262,4 +262,4 @@ class Runner:
         return self._registry.jobs[queue.removeprefix(CRON_PREFIX)]
 
     def _find(self, id: str) -> JobDetails | None:
-        return run_blocking(lambda: self._table.control.find(id, with_arguments=False))
+        return run_blocking(lambda: self._table.control.find(id, prefix=0))

@@ -11,7 +11,8 @@ from lifecycle._util._parse import backend_of
 DESCRIPTION = """\
 Shows each job's counts by state and its serving processes, and each schedule's last and next run. It imports the app
 and reads its store, but runs no job. A STATE is waiting (due), scheduled, retrying, running, succeeded, failed,
-cancelled or all."""
+cancelled or all. An action on a STATE applies once to each job that was in it when the action began. Repeat an action
+to apply it to several ids or names."""
 
 EPILOG = """\
 Exit status: 0 success; 1 store error, or failed jobs left after --retry or --discard; 2 invalid arguments or no such
@@ -30,11 +31,14 @@ def parser() -> Parser:
     action("--list", dest="state", metavar="STATE", help="List jobs, newest first, and why they wait.")
     action("--show", metavar="ID", help="Show one job with its arguments, attempts and tracebacks.")
     action("--failed", action="store_true", help="List the failed jobs, oldest first, with their errors.")
-    action("--retry", metavar="ID|all", help="Enqueue one failed job again, or all.")
-    action("--discard", metavar="ID|all", help="Delete one failed job, or all.")
-    action("--cancel", metavar="ID|STATE", help="Cancel one unfinished job, or all in a state.")
+    retry = "Run a failed, retrying or scheduled job now, or all in a state (all: failed), or a schedule once."
+    action("--retry", action="append", metavar="ID|STATE|SCHEDULE", help=retry)
+    action("--discard", action="append", metavar="ID|all", help="Delete one failed job, or all.")
+    action("--cancel", action="append", metavar="ID|STATE", help="Cancel one unfinished job, or all in a state.")
     for option, text in ("--pause", "Start no more calls of JOB, or of any job."), ("--resume", "Undo --pause."):
-        action(option, nargs="?", const=True, metavar="JOB", help=text)
+        action(option, action="append", nargs="?", const=True, metavar="JOB", help=text)
+    match = "List or change only jobs with TEXT in their arguments, error, keys or Django task. Repeat it to narrow."
+    add("--match", action="append", default=[], metavar="TEXT", help=match)
     add("--limit", type=integer(1, 10**9), metavar="N", help="List at most N jobs (default: 100).")
     add("--json", dest="as_json", action="store_true", help="Print JSON.")
     return parser
@@ -43,13 +47,17 @@ def parser() -> Parser:
 def run(arguments: list[str]) -> int:
     """Run `tenure jobs` and return its exit status."""
     options = parser().parse(arguments)
+    paused = options.pause or options.resume or []
+    if options.match and (paused or options.show is not None):
+        parser().error("--match applies only to --list, --failed, --retry, --discard and --cancel")
+    is_change = bool(paused or options.retry or options.discard or options.cancel)
+    if options.match and options.state is None and not (options.failed or is_change):
+        options.state = "all"
     if options.limit is not None and not options.failed and options.state is None:
         parser().error("--limit needs --list or --failed")
-    if isinstance(name := options.resume if options.pause is None else options.pause, str):
-        if options.name not in (None, name):
+    for name in paused:
+        if isinstance(name, str) and options.name not in (None, name):
             parser().error(f"name one job (got {options.name!r} and {name!r})")
-        options.name = name
-    options.pause, options.resume = options.pause is not None, options.resume is not None
     if options.store == "":  # An unset shell variable must not direct --discard at the app's own store.
         parser().error("--store is empty")
 
@@ -61,7 +69,8 @@ def run(arguments: list[str]) -> int:
     from leases import LeaseContractViolation, LeasesError
 
     from ._entry_point import load_app
-    from ._jobs_actions import JobsCommand
+    from ._jobs_actions import ChangeCommand
+    from ._jobs_listing import ListCommand
     from ._store_argument import store_url
 
     app = load_app(options.target)
@@ -73,7 +82,7 @@ def run(arguments: list[str]) -> int:
             return fail("jobs", EMBEDDED, 2)
         if problem := trio.run(missing_store, url):
             return fail("jobs", f"{problem}. A new store is created when the app first starts.", 2)
-        return trio.run(JobsCommand(app=app, url=url, **vars(options)).run)
+        return trio.run((ChangeCommand if is_change else ListCommand)(app=app, url=url, **vars(options)).run)
     except (InvalidSetting, LeaseContractViolation) as error:
         return fail("jobs", str(error), 2)
     except (ChannelError, LeasesError) as error:

@@ -2,20 +2,23 @@
 
 from __future__ import annotations
 
+import sys
 import time
 from typing import TYPE_CHECKING, Final
 
 import attrs
 
+from actors.app._monitor import Omitted
 from actors.cli._format import columns, duration, plain, printable, shortened, timestamp
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping, Sequence
+    from collections.abc import Iterator, Sequence
 
-    from actors.app._monitor import JobStatus, JobView
+    from actors.app._monitor import Call, JobStatus, JobView
     from leases._jobs._values import AttemptRecord
 
-_ARGUMENTS_WIDTH: Final = 40
+_ARGUMENTS_WIDTH: Final = 60
+"""On a terminal. A pipe gets whole lines."""
 _DETAIL_WIDTH: Final = 200
 
 _TIME_LABELS: Final = {"waiting": "due", "scheduled": "due", "retrying": "next try", "running": "started"}
@@ -26,8 +29,13 @@ def counted(count: int, adjective: str = "") -> str:
     return " ".join(filter(None, (f"{count:,}", adjective, "job" if count == 1 else "jobs")))
 
 
-def _arguments(values: Mapping[str, object]) -> str:
-    return ", ".join(shortened(f"{key}={plain(value, as_json=False)!r}") for key, value in values.items()) or "-"
+def _arguments(call: Call) -> str:
+    texts = call.texts(lambda value: repr(value if isinstance(value, Omitted) else plain(value, as_json=False)))
+    return ", ".join(map(shortened, texts)) or "-"
+
+
+def _entity(job: JobView) -> str:
+    return "" if job.entity is None else " ".join(job.entity)
 
 
 def _relative(seconds: float | None) -> str:
@@ -48,20 +56,24 @@ def _state(job: JobView) -> str:
 def listing(jobs: Sequence[JobView]) -> Iterator[str]:
     """Yield a table with one line for each job."""
     rows = [["ID", "JOB", "STATE", "TIME", "FAILURES", "ARGUMENTS", "DETAIL"]]
+    width = _ARGUMENTS_WIDTH if sys.stdout.isatty() else sys.maxsize
     for job in jobs:
         detail = job.reason.text if job.reason else f"on {job.worker}" if job.state == "running" else job.error
-        texts = printable(_arguments(job.arguments), _ARGUMENTS_WIDTH), printable(detail, _DETAIL_WIDTH)
-        rows.append(
-            [printable(job.id), printable(job.name), _state(job), _relative(job.time), str(job.failures), *texts]
-        )
+        call = job.call()
+        texts = printable(_arguments(call), width), printable(detail, _DETAIL_WIDTH)
+        name = printable(call.task or job.name)
+        rows.append([printable(job.id), name, _state(job), _relative(job.time), str(job.failures), *texts])
     return columns(rows, left=(0, 1, 2, 5, 6))
 
 
 def details(job: JobView) -> Iterator[str]:
     """Yield the lines that describe one job. They may contain control characters."""
     reason = job.reason and f"{job.reason.text} {job.reason.detail}".strip()
+    call = job.call()
     fields = {
         "job": job.name,
+        "task": call.task,
+        "entity": _entity(job),
         "state": _state(job),
         "reason": reason,
         "enqueued": _when(job.enqueued_at),
@@ -70,8 +82,8 @@ def details(job: JobView) -> Iterator[str]:
         "lock": job.lock_key,
         "unique": job.unique_key,
         "failures": job.failures and str(job.failures),
-        "arguments": _arguments(job.arguments) if job.arguments or job.state != "succeeded" else "",
-        "result": job.result and shortened(repr(plain(job.result[0], as_json=False))),
+        "arguments": _arguments(call) if call.arguments or job.state != "succeeded" else "",
+        "result": job.has_result and shortened(repr(plain(job.result(), as_json=False))),
     }
     yield job.id
     yield from (f"  {f'{label}:':<11} {value}" for label, value in fields.items() if value)
@@ -112,8 +124,9 @@ def view_json(job: JobView) -> object:
     ]
     fields = {
         **job.fields(),
-        "arguments": job.arguments,
-        "result": job.result and job.result[0],
+        "arguments": job.arguments(),
+        "result": job.result(),
+        "entity": _entity_json(job),
         "reason": job.reason and job.reason._asdict(),
         "attempts": attempts,
     }
@@ -124,11 +137,15 @@ def failed_lines(job: JobView) -> Iterator[str]:
     """Yield the lines of `--failed` for one job."""
     yield job.id
     yield f"  job:        {job.name}"
+    if (call := job.call()).task:
+        yield f"  task:       {call.task}"
+    if entity := _entity(job):
+        yield f"  entity:     {entity}"
     yield f"  enqueued:   {timestamp(job.enqueued_at)}"
     if job.time is not None:
         yield f"  failed:     {timestamp(job.time)}"
     yield f"  attempts:   {job.failures:,}"
-    yield f"  arguments:  {_arguments(job.arguments)}"
+    yield f"  arguments:  {_arguments(call)}"
     yield f"  error:      {job.error}"
     if location := job.attempts[-1].location:
         yield f"  location:   {location}"
@@ -138,8 +155,12 @@ def failed_json(job: JobView) -> object:
     """Return a failed job as a JSON value."""
     times, last = {"enqueued_at": job.enqueued_at, "failed_at": job.time}, job.attempts[-1]
     cause = {"error": last.error, "location": last.location, "traceback": last.traceback}
-    fields = {"id": job.id, "job": job.name, **times, "attempts": job.failures, "arguments": job.arguments, **cause}
-    return plain(fields, as_json=True)
+    fields = {"id": job.id, "job": job.name, **times, "attempts": job.failures, "arguments": job.arguments(), **cause}
+    return plain({**fields, "entity": _entity_json(job)}, as_json=True)
+
+
+def _entity_json(job: JobView) -> object:
+    return job.entity and {"type": job.entity[0], "key": job.entity[1]}
 
 
 def status_json(job: JobStatus) -> object:

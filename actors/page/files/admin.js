@@ -2,12 +2,16 @@
 
 import { byId, el, setText } from "./dom.js";
 import * as format from "./format.js";
+import { get, query } from "./job-requests.js";
+import { capitalized } from "./job-views.js";
 import { token } from "./token.js";
 
 const TEXTS = {
   stop: ["Stop", "The actor stops after its current message and is not restarted. Queued messages are discarded."],
   restart: ["Restart", "The actor restarts after its current message. Its mailbox is preserved."],
   retry: ["Retry", "A retried job returns to its queue with the same id and arguments, and gets all its attempts again."],
+  run: ["Run", "The job becomes due at once, instead of waiting for its time. It keeps its id and its count of attempts."],
+  schedule: ["Run", "One run is enqueued: that of the latest tick if it was missed, and otherwise an extra one."],
   discard: ["Discard", "A discarded job is deleted with its arguments and error. This cannot be undone."],
   cancel: ["Cancel", "A cancelled job does not run again, and a running one is interrupted. This cannot be undone."],
   pause: ["Pause", "No process starts one of its jobs until it is resumed. Running jobs finish, and enqueueing continues."],
@@ -46,31 +50,52 @@ export function confirmAction(name, path) {
   ask(title, what, el("button", { type: "button", class: name }, verb), () => send(`actor/${name}`, { path }));
 }
 
-/** Like `confirmAction`, for the job `id`, or for all in `state` of each of `queues`. Calls `done` after each attempt. */
-export function confirmJobAction(name, { job, id, state, queues }, isAuthorized, done) {
-  const [verb, what] = TEXTS[name];
-  const total = id ? 1 : queues.reduce((sum, { count }) => sum + count, 0);
-  const title = id ? `${verb} ${job} ${id}?` : `${verb} all ${state} jobs${job ? ` of ${job}` : ""}${total ? ` (${format.count(total)})` : ""}?`;
-  const go = el("button", { type: "button", class: name === "retry" ? "restart" : "stop" }, `${verb} ${id ? "job" : "jobs"}`);
-  const submit = (report) => (id ? send(`jobs/${name}`, { job, id }) : sendForAll(name, state, queues, total, report));
-  ask([title], what, go, (report) => submit(report).finally(done), isAuthorized);
+/** Like `confirmAction`, for the job `id`, which is in `state`. Calls `done(response)` after each attempt. */
+export function confirmJobAction(name, { job, id, state }, isAuthorized, done) {
+  const [verb, what] = textsFor(name, state);
+  const title = state === "schedule" ? `Run ${job} now?` : `${verb} ${job} ${id}${verb === "Run" ? " now" : ""}?`;
+  const go = el("button", { type: "button", class: name === "retry" ? "restart" : "stop" }, verb === "Run" ? "Run now" : `${verb} job`);
+  let response;
+  ask([title], what, go, () => send(`jobs/${name}`, { job, id }, (answer) => (response = answer)).finally(() => done(response)), isAuthorized);
 }
 
-/** Sends an action in parts, until it is complete or its dialog is closed. */
-async function sendForAll(name, state, queues, total, report) {
-  let changed = 0;
-  for (const { job, count } of queues) {
-    let [after, left] = ["", count];
-    while (after != null && byId("order").open) {
-      const problem = await send(`jobs/${name}`, { job, id: null, state, after }, (part) => {
-        [changed, left] = [changed + part.count, left - part.count];
-        after = name === "retry" && left <= 0 ? null : part.after; // jobs that have failed again are not retried forever
+function textsFor(name, state) {
+  return TEXTS[name === "retry" && state !== "failed" ? (state === "schedule" ? state : "run") : name];
+}
+
+/** Like `confirmJobAction`, for the jobs in `state` that `job` and `match` select. It counts them first. */
+export async function confirmSelection(name, { job, state, match }, isAuthorized, done) {
+  const [verb, what] = textsFor(name, state);
+  const which = (count) => `${state} ${count === 1 ? "job" : "jobs"}${job ? ` of ${job}` : ""}${match ? ` matching “${match}”` : ""}`;
+  const title = el("span", {}, `Counting the ${which()}…`);
+  const go = el("button", { type: "button", class: name === "retry" ? "restart" : "stop", disabled: true }, verb === "Run" ? "Run now" : `${verb} jobs`);
+  const isOpen = () => byId("order").open && title.isConnected;
+  let [total, searched, changed, after] = [0, 0, 0, ""];
+  // `after` has the time of the count, and outlives an error. So no job is added, and a second click repeats none.
+  const submit = async (report) => {
+    const problems = [];
+    while (after != null && isOpen()) {
+      const problem = await send(`jobs/${name}`, { job: job || null, id: null, state, match: match || null, after }, (part) => {
+        [changed, after] = [changed + part.count, part.after];
+        problems.push(...(part.problems ?? []));
       });
       if (problem) return problem;
       report(`${format.count(changed)} of ${format.count(Math.max(changed, total))} done`);
     }
+    return problems.length ? capitalized(`${problems.join("; ")}.`) : null;
+  };
+  const report = ask([title], what, go, (report) => submit(report).finally(done), isAuthorized);
+  while (isOpen()) {
+    const { data, problem } = await get(`jobs/count.json${query({ job, state, match, after })}`);
+    if (problem) return report(problem);
+    [total, searched, after] = [total + data.count, searched + data.searched, data.after ?? data.start];
+    report(data.after ? `Searched ${format.count(searched)} jobs, found ${format.count(total)}` : "");
+    if (data.after) continue;
+    setText(title, total ? `${verb} ${total.toLocaleString("en-US")} ${which(total)}${verb === "Run" ? " now" : ""}?` : `There are no ${which()}.`);
+    go.disabled = !total;
+    if (isOpen() && document.activeElement.id !== "token") go.focus();
+    return;
   }
-  return null;
 }
 
 /** Like `confirmAction`, to pause or resume all jobs of one name. */
@@ -87,7 +112,8 @@ export function signIn(url = "tree.json?limit=1") {
   ask(["Sign in"], what, el("button", { type: "button" }, "Sign in"), () => checkToken(url));
 }
 
-/** Shows a dialog whose button `go` calls `submit(report)`, which returns an error text or null. A login needs no token. */
+/** Shows a dialog whose button `go` calls `submit(report)`, which returns an error text or null. A login needs no token.
+ * Returns a `report`. */
 function ask(title, what, go, submit, isLoggedIn = false) {
   const needsToken = () => !isLoggedIn && !token.value;
   const dialog = byId("order");
@@ -96,6 +122,7 @@ function ask(title, what, go, submit, isLoggedIn = false) {
   const secret = el("input", { type: "password", id: "token", autocomplete: "off", spellcheck: false, value: "" });
   const field = el("p", { hidden: !needsToken() }, el("label", { for: "token" }, "Admin token"), secret);
   const run = async () => {
+    if (go.disabled) return;
     token.value ||= secret.value.trim();
     if (needsToken()) {
       secret.focus();
@@ -126,4 +153,5 @@ function ask(title, what, go, submit, isLoggedIn = false) {
   );
   dialog.showModal();
   (needsToken() ? secret : go).focus();
+  return (text) => setText(progress, text);
 }

@@ -3,6 +3,7 @@
 import { el } from "./dom.js";
 import { token } from "./token.js";
 
+const PAGE_SIZE = 50;
 const MIN_REFRESH_MS = 2000;
 const REFRESH_SHARE = 0.01; // a slow request is repeated less often
 
@@ -14,12 +15,16 @@ export function query(values) {
   return text && `?${text}`;
 }
 
-/** Creates a link to the overview, to a list (`job`, `state`, `after`) or to one job (`id`). */
+/** Creates a link to the overview, to a list (`job`, `state`, `match`, `after`) or to one job (`id`). */
 export function link(route, attributes, ...children) {
   return el("a", { href: `#jobs${query(route)}`, ...attributes }, ...children);
 }
 
-/** Keeps one resource current. `show({data, problem, isMissing, redacted})` gets each response. */
+/**
+ * Keeps one resource current. `show({data, problem, isMissing, redacted})` gets each response.
+ *
+ * A search is shown in parts until it has filled a page. It can read every job, so only `reload` repeats it.
+ */
 export class Resource {
   #url = null;
   #key = "";
@@ -48,15 +53,23 @@ export class Resource {
     if (url == null || this.#isLoading || began < this.#staleAt) return;
     this.#isLoading = true;
     this.#staleAt = Infinity;
-    const result = await get(url);
+    let result = await get(url);
+    while (result.data?.searched != null && result.data.after && result.data.jobs.length < PAGE_SIZE && this.#staleAt) {
+      const { jobs, searched, after } = result.data;
+      this.show({ data: { jobs, searched, isPartial: true } });
+      const [path, search] = url.split("?");
+      result = await get(path + query({ ...Object.fromEntries(new URLSearchParams(search)), after, limit: PAGE_SIZE - jobs.length }));
+      if (result.data) Object.assign(result.data, { jobs: [...jobs, ...result.data.jobs], searched: searched + result.data.searched });
+    }
     this.#isLoading = false;
-    if (this.#staleAt) this.#staleAt = Date.now() + Math.max(MIN_REFRESH_MS, Math.min(30000, (Date.now() - began) / REFRESH_SHARE));
-    if (url === this.#url) this.show(result);
+    if (this.#staleAt && result.data?.searched == null) this.#staleAt = Date.now() + Math.max(MIN_REFRESH_MS, Math.min(30000, (Date.now() - began) / REFRESH_SHARE));
+    if (url === this.#url && (this.#staleAt || result.data?.searched == null)) this.show(result);
     this.#load(); // the view may have changed meanwhile
   }
 }
 
-async function get(url) {
+/** Returns `{data, redacted}` or `{problem, isMissing}`. */
+export async function get(url) {
   try {
     const answer = await fetch(url, { headers: token.headers(), redirect: "manual" });
     const text = await answer.text();

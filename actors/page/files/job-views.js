@@ -2,15 +2,18 @@
 
 import { el } from "./dom.js";
 import * as format from "./format.js";
-import { link } from "./job-requests.js";
+import { link, query } from "./job-requests.js";
 
-const ACTIONS = { failed: ["retry", "discard"], succeeded: [], cancelled: [] };
+const ACTIONS = { failed: ["retry", "discard"], scheduled: ["retry", "cancel"], retrying: ["retry", "cancel"], succeeded: [], cancelled: [] };
 const TIME_LABELS = { waiting: "due", scheduled: "due", retrying: "next try", running: "started" };
 
 export const capitalized = (text) => text[0].toUpperCase() + text.slice(1);
 
 /** Returns the names of the actions that apply to jobs in a state. */
 export const actionsFor = (state) => ACTIONS[state] ?? ["cancel"];
+
+/** Returns the text of an action's button. */
+export const label = (action, state) => (action === "retry" && state !== "failed" ? "Run now" : capitalized(action));
 
 /** Returns how long ago or how far ahead a time is. */
 export function relative(seconds) {
@@ -32,7 +35,11 @@ const timeLabel = (job) => TIME_LABELS[job.state] ?? job.state;
 
 function buttons(job, { canAct, act }) {
   return actionsFor(job.state).map((action) =>
-    el("button", { type: "button", "data-action": action, disabled: !canAct || job.is_cancelling, onclick: () => act(action, job) }, capitalized(action)));
+    el("button", { type: "button", "data-action": action, disabled: !canAct || job.is_cancelling, onclick: () => act(action, job) }, label(action, job.state)));
+}
+
+function entityLink({ type, key }) {
+  return el("a", { href: `#entities${query({ type, key })}` }, `${type} ${key}`);
 }
 
 function reason({ reason, holder }) {
@@ -45,13 +52,14 @@ export function row(job, hooks) {
   const time = timeOf(job);
   return el("li", {},
     el("div", {},
-      el("p", {}, link({ id: job.id }, { class: "call" }, el("b", {}, job.job), job.arguments || job.state !== "succeeded" ? `(${job.arguments ?? ""})` : null)),
+      el("p", {}, link({ id: job.id }, { class: "call" }, el("b", {}, job.task ?? job.job), job.arguments || job.task || job.state !== "succeeded" ? `(${job.arguments ?? ""})` : null)),
       job.error && el("p", { class: "error" }, job.error),
       reason(job),
       el("small", {}, badge(job), " · ", el("code", {}, job.id),
         ...(time == null ? [] : [` · ${TIME_LABELS[job.state] ?? "finished"} `, since(time)]),
         job.failures ? ` · ${format.count(job.failures)} failed ${job.failures === 1 ? "attempt" : "attempts"}` : null,
-        job.state === "running" && job.worker ? ` · on ${job.worker}` : null)),
+        job.state === "running" && job.worker ? ` · on ${job.worker}` : null,
+        ...(job.entity ? [" · for ", entityLink(job.entity)] : []))),
     ...buttons(job, hooks));
 }
 
@@ -59,6 +67,8 @@ export function page(job, hooks) {
   const date = (seconds) => seconds != null && [format.date(seconds), " (", since(seconds), ")"];
   const facts = [
     ["Id", [el("code", {}, job.id)]],
+    ["Task", job.task && [job.task]],
+    ["Entity", job.entity && [entityLink(job.entity)]],
     ["Enqueued", date(job.enqueued_at)],
     [capitalized(timeLabel(job)), date(timeOf(job))],
     ["Failed attempts", job.failures && [format.count(job.failures)]],
@@ -71,7 +81,7 @@ export function page(job, hooks) {
   return [
     el("header", {}, el("h2", {}, link({ job: job.job, state: "all" }, {}, job.job), " ", badge(job)), ...buttons(job, hooks)),
     reason(job),
-    job.is_cancelling ? el("p", { class: "reason" }, "It ends when its process has interrupted it. A thread must check is_cancelled.") : null,
+    job.is_cancelling ? el("p", { class: "reason" }, "It ends when its process has interrupted it. A thread must check is_cancelled; if it hangs, restart its worker to free its lock key.") : null,
     el("dl", {}, ...facts.filter(([, value]) => value).map(([name, value]) => el("div", {}, el("dt", {}, name), el("dd", {}, ...value)))),
     ...block("Arguments", job.arguments, job.state === "succeeded" ? "None are kept without keep_result." : "None."),
     ...(job.result == null ? [] : block("Result", [job.result])),
@@ -95,7 +105,7 @@ function attempt({ worker, started_at: began, ended_at: ended, error, location, 
 export function worker({ name, joinedAt, jobs, running }) {
   const served = jobs.length > 8 ? `${format.count(jobs.length)} jobs` : jobs.join(", ");
   const calls = (running ?? []).map((job) =>
-    el("li", {}, link({ id: job.id }, { class: "call" }, el("b", {}, job.job), `(${job.arguments ?? ""})`),
+    el("li", {}, link({ id: job.id }, { class: "call" }, el("b", {}, job.task ?? job.job), `(${job.arguments ?? ""})`),
       el("small", {}, " ", el("code", {}, job.id), " · started ", since(job.started_at), job.is_cancelling ? " · cancelling" : null)));
   const facts = joinedAt == null ? [el("span", { class: "error" }, "not responding")] : ["started ", since(joinedAt), ` · serves ${served}`];
   return el("li", {}, el("div", {},

@@ -1,7 +1,7 @@
-// The Jobs tab. Its view is in the URL fragment: `#jobs` is the overview, `#jobs?state=failed&job=NAME` a list, and
-// `#jobs?id=ID` one job.
+// The Jobs tab. Its view is in the URL fragment: `#jobs` is the overview, `#jobs?state=failed&job=NAME&match=TEXT`
+// a list, and `#jobs?id=ID` one job.
 
-import { confirmJobAction, confirmPause, signIn } from "./admin.js";
+import { confirmJobAction, confirmPause, confirmSelection, signIn } from "./admin.js";
 import { byId, el, setText } from "./dom.js";
 import * as format from "./format.js";
 import { link, query, Resource, STATES } from "./job-requests.js";
@@ -26,8 +26,9 @@ export class Jobs {
   #table = new Panels(byId("queues"), (cell, title, row) => this.#fillCell(cell, title, row));
   #resource = new Resource((result) => this.#showResponse(result));
   #route = {};
+  #guess = null; // the last search, if it was taken for an id
   #queues = []; // the rows of the table, by column title
-  #summary = { workers: [], has_table: true };
+  #summary = { workers: [], schedules: [], has_table: true };
   #response = {};
   #access = {};
   #plottedAt = 0;
@@ -36,14 +37,15 @@ export class Jobs {
   constructor() {
     byId("job-plots").append(...this.#plots.map((plot) => plot.root));
     byId("jobs-sign-in").addEventListener("click", () => signIn("jobs/list.json?state=failed&limit=1"));
-    byId("job-name").addEventListener("change", (event) => go({ state: this.#route.state ?? "all", job: event.target.value }));
+    byId("job-name").addEventListener("change", (event) => go({ state: this.#route.state ?? "all", job: event.target.value, match: this.#route.match }));
     byId("job-search").addEventListener("keydown", (event) => event.key === "Enter" && this.#search(event.target.value));
   }
 
   /** Shows the view that a query string names. */
   open(search) {
     const route = Object.fromEntries(new URLSearchParams(search));
-    if (route.job && !route.id) route.state ??= "all";
+    if ((route.job || route.match) && !route.id) route.state ??= "all";
+    if (!route.id) byId("job-search").value = route.match ?? "";
     this.#route = route;
     this.#response = {};
     document.body.dataset.jobs = route.id ? "job" : route.state ? "list" : "overview";
@@ -54,8 +56,7 @@ export class Jobs {
   /** `hasToken` says whether the server has an admin token, and `redacted` whether it has refused this viewer. */
   show(summary, tables, hasToken, redacted) {
     const { problem, sample, unserved, removed, missed } = summary;
-    const isAuthorized = isMounted && !redacted;
-    this.#access = { hasToken, isAuthorized, canAct: hasToken || isAuthorized };
+    this.#setAccess(hasToken, redacted);
     this.#summary = summary;
     if (sample && sample[0] > this.#plottedAt) {
       this.#plottedAt = sample[0];
@@ -73,26 +74,54 @@ export class Jobs {
     byId("enable-mounted-actions").hidden = this.#access.canAct || !isMounted;
     const [{ columns = [], rows = [] } = {}] = tables;
     this.#queues = rows.map((row) => Object.fromEntries(columns.map(({ title }, position) => [title, row[position]])));
-    this.#table.show(tables.map((table) => ({
-      ...table, columns: [...table.columns, { title: "Action", kind: "action" }], rows: table.rows.map((row) => [...row, ""]),
-    })));
+    this.#table.show(tables.map(withActions));
     this.#update();
+  }
+
+  #setAccess(hasToken, redacted) {
+    const isAuthorized = isMounted && !redacted;
+    this.#access = { hasToken, isAuthorized, canAct: hasToken || isAuthorized };
   }
 
   #search(text) {
     const wanted = text.trim().toWellFormed();
+    const { job, state = this.#summary.has_table ? "all" : "failed", match } = this.#route;
+    const id = /\b[0-9a-fA-F]{24}\b|[\w.-]+-\d{8}T\d{6}Z/.exec(wanted)?.[0]; // also from a line of a log
+    this.#guess = id && !this.#response.redacted ? { id, text: wanted } : null;
     if (this.#queues.some((queue) => queue.Job === wanted)) go({ state: "all", job: wanted });
-    else if (wanted) go({ id: /\b[0-9a-fA-F]{24}\b|[\w.-]+-\d{8}T\d{6}Z/.exec(wanted)?.[0] ?? wanted }); // also from a line of a log
+    else if (id) go({ id });
+    else if (wanted && this.#response.redacted) go({ id: wanted });
+    else if (wanted && wanted === match && !this.#route.id) this.#resource.reload();
+    else if (wanted || match) go({ state, job, match: wanted });
+  }
+
+  /** Returns the tables of another tab, with a column for `fillScheduleCell` in that of the app's schedules. */
+  withRunButtons(tables, hasToken, redacted) {
+    this.#setAccess(hasToken, redacted);
+    return tables.map((table) => (table.title === "Cron jobs" ? withActions(table) : table));
+  }
+
+  fillScheduleCell(cell, title, [job]) {
+    if (title !== "Action") return false;
+    const key = JSON.stringify([job, this.#access.canAct]);
+    if (cell.dataset.key !== key) cell.replaceChildren(this.#runButton(job));
+    cell.dataset.key = key;
+    return true;
   }
 
   #url() {
-    const { id, job, state, after } = this.#route;
+    const { id, job, state, match, after } = this.#route;
     if (id) return `jobs/job.json${query({ id })}`;
-    if (state) return `jobs/list.json${query({ job, state: state === "all" ? "" : state, after })}`;
+    if (state) return `jobs/list.json${query({ job, state: state === "all" ? "" : state, match, after })}`;
     return this.#summary.has_table ? `jobs/list.json?state=running&limit=${MAX_RUNNING}` : null;
   }
 
   #showResponse(result) {
+    // What looked like a job's id can be an argument, such as the id of a document.
+    if (result.isMissing && this.#guess && this.#guess.id === this.#route.id) {
+      location.replace(`#jobs${query({ state: this.#summary.has_table ? "all" : "failed", match: this.#guess.text })}`);
+      return;
+    }
     // After an error, the last data stays.
     this.#response = result.data || result.isMissing ? result : { ...this.#response, problem: result.problem };
     this.#update();
@@ -101,7 +130,7 @@ export class Jobs {
   #update() {
     const { id, state } = this.#route;
     const { data, problem, redacted } = this.#response;
-    const hooks = { canAct: this.#access.canAct, act: (action, job) => this.#act(action, { job: job.job, id: job.id }) };
+    const hooks = { canAct: this.#access.canAct, act: (action, job) => this.#act(action, { job: job.job, id: job.id, state: job.state }) };
     if (this.#summary.sample !== undefined) this.#resource.follow(this.#url(), this.#access);
     this.#showFilters();
     setText(byId("job-problem"), problem ?? "");
@@ -113,26 +142,22 @@ export class Jobs {
     for (const each of document.querySelectorAll("#jobs time")) setText(each, views.relative(each.dataset.at));
   }
 
-  /** Returns the queues that the route selects, with their number of jobs in a state. */
-  #selected(state) {
-    const { job } = this.#route;
-    return this.#queues.filter((queue) => !job || queue.Job === job).map((queue) => ({ job: queue.Job, count: queue[views.capitalized(state)] }));
-  }
-
+  /** Returns the number of jobs in a state, in the queues that the route selects. */
   #total(state) {
-    return this.#selected(state).reduce((sum, { count }) => sum + count, 0);
+    const { job } = this.#route;
+    return this.#queues.filter((queue) => !job || queue.Job === job).reduce((sum, queue) => sum + queue[views.capitalized(state)], 0);
   }
 
   #showFilters() {
-    const { id, job, state } = this.#route;
+    const { id, job, state, match } = this.#route;
     const states = this.#summary.has_table ? ["all", ...STATES] : ["failed"];
-    this.#render("job-states", [job, state, id, states], () => [
+    this.#render("job-states", [job, state, id, match, states], () => [
       link({}, { "aria-current": !id && !state && "page" }, "Overview"),
-      ...states.map((each) => link({ state: each, job }, { "aria-current": each === state && "page", "data-state": each }, views.capitalized(each), el("b", {}))),
+      ...states.map((each) => link({ state: each, job, match }, { "aria-current": each === state && "page", "data-state": each }, views.capitalized(each), el("b", {}))),
     ]);
     for (const each of byId("job-states").querySelectorAll("[data-state]:not([data-state=all])")) {
       const total = this.#total(each.dataset.state);
-      setText(each.lastChild, this.#summary.sample ? format.count(total) : "");
+      setText(each.lastChild, this.#summary.sample && !match ? format.count(total) : "");
       each.lastChild.className = total ? "" : "none";
     }
     const names = [...new Set([...this.#queues.map((queue) => queue.Job), ...(job ? [job] : [])])];
@@ -142,20 +167,30 @@ export class Jobs {
   }
 
   #showList(data, hooks) {
-    const { job, state, after } = this.#route;
-    const actions = STATES.includes(state) && data?.jobs.length ? views.actionsFor(state) : [];
+    const { job, state, match, after } = this.#route;
+    // Among jobs in any state, the buttons of a search apply to the failed ones.
+    const target = state === "all" && match ? "failed" : state;
+    const actions = data?.jobs.some((each) => each.state === target) ? views.actionsFor(target) : [];
     const queue = this.#summary.has_table && this.#queues.find((each) => each.Job === job);
-    this.#render("job-actions", [actions, job, state, queue?.State === "paused", Boolean(queue)], () => [
-      ...actions.map((action) =>
-        el("button", { type: "button", id: `${action}-all`, disabled: !hooks.canAct, onclick: () => this.#actOnAll(action, state) },
-          `${views.capitalized(action)} all`)),
+    const isSchedule = this.#summary.schedules.includes(job);
+    this.#render("job-actions", [actions, job, state, match, queue?.State === "paused", Boolean(queue), isSchedule], () => [
+      ...actions.map((action) => {
+        const onclick = () => confirmSelection(action, { job, state: target, match }, this.#access.isAuthorized, () => this.#resource.reload());
+        const [verb, now = ""] = views.label(action, target).split(/(?= )/);
+        const which = match ? (target === state ? " matching" : " matching failed") : " all";
+        return el("button", { type: "button", id: `${action}-all`, disabled: !hooks.canAct, onclick }, verb + which + now);
+      }),
+      ...(isSchedule ? [this.#runButton(job)] : []),
       ...(queue ? [this.#pauseButton(job, queue.State === "paused")] : []),
     ]);
     this.#render("job-list", data?.jobs, () => (data?.jobs ?? []).map((each) => views.row(each, hooks)));
-    const what = `${state === "all" ? "" : `${state} `}jobs${job ? ` of ${job}` : ""}`;
-    setText(byId("no-jobs"), data?.jobs.length === 0 ? `No ${after ? "older " : ""}${what}.` : "");
+    const what = `${state === "all" ? "" : `${state} `}jobs${job ? ` of ${job}` : ""}${match ? ` match “${match}”` : ""}`;
+    const isSearching = match && (data ? data.isPartial : !this.#response.problem);
+    const progress = data ? `Searched ${format.count(data.searched)} jobs…` : "Searching…";
+    const hint = match && ["all", "succeeded"].includes(state) ? " A succeeded job expires, and keeps its arguments only with keep_result." : "";
+    setText(byId("no-jobs"), isSearching ? progress : data?.jobs.length === 0 ? `No ${after ? "older " : ""}${what}.${hint}` : "");
     this.#render("job-pages", [this.#route, data?.after], () => [
-      after && link({ state, job }, {}, "← Newest"), data?.after && link({ state, job, after: data.after }, { rel: "next" }, "Older →"),
+      after && link({ state, job, match }, {}, "← Newest"), data?.after && link({ state, job, match, after: data.after }, { rel: "next" }, "Older →"),
     ].filter(Boolean));
   }
 
@@ -175,8 +210,9 @@ export class Jobs {
     const { has_table: hasTable } = this.#summary;
     cell.dataset.title = title; // for narrow screens, which show no column headings
     if (title === "Action") {
-      const key = JSON.stringify([job, isPaused, this.#access.canAct]);
-      if (hasTable && cell.dataset.key !== key) cell.replaceChildren(this.#pauseButton(job, isPaused));
+      const isSchedule = this.#summary.schedules.includes(job);
+      const key = JSON.stringify([job, isPaused, isSchedule, this.#access.canAct]);
+      if (cell.dataset.key !== key) cell.replaceChildren(...[isSchedule && this.#runButton(job), hasTable && this.#pauseButton(job, isPaused)].filter(Boolean));
       cell.dataset.key = key;
       return true;
     }
@@ -194,6 +230,11 @@ export class Jobs {
     return el("button", { type: "button", "data-action": action, disabled: !this.#access.canAct, onclick }, views.capitalized(action));
   }
 
+  #runButton(job) {
+    const onclick = () => confirmJobAction("retry", { job, id: job, state: "schedule" }, this.#access.isAuthorized, (run) => run && this.#summary.has_table && go({ id: run.id }));
+    return el("button", { type: "button", "data-action": "run", disabled: !this.#access.canAct, onclick }, "Run now");
+  }
+
   /** Replaces the content of an element only if `data` has changed, to preserve focus and text selection. */
   #render(id, data, create) {
     const text = JSON.stringify([data, this.#access.canAct]);
@@ -204,13 +245,10 @@ export class Jobs {
   #act(action, target) {
     confirmJobAction(action, target, this.#access.isAuthorized, () => this.#resource.reload());
   }
+}
 
-  #actOnAll(action, state) {
-    // The counts can be older than the list.
-    const listed = new Set(this.#response.data.jobs.map((each) => each.job));
-    const queues = this.#selected(state).filter(({ job, count }) => count || listed.has(job));
-    this.#act(action, { job: this.#route.job, state, queues });
-  }
+function withActions(table) {
+  return { ...table, columns: [...table.columns, { title: "Action", kind: "action" }], rows: table.rows.map((row) => [...row, ""]) };
 }
 
 function go(route) {

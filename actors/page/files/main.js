@@ -38,7 +38,7 @@ byId("plots").append(...plots.map((plot) => plot.root));
 const link = new Connection({ state: showConnection, message: show });
 const table = new Table(byId("table"), { updateRequest: (request) => link.updateRequest(request), open: visit });
 const detail = new Detail(byId("detail"), { close: () => visit(null), confirmAction });
-const panels = new Panels(byId("tables"));
+const panels = new Panels(byId("tables"), (...cell) => jobs.fillScheduleCell(...cell));
 const jobs = new Jobs();
 let tab = "actors";
 let hasChosenTab = location.hash !== "";
@@ -59,7 +59,7 @@ function show(message, redacted) {
   }
   if ("actor" in message) detail.show(message, head.orders);
   if (message.jobs) jobs.show(message.jobs, message.part, head.orders, redacted);
-  else if (message.part) panels.show(message.part);
+  else if (message.part) panels.show(jobs.withRunButtons(message.part, head.orders, redacted));
 }
 
 function showHead({ system, node, uptime, left, crashes, dead, tabs, home }) {

@@ -214,7 +214,7 @@ PAGE: Final = function(
     _PAGE_VARIABLES,
 )
 
-_RETRY: Final = f"""UPDATE tenure_jobs SET state = CASE WHEN lock_key IS NULL THEN {READY} ELSE {INCOMING} END,
+RETRY_FAILED: Final = f"""UPDATE tenure_jobs SET state = CASE WHEN lock_key IS NULL THEN {READY} ELSE {INCOMING} END,
             rank = 0, failures = 0, crashes = 0, at = {PLACE}(app_, lock_key, NULL, 0, {CLOCK}, {TICK})"""
 
 # One step. The first has no `started` and `room`, and counts the queue. It returns both, and the number of jobs.
@@ -224,7 +224,7 @@ RETRY: Final = procedure(
     "n bigint := 0; job tid;",
     f"""
     IF id_ IS NOT NULL THEN
-        {_RETRY} WHERE {_FIND_FAILED};
+        {RETRY_FAILED} WHERE {_FIND_FAILED};
         n := FOUND::integer;
     ELSE
         IF started IS NULL THEN
@@ -235,7 +235,7 @@ RETRY: Final = procedure(
         FOR job IN SELECT ctid FROM {_FAILED_JOBS} AND {_BEFORE_START.format("at")}
             {_FAILED_ORDER} LIMIT least(room, most) FOR NO KEY UPDATE
         LOOP
-            {_RETRY} WHERE ctid = job;
+            {RETRY_FAILED} WHERE ctid = job;
             n := n + FOUND::integer;
         END LOOP;
         IF n = room AND n > 0 THEN

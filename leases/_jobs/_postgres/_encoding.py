@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 _ATTEMPT_FIELDS: Final = tuple(msgspec.structs.asdict(AttemptRecord()))  # type: ignore[arg-type]  # pyright: ignore[reportArgumentType]
 _NUMBER: Final = Struct("!q")
 _JOB: Final = Struct("!dddiihh?")  # at, enqueued_at, scheduled_at, failures, crashes, state, rank, holds
-_DETAILS: Final = Struct("!dd?d")  # the time, started_at, is_cancelled, expires_at
+_DETAILS: Final = Struct("!dd?dii")  # the time, started_at, is_cancelled, expires_at, runs, size
 
 
 def text(value: str) -> bytes:
@@ -166,14 +166,23 @@ class Reader:
             found.append(self.job())
         return found
 
+    def all_details(self) -> list[JobDetails]:
+        """Read `details` up to the end."""
+        found: list[JobDetails] = []
+        while self:
+            found.append(self.details())
+        return found
+
     def details(self) -> JobDetails:
-        now, started_at, is_cancelled, expires_at = self.fields(_DETAILS)
+        now, started_at, is_cancelled, expires_at, runs, size = self.fields(_DETAILS)
         last = json.loads(self.take(self.number()))
         return JobDetails(
             now=now,
             started_at=None if isnan(started_at) else started_at,
             is_cancelled=is_cancelled,
             expires_at=None if isnan(expires_at) else expires_at,
+            runs=runs,
+            size=size,
             worker=last["worker"] if _is_success(last) else "",
             holder=self.text(),
             result=self.take(self.number()),

@@ -13,7 +13,6 @@ from leases.postgres._binary import bigint, bigint_array, boolean, decode_rows, 
 from leases.postgres._repair import LOST_ROW_ADVICE
 
 from .. import _values
-from .._protocol import ignore_step
 from .._values import HeldJob, Inserted, QueueRecord
 from . import _admin_routines
 from ._cleanup import Cleaner
@@ -43,7 +42,7 @@ if TYPE_CHECKING:
 
     from .._control import JobDetails
     from .._ends import EndMessage
-    from .._protocol import OnStep, WorkerSession
+    from .._protocol import WorkerSession
     from .._values import Cleanup, NewJob, QueueDeclaration, State, StoredJob, WorkerDeclaration
 
 STEP: Final = 1000
@@ -277,7 +276,7 @@ class PostgresJobs:
         arguments = text(queue), bigint(state), bigint(limit), bigint(rank), double(at), text(job_id)
         return (await self.read("page", _admin_routines.PAGE, *arguments)).jobs()
 
-    async def retry(self, queue: str, id: str | None = None, on_step: OnStep = ignore_step) -> int:
+    async def retry(self, queue: str, id: str | None = None) -> int:
         if id is not None:
             return int(await self.control.retry(queue, id))
         total = 0
@@ -289,11 +288,10 @@ class PostgresJobs:
             total, progress = total + count, (double(started), bigint(room))
             if count:
                 await self.announce([self.hints.word(queue), self.hints.survey])
-                on_step(count)
             if not (count and room):
                 return int(total)
 
-    async def discard(self, queue: str, *, failed: bool, id: str | None = None, on_step: OnStep = ignore_step) -> int:
+    async def discard(self, queue: str, *, failed: bool, id: str | None = None) -> int:
         total, job_id, started = 0, None if id is None else text(id), None
         while True:
             arguments = text(queue), boolean(failed), job_id, None if started is None else double(started), bigint(STEP)
@@ -304,7 +302,6 @@ class PostgresJobs:
                 await self.announce_rescan()
             if not count or id is not None:
                 return int(total)
-            on_step(count)
 
     async def delete(self, queue: str) -> bool:
         await self._discard_all(queue)  # first, so that an interrupted call leaves no jobs without a queue

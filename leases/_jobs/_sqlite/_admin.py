@@ -164,7 +164,7 @@ def page(tx: JobTransaction, queue: str, state: State, limit: int, after: Stored
 
 def retry_one(tx: JobTransaction, queue: str, id: str) -> int:
     """Retry the job that `get` finds, if it is failed."""
-    return _retry(tx, queue, [_find(tx, queue, id)])
+    return retry_rows(tx, queue, [_find(tx, queue, id)])
 
 
 def retry_step(tx: JobTransaction, queue: str, since: float | None) -> tuple[int, float]:
@@ -175,10 +175,11 @@ def retry_step(tx: JobTransaction, queue: str, since: float | None) -> tuple[int
     # A time in the future is from another clock, and so also from before the first step.
     query = f"SELECT rowid {FAILED_JOBS} AND at NOT BETWEEN ? AND ? ORDER BY at, id LIMIT ?"
     rows = tx.connection.execute(query, (id, since, tx.next_at + 1, max(min(room, STEP), 0))).fetchall()
-    return _retry(tx, queue, [rowid for (rowid,) in rows]), since
+    return retry_rows(tx, queue, [rowid for (rowid,) in rows]), since
 
 
-def _retry(tx: JobTransaction, queue: str, rowids: Sequence[int | None]) -> int:
+def retry_rows(tx: JobTransaction, queue: str, rowids: Sequence[int | None]) -> int:
+    """Retry those of the rows that are failed, in order."""
     statement = f"""
         UPDATE tenure_jobs SET at = ?, rank = 0, failures = 0, crashes = 0,
             state = CASE WHEN lock_key IS NULL THEN {READY} ELSE {INCOMING} END

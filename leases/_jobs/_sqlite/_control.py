@@ -13,6 +13,7 @@ from leases._jobs._control import (
     RECENT,
     RETRYING,
     SELECTIONS,
+    WHOLE,
     JobDetails,
     QueueOverview,
     add_totals,
@@ -20,17 +21,17 @@ from leases._jobs._control import (
 from leases._jobs._values import MAX_PAGE_BYTES
 from lifecycle._util._struct import replace
 
-from ._admin import FAILED_JOBS, FINISHED_JOBS, first_due, ranks, retry_one
+from ._admin import FAILED_JOBS, FINISHED_JOBS, first_due, ranks, retry_one, retry_rows
 from ._insert import ensure_queue, release
-from ._locks import end_as_cancelled, holder_of
+from ._locks import NEWLY_DUE_STATE, admit, end_as_cancelled, holder_of
 from ._rows import JOB_COLUMNS, stored_job
 from ._schema import BLOCKED, CANCELLED, FAILED, HELD, IS_ACTIVE, READY, RUNNING, SCHEDULED, SUCCEEDED, SUSPECT
 from ._workers import by_queue
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Iterable, Iterator, Sequence
 
-    from leases._jobs._control import JobState, Position, Release
+    from leases._jobs._control import Action, JobState, Position, Release
 
     from ._transaction import JobTransaction, Runner
 
@@ -39,6 +40,11 @@ _NOT_DUE: Final = f"FROM tenure_jobs WHERE state = {SCHEDULED} AND queue = ? AND
 _KEPT_JOBS: Final = """
     FROM tenure_jobs WHERE queue = ? AND state = ? AND result_expires_at IS NOT NULL AND +result_expires_at > ?"""
 _NEWEST_FIRST: Final = "ORDER BY at DESC, id DESC LIMIT ?"
+_DETAILS: Final = f"""
+    SELECT (SELECT name FROM tenure_job_queues WHERE id = queue), worker, started_at, is_cancelled, result_expires_at,
+        runs, length(arguments), CASE WHEN ?2 OR state != {SUCCEEDED} THEN result END,
+        {JOB_COLUMNS.replace("arguments", "CASE WHEN length(arguments) <= ?4 THEN arguments ELSE x'' END")}
+    FROM tenure_jobs WHERE rowid = ?1 AND (result_expires_at IS NULL OR result_expires_at > ?3)"""
 
 
 @final
@@ -48,11 +54,19 @@ class SqliteControl:
     def __init__(self, runner: Runner) -> None:
         self._runner = runner
 
-    async def find(self, id: str, *, with_arguments: bool = True) -> JobDetails | None:
-        return await self._runner.read("get", _find, id, with_arguments)
+    async def find(self, id: str, *, prefix: int = WHOLE) -> JobDetails | None:
+        return await self._runner.read("get", _find, id, prefix)
 
-    async def newest(self, queue: str | None, state: JobState | None, limit: int, after: Position) -> list[JobDetails]:
-        return await self._runner.read("list", _newest, queue, state, limit, after)
+    async def newest(
+        self, queue: str | None, state: JobState | None, limit: int, after: Position, prefix: int = WHOLE
+    ) -> list[JobDetails]:
+        return await self._runner.read("list", _newest, queue, state, limit, after, prefix)
+
+    async def oldest_failed(self, queue: str, limit: int, after: Position, prefix: int = WHOLE) -> list[JobDetails]:
+        return await self._runner.read("list", _oldest_failed, queue, limit, after, prefix)
+
+    async def change(self, action: Action, queue: str, jobs: Sequence[JobDetails]) -> int:
+        return await self._runner.write(action, _change, action, queue, [*jobs])
 
     async def cancel(self, queue: str, ids: Sequence[str]) -> int:
         return await self._runner.write("cancel", _cancel, queue, [*dict.fromkeys(ids)])
@@ -73,23 +87,21 @@ class SqliteControl:
         return await self._runner.read("queues", _overview, queue, with_counts, self._runner.beat_interval)
 
 
-def _find(tx: JobTransaction, id: str, with_arguments: bool) -> JobDetails | None:
+def _find(tx: JobTransaction, id: str, prefix: int) -> JobDetails | None:
     query = f"SELECT rowid FROM tenure_jobs WHERE app = ? AND id = ? AND state != {HELD}"
     row = tx.connection.execute(query, (tx.app, id)).fetchone()
-    return None if row is None else _details(tx, row[0], with_arguments=with_arguments, with_result=True)
+    return None if row is None else _details(tx, row[0], prefix, with_result=True)
 
 
-def _details(tx: JobTransaction, rowid: int, *, with_arguments: bool, with_result: bool) -> JobDetails | None:
+def _details(tx: JobTransaction, rowid: int, prefix: int, *, with_result: bool) -> JobDetails | None:
     """Return None if the job has expired, or has outlived its queue."""
-    query = f"""
-        SELECT (SELECT name FROM tenure_job_queues WHERE id = queue), worker, started_at, is_cancelled,
-            result_expires_at, CASE WHEN ?2 OR state != {SUCCEEDED} THEN result END,
-            {JOB_COLUMNS if with_arguments else JOB_COLUMNS.replace("arguments", "x''")}
-        FROM tenure_jobs WHERE rowid = ?1 AND (result_expires_at IS NULL OR result_expires_at > ?3)"""
-    row = tx.connection.execute(query, (rowid, with_result, tx.now)).fetchone()
+    row = tx.connection.execute(_DETAILS, (rowid, with_result, tx.now, prefix)).fetchone()
     if row is None or row[0] is None:
         return None
-    queue, worker, started_at, is_cancelled, expires_at, result, *columns = row
+    queue, worker, started_at, is_cancelled, expires_at, runs, size, result, *columns = row
+    if size > prefix > 0:  # `substr` would read the whole value.
+        with tx.connection.blobopen("tenure_jobs", "arguments", rowid, readonly=True) as arguments:
+            columns[-1] = arguments.read(prefix)
     job = stored_job(queue, columns)
     return JobDetails(
         job=job,
@@ -100,15 +112,28 @@ def _details(tx: JobTransaction, rowid: int, *, with_arguments: bool, with_resul
         result=result or b"",
         holder=holder_of(tx, job.lock_key) if job.lock_key and job.state < HELD and not job.holds else "",
         expires_at=expires_at,
+        runs=runs,
+        size=size,
     )
 
 
 def _newest(
-    tx: JobTransaction, queue: str | None, state: JobState | None, limit: int, after: Position
+    tx: JobTransaction, queue: str | None, state: JobState | None, limit: int, after: Position, prefix: int
 ) -> list[JobDetails]:
+    found = heapq.nlargest(limit, _candidates(tx, queue, state, limit, after))
+    return _page(tx, (rowid for *_, rowid in found), prefix)
+
+
+def _oldest_failed(tx: JobTransaction, queue: str, limit: int, after: Position, prefix: int) -> list[JobDetails]:
+    query = f"SELECT rowid {FAILED_JOBS} AND (at, id) > (?, ?) ORDER BY at, id LIMIT ?"
+    rows = tx.connection.execute(query, (tx.queue_id(queue), after.at, after.id, limit)).fetchall()
+    return _page(tx, (rowid for (rowid,) in rows), prefix)
+
+
+def _page(tx: JobTransaction, rowids: Iterable[int], prefix: int) -> list[JobDetails]:
     page, size = list[JobDetails](), 0
-    for *_, rowid in heapq.nlargest(limit, _candidates(tx, queue, state, limit, after)):
-        if size < MAX_PAGE_BYTES and (found := _details(tx, rowid, with_arguments=True, with_result=False)):
+    for rowid in rowids:
+        if size < MAX_PAGE_BYTES and (found := _details(tx, rowid, prefix, with_result=False)):
             page.append(found)
             size += len(found.job.arguments)
     return page
@@ -153,6 +178,26 @@ def _cancel(tx: JobTransaction, queue: str, ids: Sequence[str]) -> int:
         tx.hint()
     end_as_cancelled(tx, [rowid for rowid, state in rows if state != RUNNING])
     return len(rows)
+
+
+def _change(tx: JobTransaction, action: Action, queue: str, jobs: Sequence[JobDetails]) -> int:
+    execute, queue_id = tx.connection.execute, tx.queue_id(queue)
+    query = f"""
+        SELECT rowid, id, state, at FROM tenure_jobs WHERE app = ?1 AND id = ?2 AND +queue = ?3 AND runs = ?4
+            AND (state = {RUNNING}) = (?5 = {RUNNING}) AND (+state < {HELD} AND ?5 < {HELD} OR +state = ?5)"""
+    seen = [(tx.app, each.job.id, queue_id, each.runs, each.job.state.value) for each in jobs]
+    rows = [row for parameters in seen for row in execute(query, parameters).fetchall()]
+    if action == "cancel":
+        return _cancel(tx, queue, [id for _, id, _, _ in rows])
+    failed = [rowid for rowid, _, state, _ in rows if state == FAILED]
+    if action == "discard":
+        tx.connection.executemany("DELETE FROM tenure_jobs WHERE rowid = ?", [(rowid,) for rowid in failed])
+        return len(failed)
+    if delayed := [(tx.take_at(), rowid) for rowid, _, state, at in rows if state == SCHEDULED and at > tx.now]:
+        tx.connection.executemany(f"UPDATE tenure_jobs SET at = ?, state = {NEWLY_DUE_STATE} WHERE rowid = ?", delayed)
+        admit(tx)
+        tx.hint()
+    return len(delayed) + retry_rows(tx, queue, failed)
 
 
 def _has_room(tx: JobTransaction, queue: str) -> bool:

@@ -8,13 +8,12 @@ from typing import TYPE_CHECKING, Final, final
 
 import trio
 
-from leases._jobs._protocol import ignore_step
 from leases._jobs._values import Inserted, Survey
 
 from . import _admin, _claims, _insert, _transfers, _workers
 from ._admit import admit
 from ._control import SqliteControl
-from ._transaction import STEP
+from ._transaction import STEP, TICK
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable, Collection, Mapping, Sequence
@@ -22,7 +21,7 @@ if TYPE_CHECKING:
     from leases._jobs._control import JobDetails
     from leases._jobs._ends import EndMessage
     from leases._jobs._memory import MemoryTables
-    from leases._jobs._protocol import OnStep, WorkerSession
+    from leases._jobs._protocol import WorkerSession
     from leases._jobs._values import (
         Beat,
         ClaimedJob,
@@ -120,24 +119,22 @@ class SqliteJobStore:
     async def page(self, queue: str, state: State, limit: int, after: StoredJob | None = None) -> list[StoredJob]:
         return await self._executor.read("page", _admin.page, queue, state, limit, after)
 
-    async def retry(self, queue: str, id: str | None = None, on_step: OnStep = ignore_step) -> int:
+    async def retry(self, queue: str, id: str | None = None) -> int:
         if id is not None:
             return int(await self.control.retry(queue, id))
         total, count, since = 0, STEP, None
         while count == STEP:
             count, since = await self._executor.write("retry", _admin.retry_step, queue, since)
             total += count
-            on_step(count)
         return total
 
-    async def discard(self, queue: str, *, failed: bool, id: str | None = None, on_step: OnStep = ignore_step) -> int:
+    async def discard(self, queue: str, *, failed: bool, id: str | None = None) -> int:
         if id is not None:
             return await self._executor.write("discard", _admin.discard_one, queue, id)
         total, count = 0, STEP
         while count == STEP:
             count = await self._executor.write("discard", _admin.discard_step, queue, failed)
             total += count
-            on_step(count)
         return total
 
     async def delete(self, queue: str) -> bool:
@@ -147,7 +144,8 @@ class SqliteJobStore:
         return existed
 
     async def now(self) -> float:
-        return await self._executor.read("now", lambda tx: tx.now)
+        # A simulated clock can stand still while jobs get consecutive times.
+        return await self._executor.read("now", lambda tx: max(tx.now, tx.next_at - TICK))
 
     async def restore(self, jobs: Sequence[StoredJob], capacity: int) -> int:
         size = sum(len(job.arguments) for job in jobs)

@@ -311,7 +311,7 @@ async def test_actions_on_all_jobs_can_be_sent_in_parts(autojump_clock, monkeypa
         await shop.app.enqueue_many(shop.charge.prepare("a") for _ in range(1001))
         await trio.sleep(60)
         await shop.charge.pause()
-        assert await parts("retry", "failed") == [1000, 1]
+        assert await parts("retry", "failed") == [500, 500, 1]
         assert await parts("cancel", "waiting") == [500, 500, 1]
 
 

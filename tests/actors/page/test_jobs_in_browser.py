@@ -74,7 +74,7 @@ async def test_failed_jobs_are_listed_retried_and_discarded(chromium, tmp_path):
             await lists(tab, 4)
             for text in (ids[3], "charge(card='last')", r"ValueError: declined last \ud83d"):
                 await shows(tab, "#job-list li", text)
-            for text in (HOSTILE[0], r"\x00x"):
+            for text in (HOSTILE[0], "charge(card=<1,048,582 bytes>)"):
                 await shows(tab, "#job-list", text)
             assert await tab.run("document.querySelectorAll('main img, main script').length") == 0
             await fits_a_phone(tab)
@@ -84,7 +84,7 @@ async def test_failed_jobs_are_listed_retried_and_discarded(chromium, tmp_path):
             await confirm(tab, TOKEN)
             await lists(tab, 3)
             await press(tab, "#discard-all")
-            await shows(tab, "#order", "Discard all failed jobs of charge")
+            await shows(tab, "#order", "Discard 3 failed jobs of charge?")
             await press(tab, "#order .quiet")
             await press(tab, "[data-action=discard]")
             await shows(tab, "#order", ids[2])
@@ -118,7 +118,7 @@ async def test_a_job_has_a_page_that_a_search_or_a_link_opens(chromium):  # noqa
             await shows(tab, "#job-page", hostile)
             await tab.run("document.activeElement.blur()")
             await search(tab, "Chrage")
-            await shows(tab, "#job-problem", "Did you mean the job charge?")
+            await shows(tab, "#no-jobs", "No jobs match “Chrage”.")
             await press(tab, "[data-tab=actors]")
             await shows(tab, "#table", "charge")
             tab.problems[:] = [each for each in tab.problems if "404" not in each]
@@ -144,7 +144,7 @@ async def test_workers_pages_cancel_and_pause(chromium, tmp_path):  # noqa: F811
             await press(tab, "#job-pages [rel=next]")
             await lists(tab, 10)
             await press(tab, "#cancel-all")
-            await shows(tab, "#order", "Cancel all waiting jobs (60)?")
+            await shows(tab, "#order", "Cancel 60 waiting jobs?")
             await confirm(tab)
             await shows(tab, "#job-states [data-state=cancelled]", "61")
 

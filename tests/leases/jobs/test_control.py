@@ -73,7 +73,7 @@ async def test_details_have_the_worker_the_result_and_the_arguments(table):
         assert abs(found.now - found.started_at) < 60
     assert ((await find("succeeded")).job.arguments, (await find("succeeded")).result) == (b"", b"")
     assert ((await find("kept")).job.arguments, (await find("kept")).result) == (b"kept", b"\x07")
-    assert (await find("kept", with_arguments=False)).job.arguments == b""
+    assert (await find("kept", prefix=0)).job.arguments == b""
     assert (await find("declined")).result == b"lacks x"
     assert (await find("failed")).job.attempts[0].traceback == "a\nb"
 

@@ -143,5 +143,5 @@ async def test_finished_jobs_are_copied_with_their_results_until_they_expire(tab
         await other.delete("q")
         await other.declare([QueueDeclaration("q", 1, None, is_served=False)])
         await other.restore_finished([*jobs, expired])
-        assert [replace(await other.control.find(each.job.id), now=each.now) for each in jobs] == jobs
+        assert [replace(await other.control.find(each.job.id), now=each.now, runs=each.runs) for each in jobs] == jobs
         assert (await other.control.find("expired"), (await other.queues())[0].unfinished) == (None, 0)
