@@ -110,6 +110,8 @@ def _operated(store: str) -> Iterator[Figure]:
         yield ExtraRatio(f"{store}_operate_{key}_cost", f"{text}, among a million / 100,000", *pair, 2, key=f"{key}_us")
     text = "percent of a core for a dashboard and scrapes"
     yield ExtraValue(f"{store}_operate_percent", text, pair[0], "", 5, key="percent")
+    text = "CPU seconds to search 100,000 failed jobs"
+    yield ExtraValue(f"{store}_search_seconds", text, f"{store}.search", "", 10, key="seconds")
 
 
 _TENFOLD: Final = "CPU time per job with 100,000 waiting / with 10,000"

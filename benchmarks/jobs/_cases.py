@@ -78,6 +78,7 @@ WORKLOADS: Final = {
     "start_3": Workload(partial(_scale.start, 3), 3, "start"),
     "start_300": Workload(partial(_scale.start, 300), 3, "start"),
     "idle_300": Workload(partial(_scale.idle, 300), 20, has_own_server=True),
+    "search": Workload(_operators.search, 100_000, "operate"),
     "operate_tenth": Workload(partial(_operators.operate, False), 100_000, "operate"),
     "operate": Workload(partial(_operators.operate, True), 1_000_000, "operate"),
     "million": Workload(_scale.growth, 1_000_000, has_own_server=True),

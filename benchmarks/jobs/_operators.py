@@ -1,4 +1,4 @@
-"""What look-ups, pages, actions, an open dashboard and scrapes cost in a large store."""
+"""What look-ups, pages, searches, actions, an open dashboard and scrapes cost in a large store."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from typing import Any, Final
+from urllib.parse import urlencode
 from urllib.request import ProxyHandler, Request, build_opener
 
 import trio
@@ -76,7 +77,23 @@ def operate(is_watched: bool, library: Library, jobs: int) -> Sample:
     return Sample(1, watch.wall, None, costs)
 
 
-def _fill(store: Store, jobs: int) -> dict[str, str]:
+def search(library: Library, jobs: int) -> Sample:
+    """Measure a search that matches none of that many failed jobs, in CPU seconds of the dashboard and the database."""
+    with library.open_store() as store:
+        _fill(store, jobs, {"failed": 1.0})
+        with _dashboard(library, store) as (port, pid):
+            watch, searched, after = Stopwatch(), 0, ""
+            watch.others, watch.server = [pid], store.server
+            with watch:
+                while after is not None:
+                    part = json.loads(_call(port, f"jobs/list.json?{urlencode({'match': '4711', 'after': after})}"))
+                    searched, after = searched + part["searched"], part["after"]
+    if searched < jobs:
+        raise CaseFailed(f"the search read {searched:,} of {jobs:,} jobs")
+    return Sample(jobs, watch.wall, None, {"seconds": watch.cpu})
+
+
+def _fill(store: Store, jobs: int, shares: dict[str, float] = SHARES) -> dict[str, str]:
     """Run one real job into each state, copy its row, and return the ids by state."""
 
     async def run() -> dict[str, str]:
@@ -98,7 +115,9 @@ def _fill(store: Store, jobs: int) -> dict[str, str]:
     finally:
         logging.disable(logging.NOTSET)
     extra = "" if store.is_postgres else "worker, "
-    copies = [_COPY.format(id=id, count=round(jobs * SHARES[state]) + 1, extra=extra) for state, id in ids.items()]
+    copies = [
+        _COPY.format(id=ids[state], count=round(jobs * share) + 1, extra=extra) for state, share in shares.items()
+    ]
     if store.is_postgres:
         for statement in *copies, "VACUUM ANALYZE tenure_jobs":
             sql(store.url, statement)

@@ -177,7 +177,7 @@ async def test_failed_jobs_are_retried_and_discarded(autojump_clock, caplog):
         await fail(shop, *"ef")
         assert await post("discard", None) == 2
         assert (sorted(shop.charged), await listed(client)) == (["a", "c", "d"], [])
-    assert f"discard of failed job {b} of charge requested" in caplog.text
+    assert f"discard of job {b} of charge requested" in caplog.text
 
 
 @pytest.mark.parametrize("action", ["retry", "discard"])
@@ -209,7 +209,7 @@ async def test_job_actions_need_authorization_and_the_same_origin(autojump_clock
 
 async def test_the_list_and_its_text_are_bounded_and_printable(autojump_clock):
     async with mounted() as (shop, client):
-        await fail(shop, "\0\x1b[2J\u202e" + "x" * 2**20)
+        await fail(shop, "\0\x1b[2J\u202e" + "x" * 5000)
         for _ in range(55):
             await shop.charge.enqueue("a")
         await trio.sleep(1)

@@ -44,6 +44,7 @@ def jobs(capsys, caplog):
         capsys.readouterr()
         found = await trio.to_thread.run_sync(main, ["jobs", target, *arguments])
         out, err = capsys.readouterr()
+        err = re.sub(r"(?m)^(Searched|\w+ [\d,]+ of) [\d,]+( \w+)?\.\.\.\n", "", err)  # progress
         assert (found, err.count("\n")) == (status, 1 if status else 0), err
         return json.loads(out) if "--json" in arguments else out + err
 
@@ -187,8 +188,9 @@ async def test_application_text_breaks_neither_the_listing_nor_the_json(jobs, ur
     lines = (await jobs("--failed")).split("\n")
     assert len(lines) == 12
     assert all(line.isprintable() and len(line) < 2100 for line in lines)
-    assert f"order={{'id': '{order.id}', 'day': '2020-01-02'" in lines[5]
+    assert lines[5] == "  arguments:  text=<1,000,014 bytes>, ..."
     (found,) = (await jobs("--failed", "--json"))["failed"]
+    assert f"order={{'id': '{order.id}', 'day': '2020-01-02'" in await jobs("--show", found["id"])
     for output in await jobs("--list", "failed"), await jobs("--show", found["id"]):
         assert all(line.isprintable() and len(line) < 2100 for line in output.split("\n"))
     assert (await jobs("--show", found["id"], "--json"))["arguments"] == found["arguments"]

@@ -181,7 +181,14 @@ async def test_a_failed_job_is_located_among_queues_by_either_id(store, client):
     await fail(store, "c", app="blog")
     await restore(table, [replace(await table.get("other", "b"), id="d", queue="third", message_id="0/f/1")], 9)
     monitor = JobMonitor(ChannelJobs(client), {})
-    for id, names in {"a": ["work"], "b": ["other"], "0/f/1": ["third"], "waiting": ["work"], "c": [], "\0": []}.items():
+    for id, names in {
+        "a": ["work"],
+        "b": ["other"],
+        "0/f/1": ["third"],
+        "waiting": ["work"],
+        "c": [],
+        "\0": [],
+    }.items():
         assert [job.name for job in await monitor.browser().candidates(id)] == names
     assert await table.apps() == ["blog", "shop"]
 

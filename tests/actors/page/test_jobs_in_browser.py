@@ -7,6 +7,7 @@ import pytest
 from actors.app._monitor import ChannelJobs
 from actors.page import PageSettings
 from benchmarks.page._browser import Tab, open_tab
+from tests._polling import until
 from transport import HttpSettings
 
 from ..aio._server import serving
@@ -196,3 +197,43 @@ async def test_a_mounted_tab_follows_the_login(chromium, tmp_path):  # noqa: F81
             await confirm(tab)
             await shows(tab, "#no-jobs", "No failed jobs.")
             assert tab.problems == []
+
+
+async def test_a_search_selects_the_jobs_to_retry(chromium, tmp_path, monkeypatch):  # noqa: F811
+    monkeypatch.setattr("actors.page._jobs_api.PART_TIME", 0)
+    monkeypatch.setattr("actors.app._monitor._selection.STEP", 2)
+    shop, document = Shop(), "5f" * 12
+    async with standalone(shop, PageSettings(admin_token_file=write_token(tmp_path))) as page:
+        await fail(shop, page, "visa 1", "amex", document, "visa 2", "amex", "visa 3")
+        shop.is_fixed = True
+        async with open_dashboard(chromium, page, "#jobs") as tab:
+            await shows(tab, "#queues", "charge")
+            await search(tab, document)  # It looks like the id of a job.
+            await shows(tab, "#job-list", document)
+            await tab.run("document.activeElement.blur()")
+            await search(tab, "declined visa")
+            await lists(tab, 3)
+            await press(tab, "#retry-all")
+            await shows(tab, "#order", "Retry 3 failed jobs matching “declined visa”?")
+            await confirm(tab, TOKEN)
+            await until(lambda: len(shop.charged) == 3)
+            tab.problems[:] = [each for each in tab.problems if "404" not in each]
+    assert shop.charged == ["visa 1", "visa 2", "visa 3"]
+
+
+async def test_a_scheduled_job_and_a_schedule_run_now(chromium, tmp_path):  # noqa: F811
+    async def report() -> None: ...
+
+    shop = Shop()
+    shop.is_fixed = True
+    shop.app.cron("0 3 29 2 *")(report)
+    async with standalone(shop, PageSettings(admin_token_file=write_token(tmp_path))) as page:
+        id = await shop.charge.options(delay=3600).enqueue("later")
+        async with open_dashboard(chromium, page, f"#jobs?id={id}") as tab:
+            await press(tab, "#job-page [data-action=retry]")
+            await confirm(tab, TOKEN)
+            await shows(tab, "#job-page", "paid later")
+            await press(tab, "[data-tab=schedules]")
+            await press(tab, "#tables [data-action=run]")
+            await confirm(tab)
+            await shows(tab, "#job-page header", "report succeeded")

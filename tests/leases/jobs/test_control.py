@@ -7,7 +7,7 @@ import random
 import pytest
 import trio
 
-from leases._jobs._control import JOB_STATES, START
+from leases._jobs._control import JOB_STATES, OLDEST, START
 from leases._jobs._values import KEEP_CANCELLED, Failure, QueueDeclaration, Settlement, State
 
 from ._table import HOUR, ids, new
@@ -209,3 +209,75 @@ async def test_concurrent_cancellations_lose_no_key_and_start_no_cancelled_job(t
     ended = {state: set(await listed(table, state)) for state in ("cancelled", "succeeded")}
     assert (started_late, ended["cancelled"] | ended["succeeded"]) == ([], set(names))
     assert set() < ended["cancelled"] <= cancelled
+
+
+@pytest.mark.parametrize(
+    ("action", "changed"),
+    [
+        ("retry", {"failed": "waiting", "scheduled": "waiting", "retrying": "waiting", "declined": "waiting"}),
+        ("discard", {"failed": None}),
+        (
+            "cancel",
+            dict.fromkeys(["waiting", "scheduled", "retrying", "declined"], "cancelled") | {"running": "running"},
+        ),
+    ],
+)
+async def test_an_action_changes_only_the_states_that_it_applies_to(table, action, changed):
+    await one_in_each_state(table)
+    control = table.jobs.control
+    rows = await control.newest("q", None, 100, START)
+    assert await control.change(action, "other", rows) == 0
+    assert await control.change(action, "q", rows) == len(changed)
+    assert {row.job.id: await state_of(table, row.job.id) for row in rows} == {
+        r.job.id: r.state for r in rows
+    } | changed
+
+
+async def test_an_action_skips_a_job_that_has_changed_since_it_was_read(table):
+    control, worker = table.jobs.control, await table.worker()
+    await table.add("é\\a")
+    waiting = [await control.find("é\\a")]
+    claims = await worker.claim()
+    running = [await control.find("é\\a")]
+    assert await control.change("cancel", "q", waiting) == 0
+    await worker.settle(claims, "waiting", delay=HOUR, failure=FAILURE)
+    retrying = [await control.find("é\\a")]
+    assert [await control.change("cancel", "q", rows) for rows in (waiting, running)] == [0, 0]
+    assert [await control.change("retry", "q", retrying) for _ in range(2)] == [1, 0]
+    await worker.settle(await worker.claim(), "failed", failure=FAILURE)
+    failed = await control.oldest_failed("q", 10, OLDEST)
+    assert (failed[0].job.failures, await control.change("retry", "q", retrying)) == (2, 0)
+    assert await control.change("retry", "q", failed) == 1
+    assert await control.change("cancel", "q", failed) == 0
+    await worker.settle(await worker.claim(), "failed", failure=FAILURE)
+    assert [await control.change(action, "q", failed) for action in ("retry", "discard")] == [0, 0]
+    assert await state_of(table, "é\\a") == "failed"
+
+
+async def test_a_job_that_is_run_early_respects_its_lock_key(table):
+    control, worker = table.jobs.control, await table.worker()
+
+    async def claim():
+        await worker.session.survey()
+        return await worker.claim()
+
+    await table.add("holder", lock_key="k")
+    await worker.settle(await claim(), "waiting", delay=HOUR, failure=FAILURE)
+    await table.add("early", lock_key="k", delay=HOUR)
+    await table.add("next", lock_key="k")
+    assert await control.change("retry", "q", [await control.find("early")]) == 1
+    assert await claim() == []
+    assert await control.change("retry", "q", [await control.find("holder")]) == 1
+    for expected in "holder", "next", "early":
+        claims = await claim()
+        assert ids(claims) == [expected]
+        await worker.settle(claims, "succeeded")
+
+
+async def test_reads_return_only_a_prefix_of_large_arguments(table):
+    control, worker, data = table.jobs.control, await table.worker(), random.Random(1).randbytes(100_000)
+    await table.jobs.insert([new("large")._replace(arguments=data), new("small")._replace(arguments=b"small")])
+    await worker.settle(await worker.claim(), "failed", failure=FAILURE)
+    found = [await control.find(id, prefix=10) for id in ("large", "small")]
+    for rows in found, await control.newest("q", None, 9, START, 10), await control.oldest_failed("q", 9, OLDEST, 10):
+        assert {(each.job.arguments, each.size) for each in rows} == {(data[:10], 100_000), (b"small", 5)}
