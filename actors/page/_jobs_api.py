@@ -241,9 +241,9 @@ def _required(query: dict[str, str], name: str) -> str:
 def _state(query: dict[str, str]) -> JobState | None:
     from leases._jobs._control import JOB_STATES
 
-    if (state := query.get("state")) is not None and state not in JOB_STATES:
-        raise _Refused(400, f"state must be one of {', '.join(JOB_STATES)}")
-    return state
+    if (state := query.get("state")) is None or state in JOB_STATES:
+        return state
+    raise _Refused(400, f"state must be one of {', '.join(JOB_STATES)}")
 
 
 def _decode(body: bytes, kind: type[T], expected: str) -> T:

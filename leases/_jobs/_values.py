@@ -6,8 +6,11 @@ Times are seconds since the epoch by the store's clock, and durations are second
 
 from __future__ import annotations
 
+import json
 from enum import IntEnum
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple
+
+import msgspec
 
 from lifecycle._util._struct import Struct
 
@@ -171,6 +174,18 @@ class AttemptRecord(Failure, frozen=True, kw_only=True):
     def problem(self) -> str:
         """Why it has failed, or an empty string."""
         return self.error or (CRASH_TEXT if self.crashed else "")
+
+
+_decode_attempts: Final = msgspec.json.Decoder(tuple[AttemptRecord, ...]).decode
+
+
+def decode_attempts(stored: str | bytes) -> tuple[AttemptRecord, ...]:
+    """Read a JSON array of records. A later release may add fields."""
+    try:
+        return _decode_attempts(stored)
+    except msgspec.MsgspecError:  # Only `json` accepts the lone surrogates that an error's text can contain.
+        names = msgspec.structs.asdict(AttemptRecord()).keys()  # type: ignore[arg-type]  # pyright: ignore[reportArgumentType]
+        return tuple(AttemptRecord(**{name: each[name] for name in names & each.keys()}) for each in json.loads(stored))
 
 
 class Settlement(Struct, frozen=True, gc=False):

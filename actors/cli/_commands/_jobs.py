@@ -47,7 +47,7 @@ def parser() -> Parser:
 def run(arguments: list[str]) -> int:
     """Run `tenure jobs` and return its exit status."""
     options = parser().parse(arguments)
-    paused = options.pause or options.resume or []
+    paused: list[object] = options.pause or options.resume or []
     if options.match and (paused or options.show is not None):
         parser().error("--match applies only to --list, --failed, --retry, --discard and --cancel")
     is_change = bool(paused or options.retry or options.discard or options.cancel)

@@ -12,7 +12,7 @@ import msgspec
 from leases.postgres._binary import bigint_array, bytea_array, double_array, encoded_text_array, text_array
 
 from .._control import JobDetails
-from .._values import MAX_ATTEMPT_RECORDS, AttemptRecord, State, StoredJob, WorkerRecord
+from .._values import MAX_ATTEMPT_RECORDS, AttemptRecord, State, StoredJob, WorkerRecord, decode_attempts
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
@@ -22,7 +22,6 @@ if TYPE_CHECKING:
 
     from .._values import Failure
 
-_ATTEMPT_FIELDS: Final = tuple(msgspec.structs.asdict(AttemptRecord()))  # type: ignore[arg-type]  # pyright: ignore[reportArgumentType]
 _NUMBER: Final = Struct("!q")
 _JOB: Final = Struct("!dddiihh?")  # at, enqueued_at, scheduled_at, failures, crashes, state, rank, holds
 _DETAILS: Final = Struct("!dd?dii")  # the time, started_at, is_cancelled, expires_at, runs, size
@@ -44,7 +43,7 @@ def optional_texts(values: Iterable[str]) -> bytes:
 
 def unescape(stored: bytes) -> str:
     """Reverse `text`."""
-    return stored.decode("unicode_escape")
+    return stored.decode("unicode_escape" if b"\\" in stored else "latin-1")
 
 
 def failure_json(failure: Failure) -> str:
@@ -105,9 +104,11 @@ def _is_success(record: dict[str, Any]) -> bool:
     return record.keys() == {"worker"}
 
 
-def _attempt(record: dict[str, Any]) -> AttemptRecord:
-    """A later release may add fields."""
-    return AttemptRecord(**{name: record[name] for name in _ATTEMPT_FIELDS if name in record})
+def _failures(stored: bytes, state: int) -> tuple[AttemptRecord, ...]:
+    """Read the column `attempts`, without the record of a success."""
+    records = decode_attempts(stored)
+    has_success = state == State.SUCCEEDED and records and records[-1] == AttemptRecord(worker=records[-1].worker)
+    return records[:-1] if has_success else records
 
 
 @final
@@ -142,7 +143,9 @@ class Reader:
         return self._data[self._at - size : self._at]
 
     def text(self) -> str:
-        return unescape(self.take(self.number()))
+        start = self._at + _NUMBER.size  # A search reads millions of these.
+        self._at = start + _NUMBER.unpack_from(self._data, self._at)[0]
+        return unescape(self._data[start : self._at])
 
     def texts(self) -> list[str]:
         """Read strings up to the end."""
@@ -175,7 +178,7 @@ class Reader:
 
     def details(self) -> JobDetails:
         now, started_at, is_cancelled, expires_at, runs, size = self.fields(_DETAILS)
-        last = json.loads(self.take(self.number()))
+        last: dict[str, Any] = {} if (worker := self.take(self.number())) == b"{}" else json.loads(worker)
         return JobDetails(
             now=now,
             started_at=None if isnan(started_at) else started_at,
@@ -200,7 +203,7 @@ class Reader:
             headers=self.text(),
             lock_key=self.text(),
             unique_key=self.text(),
-            attempts=tuple(_attempt(each) for each in json.loads(self.take(self.number())) if not _is_success(each)),
+            attempts=_failures(self.take(self.number()), state),
             entity=self.text(),
             arguments=self.take(self.number()),
             state=State(state),

@@ -6,11 +6,11 @@ from math import inf
 from typing import TYPE_CHECKING, Final, NamedTuple
 from zlib import crc32
 
-from leases._jobs._values import AttemptRecord, ClaimedJob
+from leases._jobs._values import AttemptRecord, ClaimedJob, decode_attempts
 
 from ._ends import report_ends
 from ._locks import NEWLY_DUE_STATE, admit, end_as_cancelled, pass_on
-from ._rows import add_crash, decode_attempts, encode_attempts, waiting_state
+from ._rows import add_crash, encode_attempts, waiting_state
 from ._schema import FAILED, IS_ACTIVE, READY, RUNNING, SCHEDULED, SUCCEEDED, SUSPECT
 from ._transaction import STEP
 

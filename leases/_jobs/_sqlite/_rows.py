@@ -5,7 +5,15 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING, Any, Final
 
-from leases._jobs._values import ISOLATE_AFTER, MAX_ATTEMPT_RECORDS, MAX_PAGE_BYTES, AttemptRecord, State, StoredJob
+from leases._jobs._values import (
+    ISOLATE_AFTER,
+    MAX_ATTEMPT_RECORDS,
+    MAX_PAGE_BYTES,
+    AttemptRecord,
+    State,
+    StoredJob,
+    decode_attempts,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -74,9 +82,3 @@ def add_crash(attempts: str, worker: str, started_at: float, now: float) -> str:
     """Return the column `attempts` with the record of a crash."""
     record = AttemptRecord(worker=worker, started_at=started_at, ended_at=now, crashed=True)
     return encode_attempts([*decode_attempts(attempts), record])
-
-
-def decode_attempts(text: str) -> tuple[AttemptRecord, ...]:
-    """Read the column `attempts`. A later release may add fields."""
-    records: list[dict[str, Any]] = json.loads(text)
-    return tuple(AttemptRecord(**{name: each[name] for name in _ATTEMPT_FIELDS if name in each}) for each in records)

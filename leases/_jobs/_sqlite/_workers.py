@@ -5,11 +5,11 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING, Final
 
-from leases._jobs._values import ISOLATE_AFTER, MAX_SUSPECT_DELAY, WORKER_TTL, Beat, WorkerRecord
+from leases._jobs._values import ISOLATE_AFTER, MAX_SUSPECT_DELAY, WORKER_TTL, Beat, WorkerRecord, decode_attempts
 
 from ._claims import look, promote
 from ._locks import end_as_cancelled
-from ._rows import add_crash, decode_attempts, encode_attempts
+from ._rows import add_crash, encode_attempts
 from ._schema import DUE_STATE, IS_ACTIVE, READY, RUNNING, SCHEDULED
 
 if TYPE_CHECKING:

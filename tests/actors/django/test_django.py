@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import signal
 
 import django
@@ -159,6 +160,22 @@ def test_a_worker_serves_the_selected_queues_of_the_default_app_also_in_a_child_
     project.manage("tenure_jobs", "django.default", "--cancel", left.strip())
     code = f"result = tasks.say.get_result({left!r}); print(result.status, result.errors[-1].traceback)"
     assert project.shell(code).strip() == "FAILED RuntimeError: The task was cancelled"
+
+
+def test_tasks_are_listed_and_selected_by_their_path_and_arguments(project):
+    project.manage("migrate")
+    code = (
+        "print(*(tasks.say.enqueue(each).id for each in ('K4711', 'x' * 20_000, 'c')), tasks.say.enqueue(text='K9').id)"
+    )
+    first, large, third, named = project.shell(code).split()
+    listing = project.manage("tenure_jobs", "--match", "shop.tasks.say")
+    for id, arguments in (first, "'K4711'"), (large, r"<20,\d+ bytes>, \.\.\."), (named, "text='K9'"):
+        assert re.search(rf"{id} +shop.tasks.say +waiting .* 0 +{arguments} ", listing)
+    assert re.search(
+        r"task: +shop.tasks.say\n.*arguments: +'K4711'\n", project.manage("tenure_jobs", "--show", first), re.S
+    )
+    assert project.manage("tenure_jobs", "--cancel", "waiting", "--match", "say('K4711')") == "Cancelled 1 job.\n"
+    assert project.manage("tenure_jobs", "--cancel", large, "--cancel", third) == "Cancelled 2 jobs.\n"
 
 
 ENDINGS = """
