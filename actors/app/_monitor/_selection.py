@@ -108,7 +108,8 @@ class JobSelection:
         self.on_step: Callable[[], None] = lambda: None
         """It is called after each step, to show progress."""
         self._browser, self._monitor = browser, browser.monitor
-        self._job, self._state = job, state
+        self._job = job
+        self._state: JobState | None = state
         self._search = Search(texts) if texts else None
         self._cursor = Cursor.parse(after) if after else None
         self._queues = None if job is None else [job]
