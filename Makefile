@@ -6,7 +6,7 @@ PYTHON ?= /usr/bin/python3 python3 python3.14 python3.13 python3.12 python3.11
 # Extra arguments of the program that the target runs: `make test ARGS="-k mailbox"`.
 ARGS ?=
 # What `make bench` runs, and the folder for its results.
-BENCHMARKS := actors lifecycle leases channels jobs postgres tubes links entities simulation start metrics page
+BENCHMARKS := actors savina lifecycle leases channels jobs postgres tubes links entities simulation start metrics page
 RESULTS := build/bench/$(shell date +%Y%m%d-%H%M%S)
 
 # Many tests wait for real servers, so there are more workers than cores; `make test WORKERS=` runs serially. A timeout

@@ -201,6 +201,8 @@ def stop_edges(cell: Cell) -> list[Edge]:
 
 def check_wait(waiter: Cell, edges: list[Edge]) -> None:
     """Raise `AskCycle` if one of the new `edges` cannot end while `waiter` is blocked."""
+    if len(edges) == 1 == len(edges[0]) and edges[0][0] is not waiter and not _edges_of(edges[0][0]):
+        return  # the usual case: one actor, which waits for nothing
     graph = {waiter: edges}
     came_from: dict[Cell, Cell] = {}
     todo = [waiter]

@@ -38,6 +38,11 @@ def innermost_scope(task: trio.lowlevel.Task) -> object:
     return getattr(task, INNERMOST_SCOPE, None)
 
 
+def is_cancelled() -> bool:
+    """Return whether a checkpoint may raise `trio.Cancelled`. This is cheaper than `checkpoint_if_cancelled`."""
+    return getattr(getattr(current_task(), INNERMOST_SCOPE, None), IS_CANCELLED, True)
+
+
 @final
 class ScopeGuard:
     """An async context manager that calls `close_open_scopes` if its block leaves any open. Not a checkpoint."""

@@ -12,12 +12,10 @@ from trio.lowlevel import in_trio_task
 
 from actors._core._current import current_cell
 from actors._core._deferred import take_inline_ask
-from actors._core._dispatch import crashed_inline
-from actors._core._handlers import COROUTINE, PLAIN_HANDLER
+from actors._core._inline import PENDING, run_inline
 from actors._core._ref import Ref
 from actors._core._reply import check_timeout
 from actors._mailbox._queue import INLINE
-from lifecycle._util._callables import refuse_coroutine
 
 from ._to_trio import call
 
@@ -97,20 +95,8 @@ async def ask(
     handler = None if box.waiter is None else box.inline.get(type(msg))
     if handler is None or not seconds:
         return await call(ref.ask(msg, timeout=seconds))
-    # The rest mirrors `Ref.ask`, where a shared function would slow the hottest path of the actor model.
     cell.inline_expires_at = expires_at
-    cell.current = item = (msg, INLINE, None)
-    try:
-        value: R = cell.vars.run(handler, cell.target, msg)
-        if type(value) is COROUTINE:
-            refuse_coroutine(value, handler, PLAIN_HANDLER)
-    except BaseException as exc:  # noqa: ASYNC103 (crashed_inline re-raises)
-        crashed_inline(cell, item, exc)
-    else:
-        if cell.current is item:
-            cell.current = None
-            cell.handled += 1
-            return value
-        del value  # holding the `DeferredReply` here would prevent its collection
-    reply: R = await call(take_inline_ask(cell).wait())
+    reply: R = run_inline(cell, handler, (msg, INLINE, None), None, None)
+    if reply is PENDING:
+        reply = await call(take_inline_ask(cell).wait())
     return reply

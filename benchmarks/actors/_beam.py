@@ -17,8 +17,8 @@ SOURCE = Path(__file__).with_name("beam.erl")
 
 
 @contextlib.contextmanager
-def cases() -> Generator[list[Case], None, None]:
-    """Compile `beam.erl` and yield its cases. Raises `CaseFailed` if Erlang is not installed.
+def running() -> Generator[Worker, None, None]:
+    """Compile `beam.erl` and yield its VM. Raises `CaseFailed` if Erlang is not installed.
 
     The VM opens no ports. It starts with the first case and stops when the block exits.
     """
@@ -27,18 +27,34 @@ def cases() -> Generator[list[Case], None, None]:
         raise CaseFailed("no `erl` and `erlc` on the PATH; on Debian: apt install erlang-base")
     with tempfile.TemporaryDirectory(prefix="bench-beam-") as folder:
         _compile(erlc, folder)
-        with Worker(
-            [erl, "+S", "1:1", "-noshell", "-start_epmd", "false", "-pa", folder, "-s", "beam", "main"]
-        ) as node:
+        no_spinning = "+sbwt", "none", "+sbwtdcpu", "none", "+sbwtdio", "none"  # which would count as CPU time
+        command = [
+            erl,
+            "+S",
+            "1:1",
+            *no_spinning,
+            "-noshell",
+            "-start_epmd",
+            "false",
+            "-pa",
+            folder,
+            "-s",
+            "beam",
+            "main",
+        ]
+        with Worker(command) as node:
+            yield node
 
-            def case(name: str, family: str, n: int) -> Case:
-                return Case(f"beam.{name}", family, n, functools.partial(node.run, name), optional=True)
 
-            yield [
-                case("call", "ask", 150_000),
-                case("cast", "tell", 500_000),
-                case("spawn_stop", "spawn_stop", 100_000),
-            ]
+@contextlib.contextmanager
+def cases() -> Generator[list[Case], None, None]:
+    """Yield the cases of `benchmarks.actors`. Raises like `running`."""
+    with running() as node:
+
+        def case(name: str, family: str, n: int) -> Case:
+            return Case(f"beam.{name}", family, n, functools.partial(node.run, name), optional=True)
+
+        yield [case("call", "ask", 150_000), case("cast", "tell", 500_000), case("spawn_stop", "spawn_stop", 100_000)]
 
 
 def _compile(erlc: str, folder: str) -> None:

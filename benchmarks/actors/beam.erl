@@ -1,4 +1,4 @@
-%% Erlang baselines: gen_server:call, a burst of casts, spawn and exit.
+%% Erlang baselines: gen_server:call, a burst of casts, spawn and exit, and three Savina workloads on bare processes.
 %% Reads lines "CASE N" and answers each with one line of JSON, as the peers' scripts do; see _beam.py.
 -module(beam).
 -export([main/0, init/1, handle_call/3, handle_cast/2]).
@@ -24,6 +24,31 @@ spawns(N) ->
     receive {'DOWN', M, _, Q, _} -> ok end,
     spawns(N - 1).
 
+ping(Other, N) when N =< 0 -> Other ! stop;
+ping(Other, N) -> Other ! {ping, self()}, receive pong -> ping(Other, N - 2) end.
+pong() -> receive {ping, From} -> From ! pong, pong(); stop -> ok end.
+
+%% The token 0 ends each process of the ring in turn.
+hop(Next) -> receive 0 -> Next ! 0; N -> Next ! N - 1, hop(Next) end.
+ring(N) ->
+    First = lists:foldl(fun(_, Next) -> spawn(fun() -> hop(Next) end) end, self(), lists:seq(1, 99)),
+    First ! N,
+    hop(First).
+
+branch(Parent, 1) -> Parent ! 1;
+branch(Parent, Leaves) ->
+    Self = self(),
+    Children = [spawn_link(fun() -> receive go -> branch(Self, Leaves div 10) end end) ! go || _ <- lists:seq(1, 10)],
+    Parent ! lists:sum([receive N when is_integer(N) -> N end || _ <- Children]).
+
+%% A new process has no messages left from another case.
+alone(F) -> {_, M} = spawn_monitor(F), receive {'DOWN', M, _, _, normal} -> ok end.
+
+ran("ping_pong", N) -> timed("ping_pong", N, fun() -> alone(fun() -> ping(spawn(fun pong/0), N) end) end);
+ran("thread_ring", N) -> timed("thread_ring", N, fun() -> alone(fun() -> ring(N) end) end);
+ran("skynet", N) ->
+    Trees = (N + 1110) div 1111,
+    timed("skynet", Trees * 1111, fun() -> [begin branch(self(), 1000), receive 1000 -> ok end end || _ <- lists:seq(1, Trees)] end);
 ran("call", N) -> {ok, P} = gen_server:start(?MODULE, [], []), timed("call", N, fun() -> calls(P, N) end), gen_server:stop(P);
 ran("cast", N) ->
     {ok, P} = gen_server:start(?MODULE, [], []),

@@ -33,6 +33,7 @@ from benchmarks.lifecycle.__main__ import FIGURES as RUNTIME_FIGURES, main as ru
 from benchmarks.links import __main__ as links, _cases
 from benchmarks.metrics import __main__ as metrics
 from benchmarks.page import __main__ as page
+from benchmarks.savina import __main__ as savina
 from benchmarks.tubes import __main__ as tubes, _cases as _tubes_cases
 from benchmarks.tubes._clients import Client, cycles
 from benchmarks.tubes._server import ServerProcess
@@ -325,6 +326,13 @@ def test_each_command_gives_every_key(
     for name in names:
         assert found[name] > 0
         assert name in output
+
+
+def test_the_savina_workloads_complete_on_every_python_runtime(tmp_path: Path) -> None:
+    target, only = tmp_path / "figures.json", ["*_vs_asyncio", "messaging_vs_trio", "spawning_vs_uvloop"]
+    assert savina.main(["--quick", "--rounds", "1", "--scale", "0.02", "--json", str(target), "--only", *only]) == 0
+    found = json.loads(target.read_text())
+    assert all(found[name] > 0 for name in ("messaging_vs_asyncio", "ask_def_vs_asyncio", *only[1:]))
 
 
 def test_result_can_be_based_on_wall_time() -> None:

@@ -9,14 +9,12 @@ import msgspec
 from trio.lowlevel import current_task, reschedule
 
 from actors._core._cell import note_discarded
-from actors._core._dispatch import crashed_inline
-from actors._core._handlers import COROUTINE, PLAIN_HANDLER
+from actors._core._inline import PENDING, run_inline
 from actors._core._links import links_of
-from actors._core._open_scopes import close_inline_scopes, innermost_scope
-from actors._errors import ActorCrashed, ActorError, ActorStopped, MailboxFull, MessageRefused
+from actors._core._open_scopes import innermost_scope
+from actors._errors import ActorError, ActorStopped, MailboxFull, MessageRefused
 from actors._mailbox._queue import is_loss
 from actors.node._errors import NotSerializable
-from lifecycle._util._callables import refuse_coroutine
 from transport.wire import ClassNotAdded, Frame, NamesReceived, Operation, Refused, read_frame
 
 from ._error_codec import decode_error, decode_exit, pack, read_error, read_exit
@@ -287,32 +285,13 @@ class FrameDispatcher:
 
     def _handle(self, cell: Cell, item: MessageEnvelope) -> bool:
         """Run an idle actor's handler inline, as `Ref.ask` does. Return False if the message must be queued."""
-        message, _, ask = item
         box = cell.mailbox
-        handler = box.inline.get(type(message))
+        handler = box.inline.get(type(item[0]))
         if handler is None or not self._has_inline_budget(box.slice.clock):
             return False
-        cell.current = item
-        task = current_task()
-        scope = innermost_scope(task)
-        try:
-            value: object = cell.vars.run(handler, cell.target, message)
-            if type(value) is COROUTINE:
-                refuse_coroutine(value, handler, PLAIN_HANDLER)
-            if innermost_scope(task) is not scope:
-                close_inline_scopes(cell, scope, message)
-        except BaseException as exc:  # noqa: ASYNC103 (a non-Exception is re-raised below)
-            try:
-                crashed_inline(cell, item, exc, scope)
-            except ActorCrashed as crashed:
-                if ask is not None:
-                    ask.fail(crashed)
-        else:
-            if cell.current is item:
-                cell.current = None
-                cell.handled += 1
-                if ask is not None:
-                    ask.settle(value)
+        task, (_, _, ask) = current_task(), item
+        if (value := run_inline(cell, handler, item, task, innermost_scope(task))) is not PENDING and ask is not None:
+            ask.settle(value)
         return True
 
     def _has_inline_budget(self, clock: Callable[[], float]) -> bool:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, final
 import trio
 from trio.lowlevel import ParkingLot
 
-from actors._core._dispatch import try_ask_inline
+from actors._core._inline import try_ask_inline
 from actors._errors import ActorCrashed, ActorStopped
 
 from ._messages import Batch, GetStats, OwnerReply

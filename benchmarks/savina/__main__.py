@@ -1,0 +1,114 @@
+"""`python -m benchmarks.savina [--quick] [--json FILE]`: actor workloads against queues, Pykka and Erlang.
+
+Every figure is a ratio of cases that ran interleaved, the median over at least five rounds. See `README.md`.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable, Sequence
+from contextlib import ExitStack
+from functools import partial
+from importlib.util import find_spec
+from statistics import geometric_mean
+from typing import Final
+
+import attrs
+
+from benchmarks._common import _command
+from benchmarks._common._harness import Case, CaseFailed, Results, Sample, Stopwatch, TimeSource
+from benchmarks._common._results import Figure
+from benchmarks._environments import PEERS, ensure_environment
+from benchmarks.actors import _beam
+from benchmarks.savina import _runtimes
+from benchmarks.savina._workloads import WORKLOADS, Workload
+
+SPAWNING: Final = ("fork_join_create", "skynet", "binary_tree")
+MESSAGING: Final = tuple(name for name in WORKLOADS if name not in (*SPAWNING, "ask_def"))
+"""An inline ask has no counterpart in the peers, and would raise the mean by a tenth."""
+ON_ERLANG: Final = {"ping_pong": 1_000_000, "thread_ring": 1_000_000, "skynet": 111_100}
+"""The workloads of `beam.erl`, with their operations."""
+RUNTIMES: Final = {name: getattr(_runtimes, f"on_{name}") for name in ("tenure", "trio", "asyncio", "uvloop", "pykka")}
+TARGETS: Final = {"messaging": 1.1, "spawning": 0.22, "ping_pong": 2, "thread_ring": 2}
+"""Against asyncio."""
+
+
+@attrs.frozen
+class Mean(Figure):
+    """The geometric mean of the ratios of `workloads`. `ours` and `theirs` name runtimes."""
+
+    workloads: Sequence[str] = ()
+
+    def value(self, results: Results, by: TimeSource | None = None) -> float | None:
+        """Return None unless all were measured."""
+        pairs = ((f"{self.ours}.{name}", f"{self.theirs}.{name}") for name in self.workloads)
+        ratios = [ratio for pair in pairs if (ratio := results.ratio(*pair, by or self.by))]
+        return geometric_mean(ratios) if len(ratios) == len(self.workloads) else None
+
+
+def _figures(peer: str) -> list[Figure]:
+    def target(name: str) -> float | None:
+        return TARGETS.get(name) if peer == "asyncio" else None
+
+    means = {} if peer == "erlang" else {"messaging": MESSAGING, "spawning": SPAWNING}
+    return [
+        *(
+            Mean(f"{name}_vs_{peer}", f"geometric mean of {len(all_)}", "tenure", peer, target(name), workloads=all_)
+            for name, all_ in means.items()
+        ),
+        *(
+            Figure(f"{name}_vs_{peer}", "", f"tenure.{name}", f"{peer}.{name}", target(name))
+            for name in (ON_ERLANG if peer == "erlang" else WORKLOADS)
+        ),
+    ]
+
+
+FIGURES: Final = tuple(each for peer in ("asyncio", "uvloop", "trio", "pykka", "erlang") for each in _figures(peer))
+
+
+def _sample(runtime: Callable[[Workload, int], int], run: Workload, size: int) -> Sample:
+    with Stopwatch() as watch:
+        operations = runtime(run, max(size, 10))  # `bank` needs several accounts.
+    return Sample(operations, watch.wall, watch.cpu)
+
+
+def _cases(stack: ExitStack, runtime: str, *, quick: bool) -> list[Case]:
+    """Raises `CaseFailed` if the peer is not installed."""
+    if runtime == "erlang":
+        node = stack.enter_context(_beam.running())
+        return [Case(f"erlang.{name}", name, n, partial(node.run, name)) for name, n in ON_ERLANG.items()]
+    if runtime == "pykka":  # It is pure Python, so this interpreter can import it from its environment.
+        peer = next(each for each in PEERS if each.name == runtime)
+        if not quick:
+            ensure_environment(peer)
+        sys.path += map(str, peer.folder.glob("lib/*/site-packages"))
+    if runtime != "tenure" and find_spec(runtime) is None:
+        raise CaseFailed("it is not installed")
+    return [
+        Case(f"{runtime}.{name}", name, size, partial(_sample, RUNTIMES[runtime], run))
+        for name, (run, size) in WORKLOADS.items()
+    ]
+
+
+def main(argv: Sequence[str] | None = None) -> int:
+    """Run the benchmark and report the results. Returns 0 even if a target is missed."""
+    parser = _command.parser("savina", "Measure actor workloads.", "smaller cases, and no peer is installed")
+    options, figures = _command.parse_figures(parser, argv, FIGURES)
+    wanted = {
+        f"{runtime}.{name}" if name else runtime
+        for each in figures
+        for runtime in (each.ours, each.theirs)
+        for name in (each.workloads if isinstance(each, Mean) else [""])
+    }
+    with ExitStack() as stack:
+        cases: list[Case] = []
+        for runtime in sorted({name.partition(".")[0] for name in wanted}):
+            try:
+                cases += [case for case in _cases(stack, runtime, quick=options.quick) if case.name in wanted]
+            except CaseFailed as failure:
+                _command.progress(f"skipped: {runtime}: {failure}")
+        return _command.measure(options, cases, figures)
+
+
+if __name__ == "__main__":
+    sys.exit(main())
