@@ -243,10 +243,13 @@ class AskCycle(ActorError):
     path: tuple[str, ...]
 
     def __str__(self) -> str:
-        return (
-            f"Deadlock: these actors would wait for each other ({' -> '.join(self.path)}). Use tell() or "
-            "context.start_soon() for one of the steps, or reply with context.later()."
-        )
+        is_entity = [name.endswith("]") and not name.startswith("/") for name in self.path]  # as in Cart['alice']
+        in_actor = "tell() or context.start_soon() for one of the steps, or reply with context.later()."
+        in_entity = "self.tell(EntityType, key, message) for one of the steps, which sends it when the turn commits."
+        advice = f"Use {in_entity if any(is_entity) else in_actor}"
+        if any(is_entity) and not all(is_entity):
+            advice = f"In an actor, use {in_actor} In an entity, use {in_entity}"
+        return f"Deadlock: these actors would wait for each other ({' -> '.join(self.path)}). {advice}"
 
 
 @attrs.define(eq=False)

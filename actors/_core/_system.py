@@ -358,8 +358,8 @@ class System(Spawner):
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._end_body, deadline)
             self._report = report = await self.group.shutdown(self.within_, mode=self._mode, reason=self._reason)
-            level = logging.INFO if report.is_healthy() else logging.ERROR
-            _log.log(level, "%s", report.render(), extra={"system": self.name, "healthy": report.is_healthy()})
+            level = logging.DEBUG if report.is_healthy() else logging.ERROR  # The runtime logs its own report.
+            _log.log(level, "%s", report.for_console_(), extra={"system": self.name, "healthy": report.is_healthy()})
             await self.group.wait_over()
 
     async def _end_body(self, deadline: ShutdownDeadline) -> None:

@@ -131,13 +131,18 @@ class QueueWorkerBase(ABC, Generic[J]):
             await self._handler.run(attempt, job, partial(self._warn, run, job))
         finally:
             del run.jobs[attempt]
-            if self.durations_ is not None:
-                self.durations_.add(run.clock() - attempt.began)
+            attempt.duration = run.clock() - attempt.began
+            self._ended(job, attempt)
             run.context.cell_.handled += 1  # jobs bypass the mailbox, but count as this actor's traffic
             if attempt.state == "running":
                 self._report_abandoned(run, job, attempt)
             if attempt.state != "done":
                 self._warn(run, job, "interrupted", "was interrupted, so the job returns to its queue.")
+
+    def _ended(self, job: J, attempt: Attempt) -> None:
+        """Record that the handler has returned, raised or been interrupted."""
+        if self.durations_ is not None:
+            self.durations_.add(attempt.duration)
 
     def _report_abandoned(self, run: WorkerRun, job: J, attempt: Attempt) -> None:
         name, elapsed = f"{self._handler.name} on {self._label(job)}", trio.current_time() - attempt.began

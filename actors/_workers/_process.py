@@ -36,6 +36,7 @@ class Attempt(Struct, eq=False):
     message_type: str = ""
     """The class of the handler's argument, if the worker has decoded it."""
     began: float = 0.0
+    duration: float = 0.0
     thread: int = 0
     """The identifier of the thread that runs it, or 0 once it uses the event loop."""
     is_overdue: bool = False

@@ -18,6 +18,7 @@ from leases._jobs._blocking import no_fork
 from lifecycle._util._callables import call_target, name_of
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._logs import get_logger
+from lifecycle._util._parse import environment_variable
 from lifecycle._util._validation import is_number
 
 from ._client._route import Route
@@ -34,7 +35,7 @@ from ._registry._definition import (
 )
 from ._registry._hooks import Tracing
 from ._registry._imports import Imports
-from ._settings import AppSettings, check_count, environment_variable, require_url
+from ._settings import AppSettings, check_count, require_url
 
 if TYPE_CHECKING:
     import ssl

@@ -44,16 +44,16 @@ MAX_CALLS: Final = 10_000
 MAX_CALL_BYTES: Final = 32_000_000
 """The limits of `App.enqueue_many`, whose transaction holds up other writers."""
 
+_ENQUEUE: Final = "Use job.enqueue_sync(...), or `await job.enqueue(...)` in async code."
 _ENQUEUE_LATER: Final = "Use job.options(delay=SECONDS).enqueue_sync(*args, **kwargs), or options(at=DATETIME)."
 _PREPARE: Final = "Use app.enqueue_many([job.prepare(...), ...]) for a batch, and a workflow for a chain or a chord."
 _HINTS: Final = {
-    "delay": "Use job.enqueue_sync(...), or `await job.enqueue(...)` in async code.",
-    "apply_async": _ENQUEUE_LATER,
-    "schedule": _ENQUEUE_LATER,
-    "s": _PREPARE,
-    "si": _PREPARE,
+    **dict.fromkeys(("delay", "delay_on_commit", "send", "defer", "defer_async", "kiq", "aenqueue"), _ENQUEUE),
+    **dict.fromkeys(("apply_async", "schedule", "send_with_options", "configure", "using"), _ENQUEUE_LATER),
+    **dict.fromkeys(("s", "si", "signature", "message", "map", "starmap", "chunks"), _PREPARE),
+    **dict.fromkeys(("apply", "run", "call", "call_local"), "To run it here, call it: job(...)."),
 }
-"""The replacement for each method of Celery's and huey's tasks, for error messages."""
+"""The replacement for each method of other task queues, for error messages."""
 
 
 @final

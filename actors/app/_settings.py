@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 import attrs
 
 from actors._errors import InvalidSetting
+from lifecycle._util._parse import environment_variable
 from lifecycle._util._redact import redact
 from lifecycle._util._validation import is_integer
 
@@ -54,11 +55,6 @@ class TestBlock(Protocol):
         ...
 
 
-def environment_variable(name: str) -> str | None:
-    """Return a variable's value. A blank one counts as unset, as in a container's template."""
-    return os.environ.get(name, "").strip() or None
-
-
 def require_url(app: str, store: object) -> str:
     """Return the URL of an app's store. Raises `InvalidSetting`."""
     if not isinstance(store, str):
@@ -101,7 +97,8 @@ class AppSettings:
             store=store or self.default_store(),
             jobs=(environment_variable("TENURE_JOBS") or self.jobs) if jobs is None else jobs,
             address=address or environment_variable("TENURE_ADDRESS") or self.address,
-            token=environment_variable("TENURE_TOKEN") or self.token,
+            # Quotes are part of a token, which must stay equal to that of a process with an earlier release.
+            token=os.environ.get("TENURE_TOKEN", "").strip() or self.token,
         )
 
     def default_store(self) -> str | None:

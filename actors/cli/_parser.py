@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import argparse
 import math
-import os
 from collections.abc import Callable, Iterator, Mapping
 
-from lifecycle._util._parse import BOOLEANS, parse_duration, parse_size
+from lifecycle._util._parse import BOOLEANS, environment_variable, parse_duration, parse_size
 
 from . import _help
 from ._registry import COMMANDS
@@ -58,7 +57,7 @@ class Parser(argparse.ArgumentParser):
         words = list(self._normalize(arguments[:end]))
         given = {word.partition("=")[0] for word in words}
         for option, variable in self.environment.items():
-            if option not in given and (value := os.environ.get(variable, "").strip()):
+            if option not in given and (value := environment_variable(variable)):
                 words.append(f"{option}={value}")
         words += arguments[end:]
         options, unknown = self.parse_known_args(words)

@@ -115,7 +115,7 @@ class Result:
 
     def render(self) -> str:
         """Format the result and the shutdown report for a terminal."""
-        return "\n".join([*self._lines(), "", self.report.render(max_lines=40)])
+        return "\n".join([*self._lines(), "", self.report.for_console_(max_lines=40)])
 
     def _lines(self) -> Iterator[str]:
         settings, checkpoint, repairs = self.settings, self.checkpoint, self.repairs

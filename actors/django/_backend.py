@@ -13,6 +13,8 @@ from django.core.exceptions import ImproperlyConfigured
 from django.utils import timezone
 
 from actors.app._info import job_info, stored_id
+from actors.app._registry._definition import MAX_ARGUMENT_BYTES
+from transport.wire._values import check_size
 
 from ._api import BaseTaskBackend, InvalidTask, exceptions, signals
 from ._project import JOB_PREFIX, bind
@@ -58,7 +60,8 @@ class TaskBackend(BaseTaskBackend):
     def enqueue(self, task: Task, args: Any, kwargs: Any) -> TaskResult:
         """Store a call. Inside `atomic`, it starts only after the commit; see :doc:`/howto/django`.
 
-        Raises `InvalidTask`, `TypeError` for an argument that is not JSON, and the errors of `Job.enqueue_sync`.
+        Raises `InvalidTask`, `TypeError` for arguments that are too large or not JSON, and the errors of
+        `Job.enqueue_sync`.
         """
         self.validate_task(task)  # pyright: ignore[reportUnknownMemberType]
         try:
@@ -68,6 +71,11 @@ class TaskBackend(BaseTaskBackend):
         except ImportError as error:
             advice = "Define it with @task as its outermost decorator, in an importable module."
             raise InvalidTask(f"A worker could not import the task {task.module_path}: {error}. {advice}") from None
+        try:
+            for part in args, kwargs:  # before `as_json` copies them
+                check_size(part, MAX_ARGUMENT_BYTES)
+        except ValueError as error:
+            raise TypeError(f"Cannot enqueue {task.module_path}: invalid argument: {error}") from None
         try:
             args, kwargs = as_json([args, kwargs])
         except TypeError as error:

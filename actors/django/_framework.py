@@ -72,6 +72,10 @@ class Django(Framework):
         backend = ["--backend", aliases[target]] if len(aliases) > 1 else []
         return ["python", sys.argv[0], "tenure_worker" if name == "run" else "tenure_jobs", *backend]
 
+    def store_advice(self, url: str) -> str:
+        is_migrated = url == self.store()
+        return "To create it, run `python manage.py migrate`." if is_migrated else super().store_advice(url)
+
     def child_imports(self) -> list[str]:
         return ["actors.django._child"]
 

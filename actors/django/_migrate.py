@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import io
-import os
 import sys
 from contextlib import redirect_stdout
 from importlib.util import find_spec
@@ -14,7 +13,7 @@ from django.db import DEFAULT_DB_ALIAS
 
 from actors import cli
 from actors.app._registry._imports import APPS
-from lifecycle._util._parse import is_postgres_url
+from lifecycle._util._parse import environment_variable, is_postgres_url
 
 from ._databases import is_same_database, store_of
 from ._project import configured_apps, is_testing, module_apps
@@ -50,4 +49,4 @@ def create_tables(*, using: str, verbosity: int = 1, stdout: Any = None, **_: ob
 def _may_be_default(url: str, urls: set[str | None]) -> bool:
     """Return whether an app without a URL of its own would use this store, and could."""
     has_driver = not is_postgres_url(url) or find_spec("psycopg") is not None
-    return has_driver and (os.environ.get("TENURE_STORE", "").strip() or url) in urls
+    return has_driver and (environment_variable("TENURE_STORE") or url) in urls

@@ -86,6 +86,7 @@ def _announce_failure(*args: Any, **kwargs: Any) -> None:
 
 
 vars(run_task)["on_failure_"] = _announce_failure
+vars(run_task)["name_parameter_"] = "task"
 
 
 def _start(result: TaskResult, attempt: int) -> None:

@@ -110,7 +110,8 @@ class EntityType:
     def encode_state(self, entity: EntityId, state: object) -> bytes:
         """Serialize a state. Raises `InvalidState`."""
         try:
-            data = self._state_codec.encode(state)
+            # Estimating the size first would more than double the cost of each turn's serialization.
+            data = self._state_codec.encode(state, is_limited=False)
         except ValueError as error:
             raise InvalidState(path_of(entity), f"it cannot be serialized ({error})") from error
         # The schema does not count, so that a state that was stored without one still fits.

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os.path
+import re
 from pathlib import Path
 
 import attrs
@@ -30,6 +31,7 @@ class SqliteUrl:
             raise StoreUrlInvalid(shown, "expected 'sqlite:PATH', such as 'sqlite:state.db'")
         if path.lstrip("/") == ":memory:":
             raise StoreUrlInvalid(shown, "use 'embedded:' for an in-memory store")
+        path = re.sub(r"^///?(?=(\.\.?|~)/)", "", path)  # Nobody begins an absolute path like 'sqlite:///./a'.
         # 'sqlite:///a' is relative in SQLAlchemy but absolute as a URI. A wrong guess would open an empty store.
         if path.startswith("//") and not path.startswith("////"):
             name = (path.lstrip("/") if shown.endswith(path) else "") or "PATH"

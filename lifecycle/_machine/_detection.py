@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 import attrs
 
 from lifecycle._errors import MEMORY_VARIABLE, MemoryUndetected, MemoryVariableInvalid
-from lifecycle._util._parse import parse_size
+from lifecycle._util._parse import parse_size, unquoted
 
 from ._machine import LocalMachine
 from ._memory import MemoryLimit
@@ -49,8 +49,7 @@ def detect_memory_limit(*, machine: MachineView | None = None) -> MemoryLimit:
     or no limit is found.
     """
     machine = LocalMachine() if machine is None else machine
-    configured = machine.variable(MEMORY_VARIABLE)
-    if configured and configured.strip():
+    if configured := unquoted(machine.variable(MEMORY_VARIABLE) or ""):
         return MemoryLimit(_bytes_of_variable(configured), "environment")
     found = list(_cgroup_limits(machine))
     physical = machine.physical_memory()

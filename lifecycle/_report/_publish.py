@@ -37,7 +37,7 @@ def publish(
     elif only_repeats(report, error):
         _log.debug("%s", report.render(), extra=extra)
     elif report.is_healthy():
-        _log.info("%s", report.render(), extra=extra)
+        _log.info("%s", report.for_console_(), extra=extra)
     else:
         _log.error("%s", report.render(), extra=extra)
     if sink is not None:

@@ -24,7 +24,7 @@ MAX_FRAMES = 40
 
 def render_report(report: ShutdownReport, max_lines: int) -> str:
     """Format the summary, the unfinished tasks and the tree in about `max_lines` lines or fewer."""
-    lines = [_summary_line(report), f"  total: {_counts(report.totals())}"]
+    lines = [summary_line(report), f"  total: {_counts(report.totals())}"]
     lines += [f"  note: {_sanitize(note)}" for note in report.annotations]
     # Unfinished tasks matter most, so they get up to three quarters of the lines.
     running = itertools.chain(_remaining_lines(report), _blocking_lines(report))
@@ -34,7 +34,8 @@ def render_report(report: ShutdownReport, max_lines: int) -> str:
     return "\n".join(lines)
 
 
-def _summary_line(report: ShutdownReport) -> str:
+def summary_line(report: ShutdownReport) -> str:
+    """Format the first line of a report."""
     health = "healthy" if report.is_healthy() else "NOT HEALTHY"
     reason = "" if report.reason is None else f" (reason: {_sanitize(report.reason)})"
     return (

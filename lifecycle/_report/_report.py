@@ -149,6 +149,12 @@ class ShutdownReport:
 
         return render_report(self, max_lines)
 
+    def for_console_(self, *, max_lines: int = 400) -> str:
+        """Like `render`, but return only the first line if the report is healthy."""
+        from ._render import summary_line
+
+        return summary_line(self) if self.is_healthy() else self.render(max_lines=max_lines)
+
     def __str__(self) -> str:
         return self.render()
 

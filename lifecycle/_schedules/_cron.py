@@ -22,6 +22,7 @@ from lifecycle._errors import CronUnavailable, InvalidSchedule
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._validation import is_number
 
+from ._cron_syntax import expand, warn_about_steps
 from ._trigger import Now, Tick, TriggerResult, TriggerState, offset
 
 MAX_POLL_INTERVAL = 30.0
@@ -44,22 +45,14 @@ MAX_OFFSET_CHANGE = timedelta(hours=26)
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
-_SHORTHANDS = {
-    "@hourly": "0 * * * *",
-    "@daily": "0 0 * * *",
-    "@midnight": "0 0 * * *",
-    "@weekly": "0 0 * * 0",
-    "@monthly": "0 0 1 * *",
-    "@yearly": "0 0 1 1 *",
-    "@annually": "0 0 1 1 *",
-}
-
 
 @attrs.frozen
 class Cron:
     """A trigger that fires when the time in `zone` matches a cron expression: five fields, or six with seconds first.
 
-    The crontab shorthands, such as `@daily`, work too. `zone` is an IANA name, in any letter case, or any `tzinfo`.
+    The crontab shorthands, such as `@daily`, work too, and a range can wrap around, as in `FRI-MON`. A step that is
+    larger than its field, such as `*/90` for minutes, matches only the first value and logs a warning. `zone` is an
+    IANA name, in any letter case, or any `tzinfo`.
 
     Across daylight saving time changes, a job with a fixed minute and hour runs once: a skipped time runs right after
     the gap, and a repeated time runs on its first occurrence. A job whose minute or hour starts with `*` follows
@@ -99,7 +92,8 @@ class Cron:
         object.__setattr__(self, "_tz", _zone(self.zone))
         if next(_matches(self.expression, datetime(2000, 1, 1)), None) is None:
             raise InvalidSchedule("Cron", "the expression never matches")
-        time_of_day = _expand(self.expression).split()[-5:-3]  # minute and hour
+        warn_about_steps(self.expression)
+        time_of_day = expand(self.expression).split()[-5:-3]  # minute and hour
         object.__setattr__(self, "_fixed", not any(field.startswith("*") for field in time_of_day))
         if self.jitter > 1 and self.jitter > (interval := _shortest_interval(self.expression)):
             problem = (
@@ -210,14 +204,6 @@ def _zone(zone: object) -> tzinfo:
         raise InvalidSchedule("Cron", mistake) from exc
 
 
-def _expand(expression: str) -> str:
-    """Replace a crontab shorthand with its five fields."""
-    word = expression.strip().lower()
-    if word.startswith("@") and word not in _SHORTHANDS:
-        raise InvalidSchedule("Cron", f"unknown shorthand; use one of {', '.join(_SHORTHANDS)}")
-    return _SHORTHANDS.get(word, expression)
-
-
 def _matches(expression: object, since: datetime) -> Iterator[datetime]:
     """Iterate over the matching naive or UTC times after `since`."""
     try:
@@ -227,7 +213,7 @@ def _matches(expression: object, since: datetime) -> Iterator[datetime]:
     if not isinstance(expression, str):
         raise InvalidSchedule("Cron", "expression must be a string")
     try:
-        return CronSim(_expand(expression), since)
+        return CronSim(expand(expression), since)
     except CronSimError as exc:
         # Safe to include: cronsim's messages name a field and never quote the input.
         raise InvalidSchedule("Cron", f"cannot parse the expression: {str(exc).lower()}") from exc
@@ -238,7 +224,7 @@ def _shortest_interval(expression: str) -> float:
 
     Each field is expanded alone, because a day can have 86,400 ticks. Dates are sampled over their first 400 matches.
     """
-    second, minute, hour, *date = ["0", *_expand(expression).split()][-6:]
+    second, minute, hour, *date = ["0", *expand(expression).split()][-6:]
     start = datetime(2000, 1, 1)
     shortest = math.inf
     span = 0.0  # from the first to the last tick that the smaller fields produce

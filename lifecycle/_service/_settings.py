@@ -8,7 +8,7 @@ import attrs
 
 from lifecycle._errors import ConfigInvalid
 from lifecycle._util._durations import to_optional_seconds, to_seconds
-from lifecycle._util._parse import parse_duration
+from lifecycle._util._parse import parse_duration, unquoted
 from lifecycle._util._validation import describe_number, is_number
 
 MIN_STALE, MAX_STALE = 2.0, 300.0
@@ -51,7 +51,7 @@ class ServiceSettings:
 def _seconds(
     environ: Mapping[str, str], name: str, minimum: float, maximum: float, mistakes: list[str]
 ) -> float | None:
-    text = environ.get(name, "").strip()
+    text = unquoted(environ.get(name, ""))
     if not text:
         return None
     problem = f"{name} must be a number of seconds from {minimum:g} to {maximum:g}"

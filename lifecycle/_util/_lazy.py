@@ -11,7 +11,7 @@ from ._frames import caller_frame
 
 TYPE_CHECKING = False  # importing typing would delay `tenure tubes`
 if TYPE_CHECKING:
-    from types import CodeType
+    from types import CodeType, FrameType
     from typing import Any
 
 
@@ -36,12 +36,31 @@ def export_lazily() -> None:
         if name == "__all__":
             return package.setdefault(name, sorted(modules))
         if name not in modules:
-            raise AttributeError(f"module {owner!r} has no attribute {name!r}")
+            raise _missing(owner, name, caller_frame())
         with explain_shadowing():
             value = package[name] = getattr(import_module(f"{package['__spec__'].parent}.{modules[name]}"), name)
         return value
 
     package.update(__getattr__=load, __dir__=lambda: sorted(exports()))
+
+
+def _missing(owner: str, name: str, caller: FrameType) -> Exception:
+    """Return the error for a name that a package lacks. If code spells the name out, say which package has it.
+
+    `from ... import` replaces the text of an `AttributeError`, so it gets an `ImportError`. `hasattr` and `getattr`
+    import nothing.
+    """
+    from dis import opname
+
+    from _tenure.packages import packages_with
+
+    operation = opname[caller.f_code.co_code[caller.f_lasti]]
+    is_spelled_out = operation in ("IMPORT_FROM", "LOAD_ATTR", "LOAD_METHOD") and not name.startswith("_")
+    found = packages_with(name) if is_spelled_out else []
+    advice = f". Use {' or '.join(f'`from {package} import {name}`' for package in found)}." if found else ""
+    if found and operation == "IMPORT_FROM":
+        return ImportError(f"cannot import name {name!r} from {owner!r}{advice}", name=owner)
+    return AttributeError(f"module {owner!r} has no attribute {name!r}{advice}")
 
 
 def _imported_names(code: CodeType) -> dict[str, str]:

@@ -6,6 +6,7 @@ Each raises `ValueError` with a cause and a fix. The message omits the input, wh
 from __future__ import annotations
 
 import codecs
+import os
 import re
 from contextlib import suppress
 
@@ -17,6 +18,8 @@ BOOLEANS: Final = {
     **dict.fromkeys(("true", "t", "yes", "y", "on", "1"), True),
     **dict.fromkeys(("false", "f", "no", "n", "off", "0"), False),
 }
+
+LOG_LEVELS: Final = ("debug", "info", "warning", "error", "critical")
 
 _QUANTITY: Final = r"([0-9]{1,20}(?:\.[0-9]{1,20})?|\.[0-9]{1,20})\s*([A-Za-z]+)\s*"
 _MILLISECONDS: Final = {
@@ -36,6 +39,23 @@ _BYTES: Final[dict[str, int]] = {"b": 1} | {
     for power, prefix in enumerate("kmgt", 1)
     for suffix, base in (("b", 1000), ("i", 1024), ("ib", 1024))
 }
+
+
+def unquoted(text: str) -> str:
+    """Remove surrounding whitespace and a pair of quotes, which `docker run --env-file` and `set` on Windows keep."""
+    text = text.strip()
+    return text[1:-1].strip() if len(text) > 1 and text[0] == text[-1] and text[0] in "'\"" else text
+
+
+def environment_variable(name: str) -> str | None:
+    """Return a variable's `unquoted` value. A blank one counts as unset, as in a container's template."""
+    return unquoted(os.environ.get(name, "")) or None
+
+
+def parse_log_level(text: str) -> str:
+    """Return the usual spelling of a log level. The caller checks that it is in `LOG_LEVELS`."""
+    word = unquoted(text).lower()
+    return {"warn": "warning", "fatal": "critical"}.get(word, word)
 
 
 def parse_duration(text: str, unit: str = "s") -> float:
@@ -88,8 +108,8 @@ def _reject_comma(text: str) -> None:
 
 
 def normalize_url(url: str) -> str:
-    """Remove surrounding whitespace and a byte order mark, and lowercase the scheme."""
-    url = url.removeprefix("\ufeff").strip()
+    """Remove surrounding whitespace, quotes and a byte order mark, and lowercase the scheme."""
+    url = unquoted(url.removeprefix("\ufeff"))
     scheme, colon, rest = url.partition(":")
     has_scheme = rest.startswith("//") or scheme.lower() in ("embedded", "sqlite")  # As opposed to `host:port`.
     return scheme.lower() + colon + rest if has_scheme else url

@@ -9,6 +9,8 @@ from __future__ import annotations
 import os.path
 import re
 
+from ._parse import unquoted
+
 TYPE_CHECKING = False  # importing typing would delay `tenure tubes`
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -34,7 +36,7 @@ def redact(text: str, *, brief: bool = False) -> str:
         text: A URL, a keyword string, or anything that was given in place of one.
         brief: Omit the login and the options, which leaves the address.
     """
-    text = text.removeprefix("\ufeff").strip()
+    text = unquoted(text.removeprefix("\ufeff"))
     scheme = match[0] if (match := re.match(_SCHEME, text)) else ""
     location, _, query = text.removeprefix(scheme).partition("?")
     if "@" in query:  # The password could be on either side of the '@'.
@@ -69,7 +71,7 @@ def has_password_option(text: str) -> bool:
 def redact_in(message: str, arguments: Iterable[str]) -> str:
     """Apply `redact` wherever `message` repeats one of `arguments` that looks like a connection string."""
     for argument in sorted(arguments, key=len, reverse=True):
-        text = re.sub(r"^--?[\w-]+=", "", argument).strip()
+        text = unquoted(re.sub(r"^--?[\w-]+=", "", argument))
         if not (re.search(r"(?s)://|:.*@", text) or has_password_option(argument.lstrip("-"))):
             continue
         if (shown := redact(text) if ":" in text else "...") == text:

@@ -6,6 +6,8 @@ import os
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, final
 
+from lifecycle._util._parse import unquoted
+
 from ._request import json_body
 from ._server import HttpServer
 from ._settings import HttpSettings
@@ -88,8 +90,8 @@ class ProbeServer(HttpServer):
         `TENURE_HEALTH_BIND` is an address such as `127.0.0.1:8080`, and `TENURE_ADMIN_TOKEN_FILE` is the token's path.
         Raises `HttpSettingsInvalid` for an invalid address.
         """
-        address = environ.get("TENURE_HEALTH_BIND", "").strip()
+        address = unquoted(environ.get("TENURE_HEALTH_BIND", ""))
         if not address:
             return None
-        token = environ.get("TENURE_ADMIN_TOKEN_FILE", "").strip() or None
+        token = unquoted(environ.get("TENURE_ADMIN_TOKEN_FILE", "")) or None
         return cls(lifecycle, HttpSettings.at(address), admin_token_file=token, pages=pages)

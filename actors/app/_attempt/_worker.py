@@ -10,6 +10,7 @@ records that in its `Attempt`, and the worker announces the rest, such as a deat
 
 from __future__ import annotations
 
+import logging
 import time
 from abc import abstractmethod
 from contextlib import suppress
@@ -51,6 +52,7 @@ LAST_ANNOUNCE_TIMEOUT: Final = 0.2
 POLL_INTERVAL: Final = 0.05
 
 _log: Final = get_logger("tenure.app")
+_is_enabled: Final = _log.logger.isEnabledFor
 _failure_log: Final = get_logger("tenure.actors")
 
 
@@ -69,6 +71,24 @@ class AttemptWorker(QueueWorkerBase[J]):
 
     def _warn(self, run: WorkerRun, job: J, cause: str, text: str) -> None:
         call_as(self._described(job), partial(super()._warn, run, job, cause, text))  # for the fields of the log record
+
+    def _is_cancelled(self, job: J) -> bool:
+        """Return whether `Job.cancel` has reached a job."""
+        return False
+
+    def _ended(self, job: J, attempt: Attempt) -> None:
+        super()._ended(job, attempt)
+        if attempt.state != "done":
+            self._log_attempt(job, attempt, "cancelled" if self._is_cancelled(job) else "interrupted")
+        elif attempt.error is None:  # Otherwise `_report` gets the outcome.
+            self._log_attempt(job, attempt, "succeeded")
+
+    def _log_attempt(self, job: J, attempt: Attempt, outcome: Outcome) -> None:
+        """Log the one line that every attempt has. Its arguments may be secret."""
+        if _is_enabled(logging.DEBUG):
+            call, text = self._stored(job), "Job %s %s, attempt %d: %s after %.3f s"
+            values = _shown_name(self._job, call), call.id, call.failures + 1, outcome, attempt.duration
+            call_as(self._described(job), partial(_log.debug, text, *values))
 
     def _decide(self, run: WorkerRun, job: J, attempt: Attempt, *, is_cancelled: bool = False) -> Outcome:
         """Return the outcome of an attempt that has raised. Call `_conclude` first."""
@@ -130,6 +150,7 @@ class AttemptWorker(QueueWorkerBase[J]):
             variables = call.variables
         attempt.variables = variables = variables.copy()
         variables.run(CURRENT.set, described)
+        self._log_attempt(job, attempt, outcome)
         result = (
             "this process had lost it" if is_lost else FINAL if outcome == "failed" else f"retrying in {delay:.1f} s"
         )
@@ -139,18 +160,25 @@ class AttemptWorker(QueueWorkerBase[J]):
         elif outcome == "interrupted":
             text = "was cut short by the shutdown, so the job returns to its queue. Cause:"
             self._warn(run, job, "interrupted", f"{text} {describe_error(error, MAX_DESCRIPTION)}")
-        elif outcome == "snoozed":
-            variables.run(_log.debug, "Snoozing %s (%s).", label, text)
-        elif result != FINAL and is_retry(error):  # That is no error, so it has no traceback.
+        elif outcome != "snoozed" and result != FINAL and is_retry(error):  # That is no error, so it has no traceback.
             cause = "" if error.__cause__ is None else f" Cause: {describe_error(error.__cause__, MAX_DESCRIPTION)}"
             variables.run(_log.info, "Retry requested by %s (%s).%s", label, text, cause)
-        else:
+        elif outcome != "snoozed":
             self._report_failure(run, job, attempt, text)
         clear_locals(error)
 
     def _log_cancellation(self, job: J) -> None:
         described = self._described(job)
         call_as(described, partial(_log.info, "Job %s %s was cancelled.", self._job.name, described.id))
+
+
+def _shown_name(job: JobDefinition, call: StoredCall) -> str:
+    """Return the path of a web framework's task, or else the job's name."""
+    parameter = getattr(job.function, "name_parameter_", None)
+    if parameter is not None and not isinstance(call.arguments, Exception):
+        with suppress(KeyError, ValueError):
+            return str(job.arguments.decode_one(parameter, call.arguments[parameter]))
+    return job.name
 
 
 def worker_died(job: JobDefinition, crashes: int) -> Exception:

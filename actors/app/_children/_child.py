@@ -27,9 +27,8 @@ from actors.app._client._on_demand import on_demand
 from actors.app._current import CURRENT
 from actors.app._framework import Framework
 from actors.app._registry._imports import APPS, MAIN, MAIN_ALIAS, Imports
-from actors.app._settings import environment_variable
 from lifecycle._util._callables import name_of
-from lifecycle._util._parse import backend_of
+from lifecycle._util._parse import backend_of, environment_variable
 from lifecycle._util._tracebacks import TENURE
 from transport.wire._values import UnknownFields
 

@@ -13,8 +13,8 @@ import trio
 
 from actors._errors import InvalidSetting
 from actors.app._registry._definition import check_name
-from actors.entities._for_app import MAX_KEY_BYTES, encode_text
-from transport.wire._values import ValueCodec
+from actors.entities._for_app import MAX_KEY_BYTES, MAX_VALUE_BYTES, encode_text
+from transport.wire._values import ValueCodec, check_size
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, AsyncIterator, Callable
@@ -111,6 +111,7 @@ class AppTopic(Generic[T]):
 
     def for_outbox_(self, key: bytes, message: object) -> bytes:
         """Return a message with its key, as it is stored. Raises `TypeError` and `ValueError`."""
+        check_size(message, MAX_VALUE_BYTES)  # Below that, the exact size is cheap to find.
         try:
             data = self._codec.encode(message, is_limited=False)
         except ValueError as error:

@@ -129,6 +129,9 @@ class JobWorker(AttemptWorker[Claim]):
                 attempt.is_overdue = True
                 fetcher.set_aside(claim)
 
+    def _is_cancelled(self, job: Claim) -> bool:
+        return job.cancellation is not None
+
     def _warn(self, run: WorkerRun, job: Claim, cause: str, text: str) -> None:
         if cause != "interrupted" or job.cancellation is None:
             super()._warn(run, job, cause, text)

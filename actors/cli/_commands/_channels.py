@@ -94,7 +94,8 @@ def parser() -> Parser:
     add("--redrive", action="store_true", help="Move the dead letters back into the channel.")
     add("--purge", action="store_true", help="Delete all unacknowledged messages.")
     add("--purge-dead-letters", action="store_true", help="Delete all dead letters.")
-    add("--id", dest="letter_id", metavar="ID", help="Apply --redrive or --purge-dead-letters to one dead letter.")
+    text = "Apply --redrive or --purge-dead-letters to one dead letter. Repeatable."
+    add("--id", dest="letter_ids", action="append", metavar="ID", help=text)
     add("--delete", action="store_true", help="Delete the channel and everything in it.")
     add("--copy-to", metavar=STORE, help="Copy CHANNEL, or all channels and id counters, to this coordination store.")
     add("--copy-payload-to", metavar=STORE, help="Payload store of the copy (default: the store of --copy-to).")
@@ -118,7 +119,7 @@ def _execute(
     as_json: bool,
     dead_letters: bool,
     limit: int | None,
-    letter_id: str | None,
+    letter_ids: list[str] | None,
     settings: list[tuple[str, Any]] | None,
     retention: float | None,
     redrive: bool,
@@ -144,7 +145,7 @@ def _execute(
         return fail("channels", "--copy-payload-to needs --copy-to", 2)
     if given and channel is None:
         return fail("channels", f"--{given[0]} needs the name or id of a channel", 2)
-    if letter_id is not None and not (redrive or purge_dead_letters):
+    if letter_ids is not None and not (redrive or purge_dead_letters):
         return fail("channels", "--id needs --redrive or --purge-dead-letters", 2)
     if limit is not None and not dead_letters:
         return fail("channels", "--limit needs --dead-letters", 2)
@@ -181,7 +182,8 @@ def _execute(
         if actions:
             logging.getLogger("tenure.mq").setLevel(logging.WARNING)
             changes = {"retention": retention} if settings is None else dict(settings)
-            return trio.run(_change, url, found[0].id, payload, cluster, actions[0], changes, letter_id)
+            ids: list[str | None] = [*dict.fromkeys(letter_ids or ())] or [None]
+            return max(trio.run(_change, url, found[0].id, payload, cluster, actions[0], changes, id) for id in ids)
     except ChannelNotFound as error:
         return fail("channels", str(error), 2)
     except (NoMessage, SettingRefused, LeaseContractViolation) as error:

@@ -15,7 +15,7 @@ from _tenure.shadowing import describe_shadowing
 from actors.cli._help import UsageError
 from lifecycle._util._callables import is_async, is_lambda, name_of, signature_of, wraps_async
 from lifecycle._util._logs import get_logger
-from lifecycle._util._parse import backend_of
+from lifecycle._util._parse import backend_of, environment_variable
 from lifecycle._util._text import printable
 
 from ._store_argument import describe_store
@@ -95,6 +95,14 @@ def load_entry_point(target: str, jobs: str | None = None, *, has_log_level: boo
     if jobs is not None:
         raise InvalidEntryPoint(target, f"--jobs needs an App, and {name} is not one")
     return EntryPoint(module_name.rpartition(".")[2], function, _takes_context(target, function))
+
+
+def merge_jobs(values: list[str] | None) -> str | None:
+    """Return one value of `--jobs` that selects what any of `values` does."""
+    if values is None:
+        return None
+    names = [value for value in values if value.strip().lower() != "none"]
+    return "all" if any(value.strip().lower() == "all" for value in names) else ",".join(names) or "none"
 
 
 def load_app(target: str, expected: str = "MODULE:APP, such as shop.main:app") -> App:
@@ -219,7 +227,7 @@ def log_start(app: App, jobs: str | None, *, is_new: bool, has_log_level: bool) 
 
     store = describe_store(app.store_())
     notes = ["in memory"] if store.startswith("embedded:") else []
-    notes += ["from TENURE_STORE"] if os.environ.get("TENURE_STORE", "").strip() else []
+    notes += ["from TENURE_STORE"] if environment_variable("TENURE_STORE") else []
     shown = f"{store} ({', '.join(notes)})" if notes else store
     served = ", ".join(_served(app, app.served_(jobs)))
     line = printable(f"App {app.name} {'created' if is_new else 'opened'} the store {shown} and serves {served}")

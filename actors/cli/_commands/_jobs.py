@@ -57,6 +57,7 @@ def run(arguments: list[str]) -> int:
 
     from actors import InvalidSetting
     from actors._existing_store import missing_store
+    from actors.app._framework import Framework
     from actors.mq import ChannelError
     from leases import LeaseContractViolation, LeasesError
 
@@ -72,7 +73,7 @@ def run(arguments: list[str]) -> int:
         if backend_of(url) == "memory":
             return fail("jobs", EMBEDDED, 2)
         if problem := trio.run(missing_store, url):
-            return fail("jobs", f"{problem}. A new store is created when the app first starts.", 2)
+            return fail("jobs", f"{problem}. {Framework.current.store_advice(url)}", 2)
         return trio.run(JobsCommand(app=app, url=url, **vars(options)).run)
     except (InvalidSetting, LeaseContractViolation) as error:
         return fail("jobs", str(error), 2)

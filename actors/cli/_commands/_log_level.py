@@ -4,26 +4,18 @@ from __future__ import annotations
 
 import logging
 import signal
-from typing import TYPE_CHECKING, Final, Literal
+import sys
+from typing import TYPE_CHECKING
 
 import trio
 
 from actors.cli._help import UsageError
 from lifecycle._util._fork import save_signal_handlers
 from lifecycle._util._logs import get_logger
-from lifecycle._util._parse import without_bom
+from lifecycle._util._parse import LOG_LEVELS, parse_log_level, without_bom
 
 if TYPE_CHECKING:
     from pathlib import Path
-
-Level = Literal["debug", "info", "warning", "error"]
-
-LEVELS: Final[dict[Level, int]] = {
-    "debug": logging.DEBUG,
-    "info": logging.INFO,
-    "warning": logging.WARNING,
-    "error": logging.ERROR,
-}
 
 _log = get_logger("tenure.cli")
 
@@ -36,7 +28,7 @@ class InvalidLevelFile(UsageError):
         self.file = file
 
 
-def configure_logging(level: Level | None) -> None:
+def configure_logging(level: str | None) -> None:
     """Log to standard error unless the application configured logging, then apply `level` if given."""
     root = logging.getLogger()
     if not root.handlers:
@@ -46,7 +38,7 @@ def configure_logging(level: Level | None) -> None:
         root.addHandler(handler)
         root.setLevel(logging.INFO)
     if level is not None:
-        root.setLevel(LEVELS[level])
+        root.setLevel(level.upper())
 
 
 def _is_not_report(record: logging.LogRecord) -> bool:
@@ -54,17 +46,28 @@ def _is_not_report(record: logging.LogRecord) -> bool:
     return not hasattr(record, "healthy")
 
 
-def read_level(file: Path) -> Level:
+def prints_healthy_report(*, has_log_level: bool) -> bool:
+    """Return whether the command prints a healthy shutdown's line, which the application's logging may have shown.
+
+    Only a level that the command was given suppresses it: many applications log only warnings, to silence libraries.
+    """
+    if not logging.getLogger("tenure.lifecycle").isEnabledFor(logging.INFO):
+        return not has_log_level
+    own = [each for each in logging.getLogger().handlers if _is_not_report not in each.filters]
+    streams = [getattr(each, "stream", None) for each in own if each.level <= logging.INFO]
+    return sys.stderr not in streams and sys.stdout not in streams
+
+
+def read_level(file: Path) -> str:
     """Read a log level from `file`. Raises `InvalidLevelFile`."""
     try:
         with file.open("rb") as source:
-            word = without_bom(source.read(100)).decode(errors="replace").strip().lower()
+            word = parse_log_level(without_bom(source.read(100)).decode(errors="replace"))
     except OSError as error:
         raise InvalidLevelFile(file, f"cannot be read: {error.strerror or error}") from error
-    for level in LEVELS:
-        if word == level:
-            return level
-    raise InvalidLevelFile(file, f"contains invalid log level {word!r}; use one of {', '.join(LEVELS)}")
+    if word not in LOG_LEVELS:
+        raise InvalidLevelFile(file, f"contains invalid log level {word!r}; use one of {', '.join(LOG_LEVELS)}")
+    return word
 
 
 def reload_level_on_sighup(file: Path) -> None:
@@ -77,8 +80,8 @@ def reload_level_on_sighup(file: Path) -> None:
         except InvalidLevelFile as error:
             _log.error("Log level unchanged: %s", error)
         else:
-            logging.getLogger().setLevel(LEVELS[level])
-            _log.log(LEVELS[level], "Log level set to %s", level)
+            logging.getLogger().setLevel(level.upper())
+            _log.log(logging.getLogger().level, "Log level set to %s", level)
 
     def on_sighup(*_: object) -> None:
         try:

@@ -5,10 +5,11 @@ from __future__ import annotations
 import sys
 import traceback
 from pathlib import Path
-from typing import TYPE_CHECKING, Literal
+from typing import TYPE_CHECKING
 
 from actors.cli._help import UsageError, fail
 from actors.cli._parser import Parser, duration
+from lifecycle._util._parse import LOG_LEVELS, parse_log_level
 from lifecycle._util._tracebacks import with_traceback_text
 
 if TYPE_CHECKING:
@@ -26,7 +27,7 @@ returns, the actors drain their mailboxes and the program exits. End it with `aw
 a signal arrives. For an App, it first logs the store, whether it was created, and what this process serves.
 
 SIGTERM or Ctrl-C starts a graceful shutdown; a second signal cancels the remaining work. The shutdown report goes
-to standard error."""
+to standard error. A healthy one is a single line, which --log-level warning suppresses."""
 
 EPILOG = """\
 Exit status: 0 clean shutdown; 1 failure; 2 invalid arguments; 70 a task did not stop by the deadline (see the
@@ -44,9 +45,10 @@ def parser() -> Parser:
     )
     add(
         "--jobs",
+        action="append",
         metavar="NAMES",
         help="The jobs of an App to serve: all, none, or NAME,NAME, which includes all cron jobs and singletons. "
-        "A name can be a pattern, such as 'mail.*'. Overrides TENURE_JOBS.",
+        "A name can be a pattern, such as 'mail.*'. Repeatable. Overrides TENURE_JOBS.",
     )
     add(
         "--within",
@@ -64,8 +66,8 @@ def parser() -> Parser:
     add("--report", type=Path, metavar="FILE", help="Write the shutdown report to FILE as JSON instead of printing it.")
     add(
         "--log-level",
-        type=str.lower,
-        choices=("debug", "info", "warning", "error"),
+        type=parse_log_level,
+        choices=LOG_LEVELS,
         metavar="LEVEL",
         help="Log level (default: info, unless the module configures logging).",
     )
@@ -100,19 +102,20 @@ def run(arguments: list[str]) -> int:
 def _execute(
     *,
     topology: str,
-    jobs: str | None,
+    jobs: list[str] | None,
     within: float | None,
     drain_delay: float,
     report: Path | None,
-    log_level: Literal["debug", "info", "warning", "error"] | None,
+    log_level: str | None,
     log_level_file: Path | None,
     page: str | None,
     admin_token_file: Path | None,
     as_json: bool,
 ) -> int:
-    from ._entry_point import load_entry_point
+    from ._entry_point import load_entry_point, merge_jobs
 
-    found = load_entry_point(topology, jobs, has_log_level=bool(log_level or log_level_file))
+    has_log_level = bool(log_level or log_level_file)
+    found = load_entry_point(topology, merge_jobs(jobs), has_log_level=has_log_level)
     dashboard = None
     try:
         from lifecycle import RuntimeConfig
@@ -120,7 +123,7 @@ def _execute(
         from ._log_level import configure_logging, read_level
 
         within = found.within if within is None else within
-        reporter = _Reporter(report, as_json)
+        reporter = _Reporter(report, as_json, has_log_level)
         sink = reporter.emit
         config = RuntimeConfig(name=found.name, shutdown_within=within, drain_delay=drain_delay, report_sink=sink)
         if config.mistakes():
@@ -195,8 +198,9 @@ def _status(report: ShutdownReport) -> int:
 class _Reporter:
     """A report sink that saves or prints the shutdown report."""
 
-    def __init__(self, file: Path | None, as_json: bool) -> None:
+    def __init__(self, file: Path | None, as_json: bool, has_log_level: bool) -> None:
         self._file = file
+        self._has_log_level = has_log_level
         self._as_json = as_json
         self.error: Exception | None = None
         """The exception that ended the program, which is printed afterward."""
@@ -205,11 +209,15 @@ class _Reporter:
         """Output the report. Called exactly once, even before a forced exit."""
         from lifecycle._util._setup_errors import only_repeats
 
+        from ._log_level import prints_healthy_report
+
         is_written = self._file is not None and self._write(self._file, report)
         if self._as_json:
             print(report.to_json(), flush=True)
-        elif not is_written and not only_repeats(report, self.error):
-            print(report.render(), file=sys.stderr, flush=True)
+        elif is_written or only_repeats(report, self.error):
+            return
+        elif not report.is_healthy() or prints_healthy_report(has_log_level=self._has_log_level):
+            print(report.for_console_(), file=sys.stderr, flush=True)
 
     def _write(self, file: Path, report: ShutdownReport) -> bool:
         try:

@@ -48,4 +48,4 @@ class FullResult:
         else:
             summary = f"All files accounted for: {self.verified:,} of {self.files:,} checksums verified."
         failures = [printable(f"  {path!r}: {reason}") for path, reason in islice(self.failed.items(), MAX_LISTED)]
-        return "\n".join([summary, *failures, "", report.render()])
+        return "\n".join([summary, *failures, "", report.for_console_()])

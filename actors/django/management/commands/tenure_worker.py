@@ -18,6 +18,7 @@ from django.utils import autoreload
 
 from actors._errors import InvalidSetting
 from actors.app._framework import Framework
+from actors.cli._commands._entry_point import merge_jobs
 from actors.django._command import AppCommand
 from actors.django._discovery import is_library
 from actors.django._framework import replace_pools
@@ -45,12 +46,15 @@ class Command(AppCommand):
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         add = parser.add_argument
-        add("--queues", nargs="+", metavar="QUEUE", help="Serve only these queues, the schedules, and any --jobs.")
+        text = "Serve only these queues, the schedules, and any --jobs. Repeatable."
+        add("--queues", action="extend", nargs="+", metavar="QUEUE", help=text)
         add("--reload", action="store_true", help="Restart when the code changes, for development.")
         super().add_arguments(parser)
 
     def handle(self, *args: Any, **options: Any) -> None:
         app, target, _ = self.find_app(options["backend"])
+        jobs = options["jobs"]
+        options["jobs"] = merge_jobs([jobs] if isinstance(jobs, str) else jobs)  # `call_command` can pass a string.
         if options["queues"] is not None:
             options["jobs"] = _selection(app, options["queues"], options["jobs"])
         replace_pools()

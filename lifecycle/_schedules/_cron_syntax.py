@@ -1,0 +1,79 @@
+"""The spellings of cron expressions that `cronsim` refuses, or accepts with a surprising meaning."""
+
+from __future__ import annotations
+
+import re
+from typing import Final, NamedTuple
+
+from lifecycle._errors import InvalidSchedule
+from lifecycle._util._logs import get_logger
+
+
+class _Field(NamedTuple):
+    name: str
+    values: range
+    symbols: str = ""
+
+
+_FIELDS: Final = (
+    _Field("second", range(60)),
+    _Field("minute", range(60)),
+    _Field("hour", range(24)),
+    _Field("day-of-month", range(1, 32)),
+    _Field("month", range(1, 13), "JAN FEB MAR APR MAY JUN JUL AUG SEP OCT NOV DEC"),
+    _Field("day-of-week", range(7), "SUN MON TUE WED THU FRI SAT"),
+)
+
+_SHORTHANDS: Final = {
+    "@hourly": "0 * * * *",
+    "@daily": "0 0 * * *",
+    "@midnight": "0 0 * * *",
+    "@weekly": "0 0 * * 0",
+    "@monthly": "0 0 1 * *",
+    "@yearly": "0 0 1 1 *",
+    "@annually": "0 0 1 1 *",
+}
+
+_log: Final = get_logger("tenure.lifecycle")
+
+
+def expand(expression: str) -> str:
+    """Replace a crontab shorthand with its five fields, and each range that wraps around with its values."""
+    word = expression.strip().lower()
+    if word.startswith("@") and word not in _SHORTHANDS:
+        raise InvalidSchedule("Cron", f"unknown shorthand; use one of {', '.join(_SHORTHANDS)}")
+    if len(parts := word.upper().split()) not in (5, 6):
+        return _SHORTHANDS.get(word, expression)
+    fields = zip(_FIELDS[-len(parts) :], parts, strict=True)
+    return " ".join(",".join(_unwrap(field, term) for term in part.split(",")) for field, part in fields)
+
+
+def _unwrap(field: _Field, term: str) -> str:
+    """Return the values of a range such as `FRI-MON` or `22-4/2`, and any other term as it is."""
+    if (match := re.fullmatch(r"0*(\w+)-0*(\w+)(?:/0*([1-9][0-9]?))?", term)) is None:
+        return term
+    numbers = {str(value): value for value in field.values}
+    numbers |= dict(zip(field.symbols.split(), field.values, strict=False))
+    numbers |= {"7": 7} if field.name == "day-of-week" else {}  # also Sunday
+    first, last = numbers.get(match[1]), numbers.get(match[2])
+    # Months differ in length, so a step across the end of one has no fixed days.
+    if first is None or last is None or first <= last or (match[3] and field.name == "day-of-month"):
+        return term
+    values = [*range(first, field.values.stop), *range(field.values.start, last + 1)]
+    return ",".join(map(str, values[:: int(match[3] or 1)]))
+
+
+def warn_about_steps(expression: str) -> None:
+    """Log what a valid expression does if a step is larger than its field. Earlier releases accept it."""
+    for field, part in zip(_FIELDS[::-1], expand(expression).split()[::-1], strict=False):
+        for term in part.split(","):
+            span, _, step = term.partition("/")
+            if step.isdecimal() and int(step) > len(field.values):
+                first = span.partition("-")[0].replace("*", str(field.values.start))
+                text = (
+                    "In the cron expression %r, %s matches only %s %s, because a step starts over after the field's %d "
+                    "values. Write %s if you mean that. For a longer interval, put the step in a larger field, as in "
+                    "'0 */2 * * *' for every 2 hours, or use several schedules, such as '0 */3 * * *' and "
+                    "'30 1-23/3 * * *' for every 90 minutes."
+                )
+                _log.warning(text, expression, term, field.name, first, len(field.values), first)

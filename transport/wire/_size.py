@@ -1,0 +1,74 @@
+"""Refuse a value that is certain to be too large, without serializing it.
+
+Serializing it first would copy it, and msgspec crashes the process if that exhausts the memory. The count is a lower
+bound, so it refuses nothing that fits. It skips whatever the application's own code serializes, which may be smaller.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+from functools import lru_cache
+from itertools import chain
+from operator import attrgetter
+from typing import Any, Final
+
+from ._builtins import SEQUENCES, type_of
+from ._custom import nearest
+from ._pydantic import is_model
+from ._type_check import class_of, sent_fields
+
+_NUMBERS: Final = frozenset({int, float, bool, type(None)})
+_STRINGS: Final = (str, bytes, bytearray, memoryview)
+
+
+def check_size(value: Any, limit: int) -> None:
+    """Raise `ValueError` if the text, bytes and items of `value` alone take more than `limit` bytes."""
+    if (cls := type_of(value)) in _NUMBERS or (cls is str and len(value) <= limit):
+        return
+    try:
+        left = _subtract((value,), limit)
+    except Exception:  # The serializer explains it, as for a value that contains itself.
+        return
+    if left < 0:
+        raise ValueError(f"its size of at least {limit - left} bytes exceeds the limit of {limit} bytes")
+
+
+def _subtract(values: Iterable[Any], left: int) -> int:
+    """Return `left` less the size of the values' contents. Stops counting when that is negative."""
+    for value in values:
+        cls = type_of(value)
+        if cls is str or cls is bytes:
+            left -= len(value)
+        elif cls not in _NUMBERS:
+            if left < 0:
+                break
+            if cls is list:
+                left = _subtract(value, left - len(value))
+            elif cls is dict:
+                left = _subtract(value.values(), _subtract(value, left - len(value)))
+            elif (parts_of := _parts_getter(cls)) is not None:
+                left = _subtract(parts_of(value), left - 1)
+            elif issubclass(cls, _STRINGS) and nearest(cls) is None:
+                left -= len(value)
+    return left
+
+
+@lru_cache(maxsize=1024)
+def _parts_getter(cls: Any) -> Callable[[Any], Iterable[Any]] | None:
+    """Return a function that lists what is serialized of an instance, or None if that is unknown."""
+    if nearest(cls) is not None or (is_model(cls) and _has_serializer(cls.__pydantic_core_schema__)):
+        return None
+    if class_of(cls):
+        names = sent_fields(cls)
+        return attrgetter(*names) if len(names) > 1 else lambda value: [getattr(value, name) for name in names]
+    if issubclass(cls, Mapping):
+        return lambda value: chain(value, value.values())
+    return iter if issubclass(cls, SEQUENCES) else None
+
+
+def _has_serializer(node: Any) -> bool:
+    """Return whether a part of a Pydantic core schema changes how a value is written."""
+    if node.__class__ is dict:
+        is_own = node.get("serialization") or node.get("serialization_exclude")
+        return bool(is_own) or any(map(_has_serializer, node.values()))
+    return node.__class__ in (list, tuple) and any(map(_has_serializer, node))
