@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import importlib
+import os
 from datetime import timedelta
 
 import pytest
 import trio
 
 from actors import Backoff, TimerInvalid, one_for_one, open_system
+from actors.app import App
 from actors.cli._commands._dashboard_client import DashboardClient
 from actors.cli._commands._log_level import read_level
 from actors.mq import SettingRefused, open_kv_client
@@ -19,6 +21,7 @@ from leases._net._credentials import Credentials
 from leases.etcd import EtcdUrl
 from leases.payload import RedisUrl
 from lifecycle import Cron, FixedDelay, FixedRate, InvalidSchedule, RuntimeConfig, ServiceSettings, detect_memory_limit
+from tests.leases._etcd import EtcdServer
 from transport import HttpSettings
 from transport._http._admin_token import AdminToken
 from transport.link import LinkSettings, TcpAddress, address_of
@@ -189,3 +192,82 @@ def test_cron_shorthands_and_zone_case():
     assert Cron("@daily", "europe/BERLIN").after(0) == 23 * 3600
     with pytest.raises(InvalidSchedule, match="unknown shorthand"):
         Cron("@reboot")
+
+
+def ticks(expression):
+    cron, found = Cron(expression), [0.0]
+    for _ in range(60):
+        found.append(cron.after(found[-1]))
+    return found
+
+
+@pytest.mark.parametrize(
+    ("expression", "same"),
+    [
+        ("0 9 * * SAT-SUN", "0 9 * * 6,0"),
+        ("0 9 * * fri-mon", "0 9 * * 5,6,0,1"),
+        ("0 9 * * 6-0", "0 9 * * 6,0"),
+        ("0 9 * * MON-SUN", "0 9 * * *"),
+        ("0 9 * * SUN-SUN", "0 9 * * 0"),
+        ("0 9 * * 7-2", "0 9 * * 0-2"),
+        ("0 9 * * WED,FRI-MON/2", "0 9 * * 3,5,0"),
+        ("0 9 1 NOV-FEB *", "0 9 1 11,12,1,2 *"),
+        ("0 9 30-02 * *", "0 9 30,31,1,2 * *"),
+        ("0 22-04/2 * * *", "0 22,0,2,4 * * *"),
+        ("58-00 59-1 * * * *", "58,59,0 59,0,1 * * * *"),
+    ],
+)
+def test_a_cron_range_can_wrap_around(expression, same):
+    assert ticks(expression) == ticks(same)
+
+
+@pytest.mark.parametrize("expression", ["0 9 * * 8-1", "0 9 * 12-0 *", "0 9 28-3/2 * *", "0 9 * * FRI-MON/0"])
+def test_other_reversed_cron_ranges_are_refused(expression):
+    with pytest.raises(InvalidSchedule, match="cannot parse"):
+        Cron(expression)
+
+
+@pytest.mark.parametrize(
+    ("expression", "same", "warning"),
+    [
+        ("*/90 * * * *", "0 * * * *", "*/90 matches only minute 0,"),
+        ("0 3-23/36 * * *", "0 3 * * *", "3-23/36 matches only hour 3,"),
+        ("0 0 */45 * *", "0 0 1 * *", "*/45 matches only day-of-month 1,"),
+        ("*/90 * * * * *", "* * * * *", "*/90 matches only second 0,"),
+        ("*/60 */24 * * *", "0 0 * * *", None),
+    ],
+)
+def test_a_cron_step_that_is_larger_than_its_field_warns(expression, same, warning, caplog):
+    assert ticks(expression) == ticks(same)
+    assert [warning in message for message in caplog.messages] == ([True] if warning else [])
+
+
+@pytest.mark.parametrize(("text", "level"), [("warn", "warning"), ("FATAL", "critical"), ("Critical", "critical")])
+def test_log_levels(text, level, tmp_path, monkeypatch):
+    (file := tmp_path / "level").write_text(f"{text}\n")
+    assert parse(f"run a:b --log-level {text}").log_level == read_level(file) == level
+    monkeypatch.setenv("TENURE_LOG_LEVEL", text)
+    assert parse("run a:b").log_level == level
+
+
+def test_quotes_around_a_variable_are_ignored(monkeypatch):
+    monkeypatch.setenv("TENURE_SHUTDOWN_TIMEOUT_SECONDS", '"1m"')
+    monkeypatch.setenv("TENURE_PAGE", '""')
+    monkeypatch.setenv("TENURE_PROCESS_MEMORY_LIMIT_BYTES", "'1Gi'")
+    options = parse("run a:b")
+    assert (options.within, options.page) == (60, None)
+    assert ServiceSettings.from_environment(os.environ).shutdown_within == 60
+    assert detect_memory_limit().bytes == 2**30
+
+
+async def test_quotes_around_a_server_url_are_ignored(postgres_schema):
+    with EtcdServer() as etcd:
+        for url in postgres_schema, etcd.url():
+            async with open_store(url) as plain, open_store(f'"{url}"') as quoted:
+                assert quoted.uid == plain.uid
+            app = App("shop", f"'{url}'")
+            job = app.job(name="nothing")(lambda: None)
+            assert await trio.to_thread.run_sync(job.enqueue_sync)
+            async with app.open():
+                assert await job.enqueue()
+            await trio.to_thread.run_sync(app.disconnect)

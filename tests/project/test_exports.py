@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from _tenure.packages import PUBLIC_PACKAGES
 from tools.conformance import ROOT
 
 if TYPE_CHECKING:
@@ -178,3 +179,34 @@ def test_the_types_of_the_public_interface_are_complete(tmp_path: Path, package:
     assert within <= {module["name"] for module in found["modules"]}  # one run covers all subpackages
     assert found["exportedSymbolCounts"]["withKnownType"] >= len(exported(package))
     assert found["completenessScore"] == 1
+
+
+@pytest.mark.parametrize(
+    ("wrong", "name", "right"),
+    [
+        ("actors", "App", "actors.app"),
+        ("actors.app", "Backoff", "actors"),
+        ("actors.app", "Entity", "actors.entities"),
+        ("actors.app", "Cron", "lifecycle"),
+        ("leases", "open_system", "actors"),
+    ],
+)
+def test_an_import_from_the_wrong_package_names_the_right_one(wrong: str, name: str, right: str) -> None:
+    advice = f"Use `from {right} import {name}`"
+    with pytest.raises(ImportError, match=f"cannot import name '{name}' from '{wrong}'. {advice}"):
+        exec(f"from {wrong} import {name}", {})
+    with pytest.raises(AttributeError, match=advice):
+        exec(f"import {wrong}; {wrong}.{name}", {})
+    assert not hasattr(importlib.import_module(wrong), name)
+
+
+def test_only_a_misplaced_name_imports_other_packages(tmp_path: Path) -> None:
+    code = "import actors, sys; hasattr(actors, 'App'); from actors import aio; print('actors.app' in sys.modules)"
+    assert run(sys.executable, "-c", code, cwd=tmp_path) == "False\n"
+    with pytest.raises(ImportError, match=r"cannot import name 'Nothing' from 'actors' \("):
+        exec("from actors import Nothing", {})
+
+
+@pytest.mark.consistency
+def test_the_import_hint_knows_every_public_package() -> None:
+    assert sorted(PUBLIC_PACKAGES) == sorted(re.findall(r"(?m)^## ([a-z_.]+)$", (ROOT / "API.md").read_text()))

@@ -1,4 +1,4 @@
-"""The methods of Celery's and huey's tasks give a hint, and are otherwise absent from a job."""
+"""The methods of other task queues give a hint, and are otherwise absent from a job."""
 
 from __future__ import annotations
 
@@ -11,6 +11,9 @@ from actors.app import App, Job
 
 HINTS = {
     "delay": r"job\.enqueue_sync\(.*await job\.enqueue\(",
+    "send": r"job\.enqueue_sync\(",
+    "defer": r"job\.enqueue_sync\(",
+    "apply": r"call it: job\(",
     "apply_async": r"job\.options\(delay=.*enqueue_sync",
     "schedule": r"job\.options\(delay=.*enqueue_sync",
     "s": r"job\.prepare\(",

@@ -280,6 +280,14 @@ async def test_the_channels_command_manages_a_queue(jobs, url, capsys):
     assert (await channels("charge", "--purge")).endswith(": 2.\n")
 
 
+async def test_the_channels_command_applies_to_each_id(jobs):
+    first, second, third = await fail(jobs, *((charge, text) for text in "abc"))
+    arguments = ["channels", APP, "charge", "--redrive", "--id", first, "--id", third, "--id", first]
+    assert await trio.to_thread.run_sync(main, arguments) == 0
+    assert await counts(jobs) == {"charge": (2, 1)}
+    assert await jobs("--retry", second, "--json") == {"retried": 1}
+
+
 async def test_unmoved_dead_letters_are_found_by_either_id(jobs, url):
     async with open_kv_client(url, cluster="shop") as kv:
         await write_channel(kv, "charge", waiting=["a"], dead=["b", "c"])

@@ -38,7 +38,7 @@ def test_mailboxes_drain_after_entry_point_returns() -> None:
     status, output, errors = run("sell", "--log-level", "warning")
     assert status == 0
     assert output == "sold for 10\nsold for 5\nsold for 2\n"
-    assert errors.startswith("shutdown of _shop: healthy, ")
+    assert errors == ""
 
 
 def test_service_context_entry_point_with_json_report() -> None:

@@ -100,3 +100,45 @@ def test_only_a_log_level_of_the_command_suppresses_it(run):
     output, [line] = run(extra="import logging, sys; logging.basicConfig(stream=sys.stdout)")
     assert output == ""
     assert line.startswith("tenure run: App shop opened the store")
+
+
+@pytest.mark.parametrize(
+    ("values", "served"),
+    [
+        (["charge", "refund"], "2 jobs (charge, refund)"),
+        (["none", "refund"], "1 of 2 jobs (refund)"),
+        (["ALL", "refund"], "2 jobs (charge, refund)"),
+        (["none", "none"], "0 of 2 jobs,"),
+    ],
+)
+def test_a_repeated_jobs_option_applies_to_each_value(run, values, served):
+    _, [line] = run(*(f"--jobs={value}" for value in values))
+    assert f" serves {served}" in line
+
+
+@pytest.mark.parametrize(
+    ("options", "setup", "count"),
+    [
+        ([], "", 1),
+        (["--log-level=debug"], "", 1),
+        (["--log-level=WARN"], "", 0),
+        (["--log-level=Fatal"], "", 0),
+        ([], "basicConfig(level='INFO')", 1),
+        ([], "basicConfig(level='WARNING')", 1),
+        ([], "basicConfig(level='INFO', filename='log')", 1),
+        (["--log-level=warning"], "basicConfig(level='INFO')", 0),
+    ],
+    ids=repr,
+)
+def test_a_healthy_shutdown_is_at_most_one_line(tmp_path, options, setup, count):
+    (tmp_path / "shop.py").write_text(f"{SHOP}\nfrom logging import basicConfig\n{setup}")
+    status, _, errors = python("-m", "actors.cli", "run", "shop:app", "--within=600", *options, folder=tmp_path)
+    assert (status, errors.count("shutdown of shop: healthy, "), "total: " in errors) == (0, count, False)
+    assert count or not errors
+
+
+def test_a_quoted_store_is_opened(run, tmp_path, monkeypatch):
+    monkeypatch.setenv("TENURE_STORE", '"sqlite:///./other.db"')
+    monkeypatch.setenv("TENURE_JOBS", "'refund'")
+    _, [line] = run()
+    assert f"sqlite:{tmp_path}/other.db (from TENURE_STORE) and serves 1 of 2 jobs (refund)" in line

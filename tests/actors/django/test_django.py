@@ -161,6 +161,42 @@ def test_a_worker_serves_the_selected_queues_of_the_default_app_also_in_a_child_
     assert project.shell(code).strip() == "FAILED RuntimeError: The task was cancelled"
 
 
+@on_sqlite
+@pytest.mark.system
+@pytest.mark.parametrize(("option", "prefix"), [("--queues", ""), ("--jobs", "django.")])
+def test_a_worker_serves_each_repeated_selection_and_logs_a_task_under_its_path(project, option, prefix):
+    project.manage("migrate")
+    id = project.shell("print(tasks.say.enqueue('hunter2').id)").strip()
+    selection = option, f"{prefix}default", option, f"{prefix}retried"
+    with project.start("tenure_worker", *selection, "--log-level", "debug") as worker:
+        wait_for(lambda: "(django.default, django.retried)" in "".join(worker.errors), timeout=30)
+        worker.read_line()
+        worker.signal(signal.SIGTERM)
+        status, _, errors = worker.finish()
+    assert f"Job shop.tasks.say {id}, attempt 1: succeeded after " in errors
+    assert (status, errors.count("shutdown of "), "hunter2" in errors) == (0, 1, False)
+
+
+@pytest.mark.system
+def test_the_jobs_command_says_to_migrate_first(project):
+    assert "run `python manage.py migrate`" in project.manage("tenure_jobs", status=2)
+
+
+@on_sqlite
+@pytest.mark.system
+def test_an_oversized_task_argument_is_refused_without_a_copy(project):
+    output = project.shell("""
+        import pytest, tracemalloc
+        large = "x" * 50_000_000
+        tracemalloc.start()
+        for args, kwargs in ([large], {}), ([], {"files": [{"text": large}]}):
+            with pytest.raises(TypeError, match="shop.tasks.echo.*exceeds the limit of 16000000 bytes"):
+                tasks.echo.enqueue(*args, **kwargs)
+        print(tracemalloc.get_traced_memory()[1])
+    """)
+    assert int(output) < 25_000_000
+
+
 ENDINGS = """
 import signal, subprocess, sys
 from shop.jobs import app

@@ -129,3 +129,10 @@ async def test_background_task_of_an_asked_actor_may_ask_the_entity(autojump_clo
 
 async def test_ask_through_an_actor_may_exceed_max_active(autojump_clock, network):
     assert await network(lambda refs: refs["A"].ask(Visit(("x", "B")), timeout=1), max_active=1) == "arrived"
+
+
+def test_the_advice_fits_the_members_of_the_cycle():
+    assert "self.tell(" not in str(AskCycle(("/x", "/y[1]", "/x")))
+    mixed = str(AskCycle(("/x", "Stop['A']", "/x")))
+    assert "In an actor, use tell() or context." in mixed
+    assert "In an entity, use self.tell(" in mixed

@@ -249,6 +249,8 @@ async def test_handler_can_ask_other_entities_but_not_in_a_cycle(autojump_clock,
         cycle = caught.value.cause.cause
         assert isinstance(cycle, AskCycle)
         assert cycle.path == ("Journal['b']", "Journal['a']", "Journal['b']")
+        assert "Use self.tell(" in str(cycle)
+        assert "context." not in str(cycle)
 
 
 @pytest.mark.parametrize(

@@ -14,7 +14,17 @@ from ._helpers import restore_from_dump, sql
 
 
 @pytest.mark.parametrize(
-    "given", ["sqlite:state.db", " sqlite:./state.db\n", "sqlite:~/state.db?timeout=9", "sqlite:///{}", "sqlite:link"]
+    "given",
+    [
+        *("sqlite:state.db", " sqlite:./state.db\n", "sqlite:~/state.db?timeout=9", "sqlite:///{}", "sqlite:link"),
+        *(
+            "sqlite:///./state.db",
+            "sqlite://./state.db",
+            "sqlite:///~/state.db",
+            "sqlite:///../{.parent.name}/state.db",
+        ),
+        *('"sqlite:state.db"', "'SQLite:state.db?timeout=9'\n"),
+    ],
 )
 async def test_spellings_of_one_path(given, path, monkeypatch):
     monkeypatch.chdir(path.parent)
@@ -32,6 +42,7 @@ async def test_spellings_of_one_path(given, path, monkeypatch):
         ("sqlite::memory:", "embedded:"),
         ("sqlite:///state.db", "ambiguous"),
         ("sqlite://state.db", "ambiguous"),
+        ("sqlite:///.state/a.db", "ambiguous"),
         ("sqlite:state.db?mode=ro", "only valid option"),
         ("sqlite:state.db?timeout=0", "timeout"),
     ],

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import runpy
 import signal
 from concurrent.futures import ThreadPoolExecutor
@@ -40,6 +41,14 @@ ENDINGS = {
     "stop signal": Result("succeeded", [1, 1], ["RuntimeError"]),
     "second signal": Result("succeeded", [1, 1], []),
     "death": Result("failed", [1, 1, 1], ["RuntimeError!"]),
+}
+LOGGED = {
+    "return": ["1: succeeded"],
+    "error": ["1: retrying", "2: failed"],
+    "retry": ["1: snoozed", "1: retrying", "2: failed"],
+    "timeout": ["1: retrying", "2: failed"],
+    "cancellation": ["1: cancelled"],
+    "death": ["1: retrying", "2: failed"],
 }
 DIFFERENCES = {
     ("cancellation", "in_thread"): Result("cancelled", [1], ["TimeoutError"]),  # It raises that itself.
@@ -118,11 +127,14 @@ def test_an_attempt_ends_alike_in_each_kind_of_job(load, store, ending):
     shop = load(ending, store)
     jobs = [shop.in_child] if ending == "death" else shop.JOBS
     ids = {job: job.enqueue_sync(ending) for job in jobs}
-    with worker() as process:
+    with worker("--log-level", "debug") as process:
         if ending == "cancellation":
             wait_for(lambda: all(noted("start", job) for job in jobs))
             assert all(job.cancel_sync(ids[job]) for job in jobs)
         finish(process, ending, jobs, ids, store)
+    for job, id in ids.items():
+        line = rf"(?m) DEBUG tenure\.app: Job {job.name} {id}, attempt (\d: \w+) after \d+\.\d{{3}} s$"
+        assert re.findall(line, "".join(process.errors)) == LOGGED[ending]
 
 
 @pytest.mark.system
