@@ -13,7 +13,6 @@ from django.core.exceptions import ImproperlyConfigured
 from django.utils import timezone
 
 from actors.app._info import job_info, stored_id
-from actors.app._registry._definition import MAX_ARGUMENT_BYTES
 from transport.wire._values import check_size
 
 from ._api import BaseTaskBackend, InvalidTask, exceptions, signals
@@ -71,9 +70,11 @@ class TaskBackend(BaseTaskBackend):
         except ImportError as error:
             advice = "Define it with @task as its outermost decorator, in an importable module."
             raise InvalidTask(f"A worker could not import the task {task.module_path}: {error}. {advice}") from None
+        jobs = self._binding.jobs
+        job = jobs.get(task.queue_name) or jobs["default"]
         try:
             for part in args, kwargs:  # before `as_json` copies them
-                check_size(part, MAX_ARGUMENT_BYTES)
+                check_size(part, job.definition_.arguments.max_bytes)
         except ValueError as error:
             raise TypeError(f"Cannot enqueue {task.module_path}: invalid argument: {error}") from None
         try:
@@ -85,9 +86,8 @@ class TaskBackend(BaseTaskBackend):
         if after is not None:
             after = after.replace(tzinfo=after.tzinfo or timezone.get_default_timezone()).astimezone(UTC)
         extras = {"backend": self.alias != "default" and self.alias, "priority": int(task.priority), "run_after": after}
-        jobs = self._binding.jobs
         extras["queue"] = task.queue_name not in jobs and task.queue_name
-        job = (jobs.get(task.queue_name) or jobs["default"]).options(priority=int(task.priority), at=after)
+        job = job.options(priority=int(task.priority), at=after)
         extras, tester = {name: x for name, x in extras.items() if x}, self.app.route_.override
         with nullcontext() if tester is None else tester.deferring_jobs():  # This signal precedes the task's others.
             id = job.enqueue_sync(task.module_path, args, kwargs, now, **extras)

@@ -58,6 +58,14 @@ def parse_log_level(text: str) -> str:
     return {"warn": "warning", "fatal": "critical"}.get(word, word)
 
 
+def merge_selections(values: list[str] | None) -> str | None:
+    """Combine the values of a repeated option, each of which is `all`, `none`, or names with commas."""
+    if values is None:
+        return None
+    names = [value for value in values if value.strip().lower() != "none"]
+    return "all" if any(value.strip().lower() == "all" for value in names) else ",".join(names) or "none"
+
+
 def parse_duration(text: str, unit: str = "s") -> float:
     """Parse a duration such as `30s` or `1h30m`. The result and a bare number are in `unit`.
 

@@ -274,6 +274,9 @@ def _evaluate(annotation: object, function: Callable[..., object], prefix: str) 
 class ArgumentCodec:
     """The codec of one function's arguments. The constructor raises `InvalidSetting`."""
 
+    max_bytes: Final = MAX_ARGUMENT_BYTES
+    """The limit for each argument."""
+
     def __init__(self, name: str, function: Callable[..., object]) -> None:
         self._name = name
         self._signature = _signature(function)

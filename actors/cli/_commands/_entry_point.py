@@ -97,14 +97,6 @@ def load_entry_point(target: str, jobs: str | None = None, *, has_log_level: boo
     return EntryPoint(module_name.rpartition(".")[2], function, _takes_context(target, function))
 
 
-def merge_jobs(values: list[str] | None) -> str | None:
-    """Return one value of `--jobs` that selects what any of `values` does."""
-    if values is None:
-        return None
-    names = [value for value in values if value.strip().lower() != "none"]
-    return "all" if any(value.strip().lower() == "all" for value in names) else ",".join(names) or "none"
-
-
 def load_app(target: str, expected: str = "MODULE:APP, such as shop.main:app") -> App:
     """Import `MODULE:APP` for a command that does not run it. Raises `InvalidEntryPoint`."""
     module_name, _, name = target.partition(":")

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from actors.cli._help import UsageError, fail
 from actors.cli._parser import Parser, duration
-from lifecycle._util._parse import LOG_LEVELS, parse_log_level
+from lifecycle._util._parse import LOG_LEVELS, merge_selections, parse_log_level
 from lifecycle._util._tracebacks import with_traceback_text
 
 if TYPE_CHECKING:
@@ -112,10 +112,10 @@ def _execute(
     admin_token_file: Path | None,
     as_json: bool,
 ) -> int:
-    from ._entry_point import load_entry_point, merge_jobs
+    from ._entry_point import load_entry_point
 
     has_log_level = bool(log_level or log_level_file)
-    found = load_entry_point(topology, merge_jobs(jobs), has_log_level=has_log_level)
+    found = load_entry_point(topology, merge_selections(jobs), has_log_level=has_log_level)
     dashboard = None
     try:
         from lifecycle import RuntimeConfig

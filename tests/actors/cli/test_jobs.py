@@ -280,7 +280,7 @@ async def test_the_channels_command_manages_a_queue(jobs, url, capsys):
     assert (await channels("charge", "--purge")).endswith(": 2.\n")
 
 
-async def test_the_channels_command_applies_to_each_id(jobs):
+async def test_the_channels_command_applies_to_each_id(jobs, url):
     first, second, third = await fail(jobs, *((charge, text) for text in "abc"))
     arguments = ["channels", APP, "charge", "--redrive", "--id", first, "--id", third, "--id", first]
     assert await trio.to_thread.run_sync(main, arguments) == 0

@@ -169,7 +169,7 @@ def test_a_worker_serves_each_repeated_selection_and_logs_a_task_under_its_path(
     id = project.shell("print(tasks.say.enqueue('hunter2').id)").strip()
     selection = option, f"{prefix}default", option, f"{prefix}retried"
     with project.start("tenure_worker", *selection, "--log-level", "debug") as worker:
-        wait_for(lambda: "(django.default, django.retried)" in "".join(worker.errors), timeout=30)
+        wait_for(lambda: "(django.default, django.retried)" in "".join(worker.errors))
         worker.read_line()
         worker.signal(signal.SIGTERM)
         status, _, errors = worker.finish()

@@ -18,13 +18,13 @@ from django.utils import autoreload
 
 from actors._errors import InvalidSetting
 from actors.app._framework import Framework
-from actors.cli._commands._entry_point import merge_jobs
 from actors.django._command import AppCommand
 from actors.django._discovery import is_library
 from actors.django._framework import replace_pools
 from actors.django._project import JOB_PREFIX, configured_apps, module_apps
 from actors.django._sqlite_settings import locking_warning
 from actors.django._sqlite_store import keep_collecting_jobs
+from lifecycle._util._parse import merge_selections
 
 if TYPE_CHECKING:
     from argparse import ArgumentParser
@@ -54,7 +54,9 @@ class Command(AppCommand):
     def handle(self, *args: Any, **options: Any) -> None:
         app, target, _ = self.find_app(options["backend"])
         jobs = options["jobs"]
-        options["jobs"] = merge_jobs([jobs] if isinstance(jobs, str) else jobs)  # `call_command` can pass a string.
+        options["jobs"] = merge_selections(
+            [jobs] if isinstance(jobs, str) else jobs
+        )  # `call_command` can pass a string.
         if options["queues"] is not None:
             options["jobs"] = _selection(app, options["queues"], options["jobs"])
         replace_pools()
