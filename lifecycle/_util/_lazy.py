@@ -47,15 +47,16 @@ def export_lazily() -> None:
 def _missing(owner: str, name: str, caller: FrameType) -> Exception:
     """Return the error for a name that a package lacks. If code spells the name out, say which package has it.
 
-    `from ... import` replaces the text of an `AttributeError`, so it gets an `ImportError`. `hasattr` and `getattr`
-    import nothing.
+    `from ... import` replaces the text of an `AttributeError`, so it gets an `ImportError`. `hasattr`, and code
+    that scans `sys.modules`, import nothing.
     """
     from dis import opname
 
     from _tenure.packages import packages_with
 
     operation = opname[caller.f_code.co_code[caller.f_lasti]]
-    is_spelled_out = operation in ("IMPORT_FROM", "LOAD_ATTR", "LOAD_METHOD") and not name.startswith("_")
+    is_attribute = operation in ("LOAD_ATTR", "LOAD_METHOD") and owner.rpartition(".")[2] in caller.f_code.co_names
+    is_spelled_out = (operation == "IMPORT_FROM" or is_attribute) and not name.startswith("_")
     found = packages_with(name) if is_spelled_out else []
     advice = f". Use {' or '.join(f'`from {package} import {name}`' for package in found)}." if found else ""
     if found and operation == "IMPORT_FROM":

@@ -48,7 +48,7 @@ def _subtract(values: Iterable[Any], left: int) -> int:
                 left = _subtract(value.values(), _subtract(value, left - len(value)))
             elif (parts_of := _parts_getter(cls)) is not None:
                 left = _subtract(parts_of(value), left - 1)
-            elif issubclass(cls, _STRINGS) and nearest(cls) is None:
+            elif issubclass(cls, _STRINGS) and nearest(type_of(value)) is None:
                 left -= len(value)
     return left
 
