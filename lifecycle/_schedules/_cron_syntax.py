@@ -11,17 +11,18 @@ from lifecycle._util._logs import get_logger
 
 class _Field(NamedTuple):
     name: str
+    cycle: str
     values: range
     symbols: str = ""
 
 
 _FIELDS: Final = (
-    _Field("second", range(60)),
-    _Field("minute", range(60)),
-    _Field("hour", range(24)),
-    _Field("day-of-month", range(1, 32)),
-    _Field("month", range(1, 13), "JAN FEB MAR APR MAY JUN JUL AUG SEP OCT NOV DEC"),
-    _Field("day-of-week", range(7), "SUN MON TUE WED THU FRI SAT"),
+    _Field("second", "minute", range(60)),
+    _Field("minute", "hour", range(60)),
+    _Field("hour", "day", range(24)),
+    _Field("day-of-month", "month", range(1, 32)),
+    _Field("month", "year", range(1, 13), "JAN FEB MAR APR MAY JUN JUL AUG SEP OCT NOV DEC"),
+    _Field("day-of-week", "week", range(7), "SUN MON TUE WED THU FRI SAT"),
 )
 
 _SHORTHANDS: Final = {
@@ -71,9 +72,9 @@ def warn_about_steps(expression: str) -> None:
             if step.isdecimal() and int(step) > len(field.values):
                 first = span.partition("-")[0].replace("*", str(field.values.start))
                 text = (
-                    "In the cron expression %r, %s matches only %s %s, because a step starts over after the field's %d "
-                    "values. Write %s if you mean that. For a longer interval, put the step in a larger field, as in "
+                    "In the cron expression %r, %s matches only %s %s of every %s, because a step starts over with its "
+                    "field. Write %s if you mean that. For a longer interval, put the step in a larger field, as in "
                     "'0 */2 * * *' for every 2 hours, or use several schedules, such as '0 */3 * * *' and "
                     "'30 1-23/3 * * *' for every 90 minutes."
                 )
-                _log.warning(text, expression, term, field.name, first, len(field.values), first)
+                _log.warning(text, expression, term, field.name, first, field.cycle, first)

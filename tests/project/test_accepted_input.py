@@ -230,10 +230,10 @@ def test_other_reversed_cron_ranges_are_refused(expression):
 @pytest.mark.parametrize(
     ("expression", "same", "warning"),
     [
-        ("*/90 * * * *", "0 * * * *", "*/90 matches only minute 0,"),
-        ("0 3-23/36 * * *", "0 3 * * *", "3-23/36 matches only hour 3,"),
-        ("0 0 */45 * *", "0 0 1 * *", "*/45 matches only day-of-month 1,"),
-        ("*/90 * * * * *", "* * * * *", "*/90 matches only second 0,"),
+        ("*/90 * * * *", "0 * * * *", "*/90 matches only minute 0 of every hour"),
+        ("0 3-23/36 * * *", "0 3 * * *", "3-23/36 matches only hour 3 of every day"),
+        ("0 0 */45 * *", "0 0 1 * *", "*/45 matches only day-of-month 1 of every month"),
+        ("*/90 * * * * *", "* * * * *", "*/90 matches only second 0 of every minute"),
         ("*/60 */24 * * *", "0 0 * * *", None),
     ],
 )
