@@ -174,10 +174,11 @@ class AttemptWorker(QueueWorkerBase[J]):
 
 def _shown_name(job: JobDefinition, call: StoredCall) -> str:
     """Return the path of a web framework's task, or else the job's name."""
-    parameter = getattr(job.function, "name_parameter_", None)
-    if parameter is not None and not isinstance(call.arguments, Exception):
-        with suppress(KeyError, ValueError):
-            return str(job.arguments.decode_one(parameter, call.arguments[parameter]))
+    unwrap = getattr(job.function, "shown_call_", None)
+    if unwrap is not None and not isinstance(call.arguments, Exception):
+        small = {name: data for name, data in call.arguments.items() if len(data) < MAX_DESCRIPTION}
+        with suppress(ValueError):
+            return unwrap({name: job.arguments.show(name, data) for name, data in small.items()})[0] or job.name
     return job.name
 
 

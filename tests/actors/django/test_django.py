@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import signal
 
 import django
@@ -195,6 +196,22 @@ def test_an_oversized_task_argument_is_refused_without_a_copy(project):
         print(tracemalloc.get_traced_memory()[1])
     """)
     assert int(output) < 25_000_000
+
+
+def test_tasks_are_listed_and_selected_by_their_path_and_arguments(project):
+    project.manage("migrate")
+    code = (
+        "print(*(tasks.say.enqueue(each).id for each in ('K4711', 'x' * 20_000, 'c')), tasks.say.enqueue(text='K9').id)"
+    )
+    first, large, third, named = project.shell(code).split()
+    listing = project.manage("tenure_jobs", "--match", "shop.tasks.say")
+    for id, arguments in (first, "'K4711'"), (large, r"<20,\d+ bytes>, \.\.\."), (named, "text='K9'"):
+        assert re.search(rf"{id} +shop.tasks.say +waiting .* 0 +{arguments} ", listing)
+    assert re.search(
+        r"task: +shop.tasks.say\n.*arguments: +'K4711'\n", project.manage("tenure_jobs", "--show", first), re.S
+    )
+    assert project.manage("tenure_jobs", "--cancel", "waiting", "--match", "say('K4711')") == "Cancelled 1 job.\n"
+    assert project.manage("tenure_jobs", "--cancel", large, "--cancel", third) == "Cancelled 2 jobs.\n"
 
 
 ENDINGS = """
