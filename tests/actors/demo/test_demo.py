@@ -64,7 +64,7 @@ def test_text_output(tmp_path: Path) -> None:
     assert "most frequent: " in output
     assert "worker crashes: 0 (seed 1, 0% of attempts)" in output
     assert "\nshutdown of demo: healthy, completed in " in output
-    assert re.search(r"tally +drained", output)
+    assert output.splitlines()[-1].startswith("shutdown of demo: ")
 
 
 def test_limit_option(tmp_path: Path) -> None:
