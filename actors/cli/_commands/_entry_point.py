@@ -15,7 +15,7 @@ from _tenure.shadowing import describe_shadowing
 from actors.cli._help import UsageError
 from lifecycle._util._callables import is_async, is_lambda, name_of, signature_of, wraps_async
 from lifecycle._util._logs import get_logger
-from lifecycle._util._parse import backend_of
+from lifecycle._util._parse import backend_of, environment_variable
 from lifecycle._util._text import printable
 
 from ._store_argument import describe_store
@@ -219,7 +219,7 @@ def log_start(app: App, jobs: str | None, *, is_new: bool, has_log_level: bool) 
 
     store = describe_store(app.store_())
     notes = ["in memory"] if store.startswith("embedded:") else []
-    notes += ["from TENURE_STORE"] if os.environ.get("TENURE_STORE", "").strip() else []
+    notes += ["from TENURE_STORE"] if environment_variable("TENURE_STORE") else []
     shown = f"{store} ({', '.join(notes)})" if notes else store
     served = ", ".join(_served(app, app.served_(jobs)))
     line = printable(f"App {app.name} {'created' if is_new else 'opened'} the store {shown} and serves {served}")

@@ -24,6 +24,7 @@ from actors.django._framework import replace_pools
 from actors.django._project import JOB_PREFIX, configured_apps, module_apps
 from actors.django._sqlite_settings import locking_warning
 from actors.django._sqlite_store import keep_collecting_jobs
+from lifecycle._util._parse import merge_selections
 
 if TYPE_CHECKING:
     from argparse import ArgumentParser
@@ -45,12 +46,17 @@ class Command(AppCommand):
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         add = parser.add_argument
-        add("--queues", nargs="+", metavar="QUEUE", help="Serve only these queues, the schedules, and any --jobs.")
+        text = "Serve only these queues, the schedules, and any --jobs. Repeatable."
+        add("--queues", action="extend", nargs="+", metavar="QUEUE", help=text)
         add("--reload", action="store_true", help="Restart when the code changes, for development.")
         super().add_arguments(parser)
 
     def handle(self, *args: Any, **options: Any) -> None:
         app, target, _ = self.find_app(options["backend"])
+        jobs = options["jobs"]
+        options["jobs"] = merge_selections(
+            [jobs] if isinstance(jobs, str) else jobs
+        )  # `call_command` can pass a string.
         if options["queues"] is not None:
             options["jobs"] = _selection(app, options["queues"], options["jobs"])
         replace_pools()
