@@ -6,9 +6,9 @@ run on Trio, and await the ASGI server's callables from there.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, MutableMapping
-from inspect import isawaitable
-from typing import TYPE_CHECKING, Any, ClassVar, Final, TypeAlias, cast, final
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import TYPE_CHECKING, ClassVar, Final, TypeAlias, cast, final
 
 import attrs
 import trio
@@ -18,9 +18,9 @@ from actors._supervision._policy import one_for_one
 from actors.page import LivePage, PageSettings, PageSources
 from lifecycle import ServiceLifecycle
 from lifecycle._util._environment import PerProcess
-from lifecycle._util._logs import get_logger
 from transport import HttpRequest, HttpResponse, HttpServer, HttpSettings, SocketClosed
 
+from ._authorize import MAX_CALLS, Authorize, Message, call_without_server, is_accepted, scope_of
 from ._mount import index_location, route_of
 from ._to_asyncio import run_on_asyncio
 from ._to_trio import call
@@ -32,13 +32,6 @@ if TYPE_CHECKING:
     from actors._core._system import System
     from transport import HttpPage, HttpSocket
 
-
-_DATA_ROUTES: Final = ("/tree.json", "/actor.json", "/live.json", "/jobs/")
-"""Prefixes of the routes that consult `authorize`. Probes and metrics must work while the login does not."""
-
-_log = get_logger("tenure.page")
-
-Message: TypeAlias = MutableMapping[str, Any]
 Receive: TypeAlias = Callable[[], Awaitable[Message]]
 Send: TypeAlias = Callable[[Message], Awaitable[None]]
 
@@ -47,13 +40,20 @@ MAX_MESSAGE_LENGTH: Final = 65536
 _UPGRADE_HEADERS: Final = ((b"upgrade", b"websocket"), (b"sec-websocket-version", b"13"), (b"sec-websocket-key", b""))
 """The server has validated the handshake already, and over HTTP/2 these headers do not exist."""
 
+_NOT_STARTED: Final = (
+    b'{"status": "service unavailable", "hint": "The dashboard has not been started in this process. '
+    b"Pass lifespan=app.lifespan to the outermost ASGI application, or call AdminApp.start in its lifespan. "
+    b'If the server sends no lifespan events, use `tenure run MODULE:APP --page PORT`."}\n'
+)
+
 
 @final
 class AdminApp:
     """An ASGI application that serves the dashboard, `/metrics`, `/livez`, `/readyz` and `/drainz`.
 
     Mount it with `app.mount("/admin", admin)` and call `start` during the lifespan. Without a running system, every
-    request gets status 503. The `Host` and `Origin` checks are those of `actors.page.LivePage`.
+    request gets status 503. The `Host` and `Origin` checks are those of `actors.page.LivePage`. Given to
+    `App(admin=...)`, it also configures the dashboard of `tenure run --page`.
 
     Entity keys, the arguments, keys and results of jobs, error texts, stacks and lease labels read `[redacted]` unless
     the request carries the admin token or `authorize` accepts it. Actor, class, job and worker names, job ids,
@@ -65,7 +65,7 @@ class AdminApp:
             returns True to reveal everything and to permit the actions on jobs. It never permits the other POST
             routes. It runs on the server's event loop, after the application's middleware, about once a second per
             viewer, and must not block. An exception is logged and counts as False. For local development, pass
-            `lambda scope: True`.
+            `lambda scope: True`. Under `tenure run --page`, no middleware precedes it, and it has five seconds.
         hosts: Allowed `Host` header names, in addition to `localhost` and IP addresses.
         viewers: Maximum concurrent viewers, counted separately for authorized and other clients.
 
@@ -82,7 +82,7 @@ class AdminApp:
     ) -> None:
         if authorize is not None and not callable(authorize):
             raise TypeError(f"authorize must be a function that takes the ASGI scope (got {authorize!r})")
-        self._authorize = authorize
+        self._authorize: Authorize | None = authorize
         self._settings = PageSettings(admin_token_file=admin_token_file, hosts=hosts, viewers=viewers)
         self._attached: PerProcess[tuple[System, HttpServer]] = PerProcess()
 
@@ -90,6 +90,22 @@ class AdminApp:
         """Use this admin token file unless the constructor got one."""
         if self._settings.admin_token_file is None:
             self._settings = attrs.evolve(self._settings, admin_token_file=path)
+
+    def page_(self, settings: PageSettings, sources: PageSources, pages: Mapping[str, HttpPage], name: str) -> Child:
+        """Return the dashboard with a port of its own. `settings` has the address, and may replace the token file."""
+
+        slots = trio.CapacityLimiter(MAX_CALLS)
+
+        def attach(surface: HttpServer) -> None:
+            surface.identify_ = partial(identify, surface)
+
+        async def identify(surface: HttpServer, request: HttpRequest, client: tuple[str, int] | None) -> HttpRequest:
+            scope = scope_of(request, client, surface.address)
+            return await self._identify(surface, request, partial(call_without_server, scope, slots))
+
+        token_file = settings.admin_token_file or self._settings.admin_token_file
+        settings = attrs.evolve(self._settings, host=settings.host, port=settings.port, admin_token_file=token_file)
+        return Child(AdminPage, attach, settings, sources, pages, name=name)
 
     async def start(
         self, system: System, sources: PageSources | None = None, pages: Mapping[str, HttpPage] | None = None
@@ -135,14 +151,14 @@ class AdminApp:
             raise ValueError(f"Unsupported ASGI scope type {scope['type']!r}")
         surface = self._surface()
         if surface is None:
-            await respond(scope, send, HttpServer.error_(503))
+            hint = HttpResponse(503, "application/json", _NOT_STARTED)
+            await respond(scope, send, hint if self._attached.get() is None else HttpServer.error_(503))
             return
         request = request_of(scope, route_of(scope, surface.has_route_))
         if request.path == "/" and (location := index_location(scope)) is not None:
             await respond(scope, send, HttpResponse(307, "text/plain; charset=utf-8", b"", (("Location", location),)))
             return
-        if surface.has_token_(request) or (request.path.startswith(_DATA_ROUTES) and await self._accepts(scope)):
-            request = _AuthorizedRequest(*attrs.astuple(request, recurse=False))
+        request = await self._identify(surface, request, lambda authorize: scope["type"] == "http" and authorize(scope))
         if trio.lowlevel.in_trio_task():
             await _serve(surface, request, scope, receive, send)
             return
@@ -152,19 +168,16 @@ class AdminApp:
 
         await call(_serve(surface, request, scope, lambda: run_on_asyncio(receive()), send_on_asyncio))
 
-    async def _accepts(self, scope: Message) -> bool:
-        if self._authorize is None or scope["type"] != "http":
-            return False
-        try:
-            result = self._authorize(scope)
-            verdict: object = await result if isawaitable(result) else result
-            # An anonymous user object and a 401 response are truthy too.
-            if verdict and verdict is not True:
-                raise TypeError(f"authorize must return True or False (got {type(verdict).__qualname__})")
-        except Exception:
-            _log.exception("The authorize callback of AdminApp failed, so the request is not authorized")
-            return False
-        return verdict is True
+    async def _identify(
+        self, surface: HttpServer, request: HttpRequest, consult: Callable[[Authorize], object]
+    ) -> HttpRequest:
+        """Return the request, marked if its client may see application data. `consult` calls the given function."""
+        # Probes, metrics, static files and the actions that need the token must work while the login does not.
+        needs_login = surface.has_data_route_(request.path) and not request.path.startswith("/actor/")
+        authorize = self._authorize if needs_login else None
+        if surface.has_token_(request) or (authorize is not None and await is_accepted(partial(consult, authorize))):
+            return _AuthorizedRequest(*attrs.astuple(request, recurse=False))
+        return request
 
 
 class _AuthorizedRequest(HttpRequest):
@@ -186,11 +199,10 @@ async def _serve(surface: HttpServer, request: HttpRequest, scope: Message, rece
         await surface.run_websocket_(answer, cast("HttpSocket", socket))
 
 
-@final
-class MountedPage(LivePage):
-    """The dashboard actor without a listening socket. Each incarnation passes its routes to `attach`."""
+class AdminPage(LivePage):
+    """The dashboard actor of an `AdminApp`. Each incarnation passes its server to `attach`."""
 
-    mounted_: ClassVar[bool] = True
+    has_login_: ClassVar[bool] = True
 
     def __init__(
         self,
@@ -206,6 +218,15 @@ class MountedPage(LivePage):
         return isinstance(request, _AuthorizedRequest)
 
     async def _open(self, surface: HttpServer) -> None:
+        self._attach(surface)
+        await surface.bind()
+
+
+@final
+class MountedPage(AdminPage):
+    """The dashboard actor without a listening socket."""
+
+    async def _open(self, surface: HttpServer) -> None:
         await surface.read_token_()
         self._attach(surface)
 
@@ -219,11 +240,8 @@ class MountedPage(LivePage):
 def request_of(scope: Message, path: str) -> HttpRequest:
     """Build a request without a body. `path` is relative to the mount point."""
     headers = tuple((name.lower(), value) for name, value in scope["headers"])
-    # The dashboard has its own header for the admin token, because a proxy or middleware may need `Authorization`.
-    headers = (
-        *((b"authorization", b"Bearer " + value) for name, value in headers if name == b"tenure-token"),
-        *headers,
-    )
+    # An application's CORS middleware may let any website send `Tenure-Host`, so it proves no more than this one.
+    headers = tuple((b"x-forwarded-host" if name == b"tenure-host" else name, value) for name, value in headers)
     if scope["type"] == "websocket":
         offered = ",".join(scope.get("subprotocols", ())).encode()  # some servers remove this header
         headers = (*_UPGRADE_HEADERS, (b"sec-websocket-protocol", offered), *headers)

@@ -101,7 +101,7 @@ class App:
         token: The cluster's shared secret of at least 16 bytes, needed with `address`. `TENURE_TOKEN` overrides it.
         tls_server, tls_client, insecure: As for `actors.node.NodeSettings`. Beyond loopback, `address` needs the two
             contexts or `insecure=True`.
-        admin: The dashboard that `App.admin` returns. Pass an `AdminApp` to choose who may see and retry jobs.
+        admin: An `AdminApp` that says who may see and control jobs, in `App.admin` and under `tenure run --page`.
         entity_settings: The limits and timeouts of entities.
         tracer: What traces jobs, entities and actors, or None. By default it is an `actors.tracing.OpenTelemetryTracer`
             once the application has set OpenTelemetry's global tracer provider.
@@ -138,6 +138,8 @@ class App:
             )
         self._loop: Literal["trio", "asyncio"] = loop
         self._admin = admin
+        self.given_admin_: aio.AdminApp | None = admin
+        """The constructor's argument. The default of `admin` does not configure `tenure run --page`."""
         self._settings = AppSettings(
             store=store,
             jobs=jobs if isinstance(jobs, str) else tuple(jobs),

@@ -70,8 +70,8 @@ class LivePage(Actor[GetAddress]):
 
     outlasts_: ClassVar[int] = 3
 
-    mounted_: ClassVar[bool] = False
-    """Whether an application's server receives the requests, so that browsers must poll."""
+    has_login_: ClassVar[bool] = False
+    """Whether an `AdminApp` authorizes each request, so that browsers must poll."""
 
     def __init__(
         self,
@@ -91,16 +91,15 @@ class LivePage(Actor[GetAddress]):
         self._sockets = 0
         self._polling = {
             presenter: PollingViewers(self._sampler, presenter, self._new_view, settings.viewers)
-            for presenter in ((self._full, self._redacted) if self.mounted_ else ())
+            for presenter in ((self._full, self._redacted) if self.has_login_ else (self._full,))
         }
         api = JsonApi(self.context.system, self._sampler.index, self._presenter_for)
         jobs = JobsApi(self._panels.jobs, self._job_presenter_for)
-        views = {"/tree.json": api.tree, "/actor.json": api.actor, **jobs.views}
         site = HttpSite(
-            files=_static_files(polling=self.mounted_),
-            views={**views, "/live.json": self._poll} if self.mounted_ else views,
+            files=_static_files(polling=self.has_login_),
+            views={"/tree.json": api.tree, "/actor.json": api.actor, "/live.json": self._poll, **jobs.views},
             actions={"/actor/stop": api.stop, "/actor/restart": api.restart, **jobs.actions},
-            permits_=lambda request: self.mounted_ and request.path in jobs.actions and self._is_authorized(request),
+            permits_=lambda request: self.has_login_ and request.path in jobs.actions and self._is_authorized(request),
             talks={"/live": self._serve_viewer},
             subprotocol=SUBPROTOCOL,
             hosts=settings.hosts,
@@ -127,7 +126,7 @@ class LivePage(Actor[GetAddress]):
             await self._serve_http(stopping, nursery)
             nursery.cancel_scope.cancel()
 
-    # `actors.aio` overrides the next three methods, because there the ASGI server owns the socket.
+    # `actors.aio` overrides the next three methods, to authorize clients and to let an ASGI server own the socket.
 
     def _is_authorized(self, request: HttpRequest) -> bool:
         return True
@@ -156,7 +155,7 @@ class LivePage(Actor[GetAddress]):
         return self._full if self._is_authorized(request) else self._redacted
 
     def _job_presenter_for(self, request: HttpRequest) -> Presenter:
-        if self.mounted_:
+        if self.has_login_:
             return self._presenter_for(request)
         return self._full if self._surface.settings_.loopback or self._surface.has_token_(request) else self._redacted
 
@@ -172,11 +171,11 @@ class LivePage(Actor[GetAddress]):
             raise SocketClosed(1013, f"Viewer limit reached ({self._sockets})")
         self._sockets += 1
         try:
-            if self.mounted_:
-                # The handshake has bypassed the application's HTTP middleware, which may protect even actor names.
+            if self.has_login_:
+                # The handshake has bypassed `authorize`, and HTTP middleware that may protect even actor names.
                 with trio.move_on_after(EMPTY_STREAM_SECONDS):
                     await ViewerSession(self._sampler, EmptyView(), socket).run()
-                raise SocketClosed(1008, "A mounted dashboard sends no data over WebSocket. Poll tree.json instead.")
+                raise SocketClosed(1008, "This dashboard sends no data over WebSocket. Poll tree.json instead.")
             await ViewerSession(self._sampler, self._new_view(self._full), socket).run()
         finally:
             self._sockets -= 1

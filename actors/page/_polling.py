@@ -1,4 +1,4 @@
-"""`/live.json`: the live view over plain HTTP, for a dashboard that is mounted in an application.
+"""`/live.json`: the live view over plain HTTP, for an `AdminApp` and behind a proxy that forwards no WebSockets.
 
 HTTP middleware does not see WebSockets. With polling, each update passes the application's middleware and is authorized
 on its own, so a revoked login ends the view at once.

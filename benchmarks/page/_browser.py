@@ -22,6 +22,7 @@ OPTIONS = (
     "--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
     "--disable-component-update", "--disable-sync", "--disable-extensions", "--hide-scrollbars", "--mute-audio",
     "--disable-dev-shm-usage", "--remote-debugging-port=0", "--window-size=1280,800",
+    "--no-proxy-server", "--host-resolver-rules=MAP *.test 127.0.0.1",
 )  # fmt: skip
 
 MAX_BYTES = 64 << 20

@@ -6,7 +6,7 @@ import hashlib
 import hmac
 import os
 import stat
-from typing import final
+from typing import TYPE_CHECKING, final
 
 import trio
 
@@ -14,6 +14,9 @@ from lifecycle._util._logs import get_logger
 from lifecycle._util._parse import without_bom
 from lifecycle._util._thread_limit import on_thread_limit
 from transport._errors import AdminTokenRefused
+
+if TYPE_CHECKING:
+    from ._request import HttpRequest
 
 MIN_LENGTH, MAX_LENGTH = 16, 4096
 """Bounds of a token's length, in characters."""
@@ -46,6 +49,11 @@ class AdminToken:
         """Return whether an `Authorization` header carries this bearer token."""
         scheme, _, token = (authorization or b"").partition(b" ")
         return scheme.lower() == b"bearer" and hmac.compare_digest(hashlib.sha256(token.strip()).digest(), self._digest)
+
+    def is_in(self, request: HttpRequest) -> bool:
+        """Return whether the request has this token. `Tenure-Token` is for a login that needs `Authorization`."""
+        own = request.header(b"tenure-token")
+        return self.admits(request.header(b"authorization") if own is None else b"Bearer " + own)
 
 
 def _read(path: str) -> bytes:

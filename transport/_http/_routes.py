@@ -46,7 +46,7 @@ class HttpRoutes:
             return error_response(405, (("Allow", ", ".join(allowed)),))
         if token is None:
             return error_response(403)
-        if not token.admits(request.header(b"authorization")):
+        if not token.is_in(request):
             return error_response(401, (("WWW-Authenticate", "Bearer"),))
         return await self._call_handler(action, request.path)
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Generator, Mapping
+from collections.abc import Awaitable, Callable, Generator, Mapping
 from contextlib import contextmanager
 from math import inf
 from typing import TYPE_CHECKING, Protocol
@@ -82,6 +82,8 @@ class HttpServer:
         self._closed = False
         self._interruptible: set[trio.CancelScope] = set()
         self._connections = 0
+        self.identify_: Callable[[HttpRequest, tuple[str, int] | None], Awaitable[HttpRequest]] | None = None
+        """Gets each request with the client's address, and returns the request to answer."""
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {self._name} at {self._address}, {self._connections} connections>"
@@ -177,11 +179,15 @@ class HttpServer:
 
     def has_token_(self, request: HttpRequest) -> bool:
         """Return whether the request carries the admin token."""
-        return self._token is not None and self._token.admits(request.header(b"authorization"))
+        return self._token is not None and self._token.is_in(request)
 
     def has_route_(self, path: str) -> bool:
         """Return whether any method has a route for `path`."""
         return self._routes.has(path) or (self._site is not None and self._site.has(path))
+
+    def has_data_route_(self, path: str) -> bool:
+        """Return whether `path` is a view or an action of the site."""
+        return self._site is not None and (path in self._site.views or path in self._site.actions)
 
     async def answer_(self, request: HttpRequest) -> HttpResponse | WebSocketUpgrade:
         """Apply the access checks and route the request. Raises only `Cancelled`."""
@@ -260,7 +266,10 @@ class HttpServer:
     async def _exchange(self, stream: HalfCloseableStream) -> None:
         exchange = HttpExchange(self._settings.request_bytes)
         try:
-            answer = await self.answer_(await self._read(stream, exchange))
+            request = await self._read(stream, exchange)
+            if self.identify_ is not None:
+                request = await self.identify_(request, _peer_of(stream))
+            answer = await self.answer_(request)
         except HttpGone:
             return
         except HttpRefused as exc:
@@ -325,6 +334,13 @@ class HttpServer:
                 yield scope
             finally:
                 self._interruptible.discard(scope)
+
+
+def _peer_of(stream: HalfCloseableStream) -> tuple[str, int] | None:
+    try:
+        return stream.socket.getpeername()[:2] if isinstance(stream, trio.SocketStream) else None
+    except OSError:
+        raise HttpGone from None
 
 
 HttpSurface = HttpServer  # the released name

@@ -15,6 +15,7 @@ import trio
 from lifecycle._util._address import is_ip_address
 from lifecycle._util._error_observers import report_caught
 from lifecycle._util._logs import get_logger
+from lifecycle._util._text import printable
 
 from ._request import HttpRequest, HttpResponse, error_response
 from ._settings import without_brackets
@@ -48,8 +49,7 @@ SECURITY_HEADERS: Final = (
     ("Cross-Origin-Resource-Policy", "same-origin"),
 )
 
-UNKNOWN_HOST_BODY: Final = b"Unknown Host header. Use the server's IP address, or add the name to `hosts=`.\n"
-CROSS_ORIGIN_BODY: Final = b"Cross-origin request. Behind a proxy, use HTTPS or forward the Host header.\n"
+HOSTS_SETTING: Final = "`hosts=`, as in App(admin=AdminApp(hosts=[...])) or PageSettings(hosts=[...])"
 
 _log = get_logger("tenure.transport")
 
@@ -118,7 +118,8 @@ class HttpSite:
         """Return the response or the accepted WebSocket upgrade. Raises only `Cancelled`."""
         status = self._refused(request)
         if status == 421:
-            return HttpResponse(status, "text/plain; charset=utf-8", UNKNOWN_HOST_BODY)
+            name = printable(_name_of(_header(request, b"host")), 255)
+            return _text(421, f"Unknown Host header '{name}'. Send an IP address, or add the name to {HOSTS_SETTING}.")
         if status is not None:
             return error_response(status)
         talk = self.talks.get(request.path)
@@ -128,18 +129,20 @@ class HttpSite:
         answer = await self._answer(request, token)
         return attrs.evolve(answer, headers=(*answer.headers, *SECURITY_HEADERS))
 
-    def _refused(self, request: HttpRequest) -> int | None:
-        host = (request.header(b"host") or b"").decode("latin-1").strip().lower()
+    def _is_known(self, host: str) -> bool:
         name = _name_of(host)
-        if not (name == "localhost" or name in self.hosts or is_ip_address(without_brackets(name))):
+        return name == "localhost" or name in self.hosts or is_ip_address(without_brackets(name))
+
+    def _refused(self, request: HttpRequest) -> int | None:
+        if not self._is_known(host := _header(request, b"host")):
             return 421
         origin = request.header(b"origin")
         # A proxy may have replaced the Host header, so it can differ from the browser's origin. Files are public.
         is_exempt = request.path in self.files or request.header(b"sec-fetch-site") == b"same-origin"
         if origin is not None and not is_exempt:
             asked_by = origin.decode("latin-1").lower().partition("://")[2]
-            forwarded = (request.header(b"x-forwarded-host") or b"").decode("latin-1").lower() or host
-            if asked_by not in (host, forwarded) and _name_of(asked_by) not in self.hosts:
+            stated = (_header(request, name) or host for name in (b"x-forwarded-host", b"tenure-host"))
+            if asked_by not in (host, *stated) and _name_of(asked_by) not in self.hosts:
                 return 403
         return None
 
@@ -147,14 +150,16 @@ class HttpSite:
         """Check a request that a cookie may have authorized.
 
         Unlike `_refused`, this ignores `X-Forwarded-Host`, which any website can set if the application allows CORS.
+        The dashboard states its own address in `Tenure-Host`, for a proxy that replaces `Host`. Other sites cannot,
+        because this server refuses CORS preflight requests. With DNS rebinding they can, but their name is unknown.
         """
         if (site := request.header(b"sec-fetch-site")) is not None:
             return site == b"same-origin"
         if (origin := request.header(b"origin")) is None:  # Browsers send it with every POST.
             return True
         asked_by = origin.decode("latin-1").lower().partition("://")[2]
-        host = (request.header(b"host") or b"").decode("latin-1").strip().lower()
-        return asked_by == host or asked_by in self.hosts
+        is_stated = asked_by == _header(request, b"tenure-host") and self._is_known(asked_by)
+        return is_stated or asked_by == _header(request, b"host") or asked_by in self.hosts
 
     async def _answer(self, request: HttpRequest, token: AdminToken | None) -> HttpResponse:
         path, reads = request.path, request.method in ("GET", "HEAD")
@@ -164,11 +169,12 @@ class HttpSite:
             return await _call_handler(self.views[path], request)
         if path not in self.actions or request.method != "POST":
             return error_response(405, (("Allow", "POST" if path in self.actions else "GET, HEAD"),))
-        if token is None or not token.admits(request.header(b"authorization")):
+        if token is None or not token.is_in(request):
             if not self.permits_(request):
                 return error_response(403) if token is None else error_response(401, (("WWW-Authenticate", "Bearer"),))
             if not self._is_same_origin(request):
-                return HttpResponse(403, "text/plain; charset=utf-8", CROSS_ORIGIN_BODY)
+                advice = f"use HTTPS, forward the Host header, or add the origin's name and port to {HOSTS_SETTING}"
+                return _text(403, f"Cross-origin request. Behind a proxy, {advice}.")
         # CSRF protection: an HTML form cannot send this content type.
         if (request.header(b"content-type") or b"").partition(b";")[0].strip().lower() != b"application/json":
             return error_response(415)
@@ -184,6 +190,14 @@ async def _call_handler(view: HttpView, request: HttpRequest) -> HttpResponse:
         _log.exception("HTTP handler for %s failed", request.path)
         return error_response(500)
     return error_response(503)
+
+
+def _text(status: int, line: str) -> HttpResponse:
+    return HttpResponse(status, "text/plain; charset=utf-8", f"{line}\n".encode())
+
+
+def _header(request: HttpRequest, name: bytes) -> str:
+    return (request.header(name) or b"").decode("latin-1").strip().lower()
 
 
 def _name_of(host: str) -> str:

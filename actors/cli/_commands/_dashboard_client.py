@@ -175,6 +175,8 @@ class DashboardClient:
         if status in (302, 303, 307, 401, 403):
             advice = "A proxy or middleware requires a login. Use an address that bypasses it, or a browser."
             raise DashboardError(self.url, f"returned HTTP {status} for {path}. {advice}")
+        if status == 421 or (status == 503 and b'"hint"' in body):
+            raise DashboardError(self.url, f"returned HTTP {status}: {body[:500].decode(errors='replace').strip()}")
         if status != 200:
             raise DashboardError(self.url, f"returned HTTP {status} for {path}. Is it a Tenure dashboard?")
         return self._decode(body, kind)

@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from types import ModuleType
 
     from actors import System, Tracer
+    from actors.aio import AdminApp
     from actors.app import App
 
 SIGNATURE_HINT = "expected an `async def` that takes a `System` or a `ServiceContext`"
@@ -74,6 +75,7 @@ class EntryPoint(NamedTuple):
     within: float = 30.0
     """The default graceful shutdown timeout, in seconds."""
     tracer: Tracer | None = None
+    admin: AdminApp | None = None
 
 
 def load_entry_point(target: str, jobs: str | None = None, *, has_log_level: bool = False) -> EntryPoint:
@@ -86,7 +88,9 @@ def load_entry_point(target: str, jobs: str | None = None, *, has_log_level: boo
     function = _load(target, "MODULE:APP or MODULE:FUNCTION, such as shop.main:app")
     if _is_app(function):
         main = _serving(target, function, jobs, has_log_level)
-        return EntryPoint(function.name, main, False, function.shutdown_within_, function.tracer_())
+        return EntryPoint(
+            function.name, main, False, function.shutdown_within_, function.tracer_(), function.given_admin_
+        )
     if not wraps_async(function, guess=True) and not is_lambda(function):
         raise InvalidEntryPoint(target, f"{name} is not an App or an async function; {_hint(module_name)}")
     if [*signature_of(function).parameters] == ["scope", "receive", "send"]:

@@ -73,20 +73,21 @@ def parser() -> Parser:
     add(
         "--page",
         metavar="[HOST:]PORT",
-        help="Serve the dashboard and health probes, and /metrics if prometheus-client is installed.",
+        help="Serve the dashboard and health probes, and /metrics if prometheus-client is installed. "
+        "The dashboard obeys App(admin=).",
     )
     add(
         "--admin-token-file",
         type=Path,
         metavar="FILE",
-        help="Token for the dashboard's actions, such as retrying a job or restarting an actor.",
+        help="Token for the dashboard's actions, such as retrying a job or restarting an actor "
+        "(default: that of App(admin=), or else TENURE_ADMIN_TOKEN_FILE).",
     )
     parser.environment = {
         "--within": "TENURE_SHUTDOWN_TIMEOUT_SECONDS",
         "--drain-delay": "TENURE_DRAIN_DELAY_SECONDS",
         "--log-level": "TENURE_LOG_LEVEL",
         "--page": "TENURE_PAGE",
-        "--admin-token-file": "TENURE_ADMIN_TOKEN_FILE",
     }
     add("--json", dest="as_json", action="store_true", help="Print JSON.")
     return parser
@@ -164,7 +165,7 @@ def _run(
                 from ._run_dashboard import start_dashboard
                 from ._run_readiness import run_topology
 
-                await run_topology(topology.function, system, await start_dashboard(system, dashboard))
+                await run_topology(topology.function, system, await start_dashboard(system, dashboard, topology.admin))
 
     async def observed(context: ServiceContext) -> None:
         try:

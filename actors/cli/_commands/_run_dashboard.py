@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import os
 import sys
 from typing import TYPE_CHECKING
+
+import attrs
 
 from actors import Child, StartFailed, one_for_one
 from actors.cli._help import UsageError
@@ -16,6 +19,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from actors import System
+    from actors.aio import AdminApp
 
 NAME = "live-page"
 """The dashboard actor's name, chosen to avoid collisions with application actors."""
@@ -33,15 +37,21 @@ def dashboard_settings(address: str, admin_token_file: Path | None) -> PageSetti
     return PageSettings(host=host, port=parts[1], admin_token_file=admin_token_file)
 
 
-async def start_dashboard(system: System, settings: PageSettings) -> ServiceLifecycle:
+async def start_dashboard(system: System, settings: PageSettings, admin: AdminApp | None) -> ServiceLifecycle:
     """Serve the dashboard until the system stops, and print its URL. Raises `DashboardUnavailable`.
 
-    Returns the service behind the probes, which is not ready yet.
+    `admin` is the argument of `App(admin=)`. Returns the service behind the probes, which is not ready yet.
     """
     service = ServiceLifecycle()
     await service.start(system.service)
     sources = PageSources(service=service)
-    dashboard = Child(LivePage, settings, sources, sources.metrics_routes_(system), name=NAME)
+    pages, default_file = sources.metrics_routes_(system), os.environ.get("TENURE_ADMIN_TOKEN_FILE", "").strip() or None
+    if admin is None:
+        settings = attrs.evolve(settings, admin_token_file=settings.admin_token_file or default_file)
+        dashboard = Child(LivePage, settings, sources, pages, name=NAME)
+    else:
+        admin.default_token_file_(default_file)
+        dashboard = admin.page_(settings, sources, pages, NAME)
     try:
         await system.supervise(one_for_one(), dashboard)
     except StartFailed as error:

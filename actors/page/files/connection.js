@@ -18,13 +18,17 @@ export class Connection {
     addEventListener("online", () => this.retry());
   }
 
-  open() {
+  open(polls = isMounted) {
     clearTimeout(this.timers.retry);
     const url = new URL("live", document.baseURI);
     url.protocol = url.protocol.replace("http", "ws");
-    const socket = isMounted ? new PollingSocket() : new WebSocket(url, "tenure.ui.v1");
+    const socket = polls ? new PollingSocket() : new WebSocket(url, "tenure.ui.v1");
     this.socket = socket;
-    socket.onopen = () => socket.send(JSON.stringify({ wish: this.request }));
+    this.canFallBack = !polls;
+    socket.onopen = () => {
+      this.canFallBack = false;
+      socket.send(JSON.stringify({ wish: this.request }));
+    };
     socket.onmessage = (event) => {
       if (socket !== this.socket) return;
       const data = JSON.parse(event.data);
@@ -58,6 +62,7 @@ export class Connection {
     const socket = this.socket;
     this.socket = null;
     socket?.close();
+    if (this.canFallBack) return this.open(true); // a proxy may not forward WebSockets
     const wait = this.retryDelay * (0.75 + Math.random() / 2);
     this.retryDelay = Math.min(this.retryDelay * 2, MAX_RETRY_DELAY_MS);
     this.hooks.state(event.code === 1013 ? "full" : "lost", { reason: event.reason, until: Date.now() + wait });

@@ -1,4 +1,4 @@
-// A replacement for the WebSocket of a mounted dashboard. It polls, so every update passes the application's middleware.
+// A replacement for the WebSocket. It polls, so every update passes the application's login and any proxy.
 
 import { token } from "./token.js";
 

@@ -3,10 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
-import shutil
-import socket
-import subprocess
 
 import httpx2
 import pytest
@@ -15,9 +11,7 @@ from websockets.sync.client import connect
 
 from actors.cli import main
 from benchmarks.page._browser import open_tab
-from tests._missing import skip_or_fail
-from tests._polling import wait_for
-from tests._ports import free_port
+from tests._nginx import nginx
 
 from ..page._served import TOKEN, write_token
 from ..page.test_browser import chromium  # noqa: F401 (a fixture)
@@ -27,21 +21,12 @@ from ._server import serving
 pytestmark = pytest.mark.system
 
 # By default, nginx replaces the Host header, so that it differs from the Origin.
-CONFIG = """
-daemon off; master_process off; pid nginx.pid; error_log stderr;
-events {{}}
-http {{
-    access_log access.log;
-    client_body_temp_path .; proxy_temp_path .; fastcgi_temp_path .; uwsgi_temp_path .; scgi_temp_path .;
-    server {{
-        listen 127.0.0.1:{port};
-        location / {{
-            proxy_pass http://127.0.0.1:{upstream};
-            proxy_http_version 1.1;
-            proxy_set_header Upgrade $http_upgrade;
-            proxy_set_header Connection $http_connection;
-        }}
-    }}
+LOCATION = """
+location / {{
+    proxy_pass http://127.0.0.1:{upstream};
+    proxy_http_version 1.1;
+    proxy_set_header Upgrade $http_upgrade;
+    proxy_set_header Connection $http_connection;
 }}
 """
 
@@ -53,24 +38,12 @@ def folder(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def url(folder):
-    nginx = shutil.which("nginx", path=f"{os.environ['PATH']}:/usr/sbin")
-    if nginx is None:
-        skip_or_fail("nginx is not installed")
-    app, port = "tests.actors.aio._protected_app:app", free_port()
-
-    def is_listening():
-        assert proxy.poll() is None, "nginx exited"
-        with socket.socket() as probe:
-            return probe.connect_ex(("127.0.0.1", port)) == 0
-
-    with serving("workers", app, folder, TOKEN_FILE=str(write_token(folder))) as server:
-        (folder / "nginx.conf").write_text(CONFIG.format(port=port, upstream=server.client.base_url.port))
-        with subprocess.Popen([nginx, "-p", folder, "-c", "nginx.conf", "-e", "stderr"]) as proxy:
-            try:
-                wait_for(is_listening)
-                yield f"http://127.0.0.1:{port}/admin"
-            finally:
-                proxy.kill()
+    app = "tests.actors.aio._protected_app:app"
+    with (
+        serving("workers", app, folder, TOKEN_FILE=str(write_token(folder))) as server,
+        nginx(folder, LOCATION.format(upstream=server.client.base_url.port)) as port,
+    ):
+        yield f"http://127.0.0.1:{port}/admin"
 
 
 def test_a_request_from_the_proxy_proves_nothing(url):

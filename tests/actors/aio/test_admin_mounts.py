@@ -130,3 +130,17 @@ def test_server_with_a_root_path_behind_a_proxy_that_strips_it(kind, root_path, 
         with connect(url, subprotocols=["tenure.ui.v1"], proxy=None) as socket:
             socket.send('{"wish": {}}')
             assert '"seq":1' in socket.recv(30)
+
+
+def test_a_dashboard_without_the_lifespan_says_how_to_start_it():
+    from starlette.testclient import TestClient
+
+    app = App("shop", "embedded:")
+    routes = [Mount("/admin", app.admin)]
+    for path in "/admin/", "/admin/readyz":
+        response = TestClient(Starlette(routes=routes), "http://localhost").get(path)
+        assert (response.status_code, response.json()["status"]) == (503, "service unavailable")
+        assert "lifespan=app.lifespan" in response.json()["hint"]
+    with TestClient(Starlette(routes=routes, lifespan=app.lifespan), "http://localhost") as client:
+        assert client.get("/admin/").status_code == 200
+    assert client.get("/admin/").json() == {"status": "service unavailable"}  # It has stopped.
