@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Mapping
 
     from actors._core._system import System
+    from actors.page import GetAddress
     from transport import HttpPage, HttpSocket
 
 Receive: TypeAlias = Callable[[], Awaitable[Message]]
@@ -91,7 +92,9 @@ class AdminApp:
         if self._settings.admin_token_file is None:
             self._settings = attrs.evolve(self._settings, admin_token_file=path)
 
-    def page_(self, settings: PageSettings, sources: PageSources, pages: Mapping[str, HttpPage], name: str) -> Child:
+    def page_(
+        self, settings: PageSettings, sources: PageSources, pages: Mapping[str, HttpPage], name: str
+    ) -> Child[GetAddress]:
         """Return the dashboard with a port of its own. `settings` has the address, and may replace the token file."""
 
         slots = trio.CapacityLimiter(MAX_CALLS)

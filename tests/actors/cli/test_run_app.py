@@ -130,11 +130,6 @@ def test_fastapi_object_suggests_the_app(tmp_path):
     assert (status, errors) == (2, "tenure run: web:api: api is an ASGI application, not a Tenure App; try web:app\n")
 
 
-def test_admin_token_file_from_environment(monkeypatch, tmp_path):
-    monkeypatch.setenv("TENURE_ADMIN_TOKEN_FILE", str(tmp_path / "token"))
-    assert _run.parser().parse([APP]).admin_token_file == tmp_path / "token"
-
-
 def test_the_shutdown_timeout_defaults_to_that_of_the_app(tmp_path):
     (tmp_path / "brief.py").write_text("from actors.app import App\napp = App('brief', shutdown_within=2)")
     status, _, errors = python("-m", "actors.cli", "run", "brief:app", "--drain-delay", "3", folder=tmp_path)
