@@ -10,7 +10,6 @@ from http.client import HTTPConnection
 
 import pytest
 
-from actors.cli._commands import _run
 from tests._ports import free_port
 from tests._subprocess import Child
 from tests.examples.programs import python, until
