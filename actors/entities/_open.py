@@ -6,6 +6,7 @@ from contextlib import asynccontextmanager
 from itertools import count
 from typing import TYPE_CHECKING, Any, Final
 
+import attrs
 import trio
 
 from actors._errors import InvalidSetting, StartFailed
@@ -24,7 +25,7 @@ from ._partition_map import MAX_NAME_BYTES
 from ._runtime._context import EntityContext
 from ._runtime._router import Router
 from ._settings import EntitySettings
-from ._stores._open import open_entity_store
+from ._stores._open import admin_url, open_entity_store
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable, Iterable, Mapping, Sequence
@@ -40,6 +41,15 @@ if TYPE_CHECKING:
 
 _STRATEGY: Final = one_for_one(max_restarts=5, within=60.0, backoff=Backoff(0.05, max=2.0))
 """For the infrastructure only. An exception in an entity's handler never reaches this supervisor."""
+
+
+@attrs.frozen(eq=False)
+class ShownStore:
+    """What the dashboard needs to inspect the entities of an open store."""
+
+    url: str | None = attrs.field(repr=False)
+    """None if the store is in memory."""
+    types: tuple[str, ...]
 
 
 @asynccontextmanager
@@ -114,9 +124,10 @@ async def host_entities(
         router = Router(context)
         context.entities = Entities(context, router)
         host = Child[Any](EntityHost, context, router, cluster, name="host", shutdown=system.within_)
+        shown = ShownStore(admin_url(store), tuple(context.types))
         supervision = await _supervise(system, host)
         try:
-            with observed("entities", context.entities):
+            with observed("entities", context.entities), system.showing_("entities", shown):
                 yield context.entities
         finally:
             router.is_draining = True

@@ -14,6 +14,7 @@ from actors._core._shutdown_order import wait_for_other_actors
 from transport import HttpFile, HttpServer, HttpSettings, HttpSite, ProbeServer, SocketClosed
 
 from ._api import JsonApi
+from ._entities_api import EntitiesApi
 from ._jobs_api import JobsApi
 from ._panels import PageSources, Panels
 from ._polling import PollingViewers
@@ -95,12 +96,14 @@ class LivePage(Actor[GetAddress]):
         }
         api = JsonApi(self.context.system, self._sampler.index, self._presenter_for)
         jobs = JobsApi(self._panels.jobs, self._job_presenter_for)
-        views = {"/tree.json": api.tree, "/actor.json": api.actor, **jobs.views}
+        entities = EntitiesApi(self.context.system, self._panels.jobs, self._job_presenter_for)
+        views = {"/tree.json": api.tree, "/actor.json": api.actor, **jobs.views, **entities.views}
+        store_actions = {**jobs.actions, **entities.actions}
         site = HttpSite(
             files=_static_files(polling=self.mounted_),
             views={**views, "/live.json": self._poll} if self.mounted_ else views,
-            actions={"/actor/stop": api.stop, "/actor/restart": api.restart, **jobs.actions},
-            permits_=lambda request: self.mounted_ and request.path in jobs.actions and self._is_authorized(request),
+            actions={"/actor/stop": api.stop, "/actor/restart": api.restart, **store_actions},
+            permits_=lambda request: self.mounted_ and request.path in store_actions and self._is_authorized(request),
             talks={"/live": self._serve_viewer},
             subprotocol=SUBPROTOCOL,
             hosts=settings.hosts,

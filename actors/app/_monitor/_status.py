@@ -348,6 +348,13 @@ class JobBrowser:
         details = await control.find(id) if control is not None and id.isprintable() else None
         return None if control is None or details is None else (await self._views(control, [details]))[0]
 
+    async def summaries(self, ids: Sequence[str]) -> list[JobView]:
+        """Return those of these jobs that exist, in order and without their arguments."""
+        if (control := await self._control("Finding a job")) is None:
+            return []
+        found = [await control.find(id, with_arguments=False) for id in ids]
+        return await self._views(control, [each for each in found if each is not None])
+
     async def newest(
         self, job: JobStatus | None, state: JobState | None, limit: int, after: Position = START
     ) -> list[JobView]:

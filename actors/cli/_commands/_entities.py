@@ -18,9 +18,9 @@ interrupted."""
 
 SUBCOMMANDS = {
     "list": "List the entities that have state or messages.",
-    "show": "Show an entity's state, reminders, pending messages and dead letters.",
+    "show": "Show an entity's state, reminders, pending messages, dead letters, and unfinished or failed jobs.",
     "delete": "Delete an entity's state, reminders, incoming messages and stored replies.",
-    "redrive": "Make dead letters due again.",
+    "redrive": "Make dead letters due again. With KEY, also run its failing reminders and messages now.",
     "export": "Write a consistent snapshot of the entities, without their jobs, to a JSON Lines file.",
     "import": "Import an export file into a new or empty store, in one transaction.",
     "migrate": "Create the store's tables, or upgrade them to this release's format. That fences older processes.",
@@ -67,9 +67,10 @@ def subcommand_parser(name: str) -> Parser:
     count = integer(0, sys.maxsize)
     if name == "list":
         add("--dead-letters", action="store_true", help="List only entities that have dead letters.")
+        add("--failing", action="store_true", help="List only entities whose deliveries are failing, with the error.")
         add("--limit", type=count, metavar="N", help="List at most N entities.")
     elif name == "show":
-        add("--limit", type=count, default=100, metavar="N", help="Messages per section (default: %(default)s).")
+        add("--limit", type=count, default=100, metavar="N", help="Entries per section (default: %(default)s).")
     elif name == "delete":
         add("--dead-letters", action="store_true", help="Delete only the entity's dead letters.")
     elif name == "export":

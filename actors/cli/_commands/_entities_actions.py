@@ -10,7 +10,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
 from actors._errors import InvalidSetting
-from actors.cli._format import columns, printable, size
+from actors.cli._format import columns, printable, size, timestamp
 from actors.cli._help import fail
 from actors.entities._admin._inspect import list_entities, show_entity
 from actors.entities._admin._repair import delete_entity, redrive
@@ -39,7 +39,7 @@ def execute(name: str, options: Namespace) -> int:
     if "partitions" in options:
         options.partitions = options.partitions or store.partitions
     try:
-        _dispatch(name, store.url, options)
+        _dispatch(name, store, options)
     except StoreMissing as error:
         return fail(command, f"{options.url} uses {describe_store(store.url)}: {error}" if store.app else str(error), 2)
     except (AdminError, InvalidSetting, LeaseContractViolation) as error:
@@ -57,15 +57,22 @@ def execute(name: str, options: Namespace) -> int:
     return 0
 
 
-def _dispatch(name: str, url: str, options: Namespace) -> None:
-    as_json = options.as_json
+def _dispatch(name: str, store: StoreArgument, options: Namespace) -> None:
+    url, as_json = store.url, options.as_json
     selection = Selection.of(options.kind, unescape(options.key) if options.escaped and options.key else options.key)
     if name == "list":
-        with closing(list_entities(url, selection, dead_letters=options.dead_letters, limit=options.limit)) as entities:
-            for line in (json_array_lines if as_json else table_lines)(entities):
+        entities = list_entities(
+            url, selection, dead_letters=options.dead_letters, failing=options.failing, limit=options.limit
+        )
+        with closing(entities):
+            for line in json_array_lines(entities) if as_json else table_lines(entities, all_errors=options.failing):
                 print(line)
     elif name == "show":
         details = show_entity(url, selection, options.limit)
+        if details["jobs"]:
+            from ._entities_jobs import describe_jobs
+
+            details["jobs"] = describe_jobs(store, details["jobs"], _warn)
         print(json.dumps(details, indent=2) if as_json else "\n".join(details_lines(details)))
     elif name == "delete":
         print(_summary("Deleted", delete_entity(url, selection, dead_letters=options.dead_letters), as_json))
@@ -106,11 +113,20 @@ def unescape(text: str) -> str:
     return text.encode("ascii", "backslashreplace").decode("unicode_escape")
 
 
-def table_lines(entities: Iterator[dict[str, Any]]) -> Iterator[str]:
-    """Yield a table, aligned one page at a time so that it needs bounded memory."""
+def table_lines(entities: Iterator[dict[str, Any]], *, all_errors: bool) -> Iterator[str]:
+    """Yield a table, aligned one page at a time so that it needs bounded memory.
+
+    The error follows the row of an entity that is retrying, or with `all_errors` also of one that has dead letters.
+    """
     has_header = False
-    while page := [_row(entity) for entity in islice(entities, _ROWS_PER_PAGE)]:
-        yield from islice(columns([_HEADER, *page], left=(0, 6)), int(has_header), None)
+    while page := [*islice(entities, _ROWS_PER_PAGE)]:
+        header, *rows = columns([_HEADER, *map(_row, page)], left=(0, 6))
+        if not has_header:
+            yield header
+        for entity, row in zip(page, rows, strict=True):
+            yield row
+            if entity["retrying"] or all_errors:
+                yield f"  failing ({entity['retrying']} retrying): {printable(entity['error'])}"
         has_header = True
     if not has_header:
         yield "No entities found."
@@ -148,8 +164,26 @@ def _details(details: dict[str, Any]) -> Iterator[str]:
         yield f"{title}: {details['counts'][name]}"
         for message in details[name]:
             yield from _message(message)
-        if omitted := details["counts"][name] - len(details[name]):
-            yield f"  ... and {omitted} more; raise --limit to see them"
+        yield from _omitted(details, name)
+    if count := details["counts"]["jobs"]:
+        yield f"Unfinished and failed jobs: {count}"
+        for job in details["jobs"]:
+            yield from _job(job)
+        yield from _omitted(details, "jobs")
+
+
+def _omitted(details: dict[str, Any], name: str) -> Iterator[str]:
+    if omitted := details["counts"][name] - len(details[name]):
+        yield f"  ... and {omitted} more; raise --limit to see them"
+
+
+def _job(job: dict[str, Any]) -> Iterator[str]:
+    times = (f", {name} {timestamp(at)}" for name in ("due", "started", "finished") if (at := job.get(f"{name}_at")))
+    yield f"  {job['id']}" + (f": {job['job']}, {job['state']}{''.join(times)}" if "job" in job else "")
+    if reason := job.get("reason"):
+        yield f"    {reason['text']} {reason['detail']}".rstrip()
+    if error := job.get("error"):
+        yield f"    last error: {error}"
 
 
 def _message(message: dict[str, Any]) -> Iterator[str]:
@@ -157,5 +191,5 @@ def _message(message: dict[str, Any]) -> Iterator[str]:
     due = f", due {message['due']}" if message["due"] else ""
     every = f", every {message['every']} s" if message["every"] else ""
     yield f"  {name}{message['message_type']} {json.dumps(message['message'], ensure_ascii=False)}{due}{every}"
-    if message["attempts"]:
-        yield f"    attempt {message['attempts']} failed: {message['error']}"
+    if attempts := message["attempts"]:
+        yield f"    attempt {attempts} " + (f"failed: {message['error']}" if message["error"] else "has started")

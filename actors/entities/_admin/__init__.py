@@ -1,4 +1,5 @@
-"""The operations of `tenure entities`. They block, use SQL directly and need none of the application's classes.
+"""The operations of `tenure entities` and of the dashboard's Entities tab.
 
-All raise `AdminError` or `InvalidSetting` for invalid input, and `LeasesError` for an invalid URL or a store failure.
+They block, use SQL directly and need none of the application's classes. All raise `AdminError` or `InvalidSetting` for
+invalid input, and `LeasesError` for an invalid URL or a store failure.
 """

@@ -17,7 +17,8 @@ from actors.entities._stores._protocol import IMMEDIATELY, StoredMessage
 from leases._jobs._ends import MESSAGE_TYPE as JOB_ENDED, decode_end
 from transport.wire._values import MASK, shown_value
 
-from ._session import AdminError, open_spool, open_transaction, readable
+from ._jobs import find_jobs
+from ._session import AdminError, open_spool, open_transaction, readable, require_sql_store
 
 if TYPE_CHECKING:
     from collections.abc import Generator
@@ -26,6 +27,9 @@ if TYPE_CHECKING:
 
 NOT_FOUND: Final = "no such entity; `tenure entities list` shows the stored types and keys"
 
+RETRYING: Final = "due IS NOT NULL AND error != ''"
+"""The condition for a message or reminder that has failed, and has attempts left."""
+_FAILING: Final = "(due IS NULL OR error != '')"
 _GROUPS: Final = {
     "reminders": "due IS NOT NULL AND reminder IS NOT NULL",
     "pending": "due IS NOT NULL AND reminder IS NULL",
@@ -33,25 +37,48 @@ _GROUPS: Final = {
 }
 _SECRET_SIGNS: Final = (b"\xa6secret", b"\xa1s\xc3")
 """The MessagePack of `JobRequest.secret` and of `Shape.secret`. A match in other data only hides more."""
-_SUMMARY: Final = msgspec.json.Decoder(tuple[str, bytes, int | None, int | None, int, int, int])
+_SUMMARY: Final = msgspec.json.Decoder(tuple[str, bytes, int | None, int | None, int, int, int, int, str | None])
+
+
+class NoSuchEntity(AdminError):
+    """The store has no state, reply, message or job of this entity."""
+
+
+class _OutboxJob(msgspec.Struct):
+    """The fields of a `JobRequest` that are shown."""
+
+    id: str
+    channel: str
+    arguments: dict[str, bytes]
 
 
 def list_entities(
-    url: str, selection: Selection, *, dead_letters: bool, limit: int | None
+    url: str,
+    selection: Selection,
+    *,
+    dead_letters: bool = False,
+    failing: bool = False,
+    limit: int | None,
+    timeout: float | None = None,
 ) -> Generator[dict[str, Any]]:
     """Yield a summary of each entity that has state or messages, ordered by type and key. Raises `OSError`."""
-    flags = ", ".join(f"CAST({condition} AS integer)" for condition in _GROUPS.values())
+    flags = ", ".join(f"CAST({condition} AS integer)" for condition in (*_GROUPS.values(), RETRYING))
+    where = selection.where
+    if failing:
+        where += f" AND (kind, key) IN (SELECT kind, key FROM tenure_entity_messages WHERE {_FAILING})"
     query = f"""
-        SELECT kind, key, max(version), max(size), sum(reminders), sum(pending), sum(dead) FROM (
-            SELECT kind, key, version, length(data) AS size, 0 AS reminders, 0 AS pending, 0 AS dead
-            FROM tenure_entity_states WHERE {selection.where}
+        SELECT kind, key, max(version), max(size), sum(reminders), sum(pending), sum(dead), sum(retrying), max(error)
+        FROM (
+            SELECT kind, key, version, length(data) AS size, 0 AS reminders, 0 AS pending, 0 AS dead, 0 AS retrying,
+                NULL AS error
+            FROM tenure_entity_states WHERE {where}
             UNION ALL
-            SELECT kind, key, NULL, NULL, {flags} FROM tenure_entity_messages WHERE {selection.where}
+            SELECT kind, key, NULL, NULL, {flags}, nullif(error, '') FROM tenure_entity_messages WHERE {where}
         ) records GROUP BY kind, key HAVING sum(dead) >= {dead_letters:d} ORDER BY kind, key
         {"" if limit is None else f"LIMIT {limit:d}"}"""
-    fields = "type", "key", "version", "state_bytes", *_GROUPS
+    fields = "type", "key", "version", "state_bytes", *_GROUPS, "retrying", "error"
     with open_spool() as spool:
-        with open_transaction(url, "list") as (transaction, _):
+        with open_transaction(url, "list", timeout=timeout) as (transaction, _):
             for row in transaction.rows(query, selection.parameters * 2):
                 spool.write(msgspec.json.encode(row) + b"\n")
         spool.seek(0)
@@ -60,9 +87,13 @@ def list_entities(
             yield dict(zip(fields, (kind, decode_text(key), *numbers), strict=True))
 
 
-def show_entity(url: str, entity: Selection, limit: int) -> dict[str, Any]:
-    """Describe one entity, with up to `limit` each of its reminders, pending messages and dead letters."""
-    with open_transaction(url, "show") as (transaction, metadata):
+def show_entity(url: str, entity: Selection, limit: int, timeout: float | None = None) -> dict[str, Any]:
+    """Describe one entity, with up to `limit` each of its reminders, pending messages, dead letters and jobs.
+
+    The limit omits failing ones last. `jobs` has pairs of an app and an id, to look up in a `JobBrowser`.
+    """
+    assert entity.kind is not None
+    with open_transaction(url, "show", timeout=timeout) as (transaction, metadata):
         where, parameters, partition = entity.where, entity.parameters, entity.partition(metadata.partitions)
         states = [*transaction.rows(f"SELECT version, data FROM tenure_entity_states WHERE {where}", parameters)]
         [(replies,)] = transaction.rows(f"SELECT count(*) FROM tenure_entity_replies WHERE {where}", parameters)
@@ -78,12 +109,16 @@ def show_entity(url: str, entity: Selection, limit: int) -> dict[str, Any]:
         for group, condition in _GROUPS.items():
             source = f"FROM tenure_entity_messages WHERE {where} AND partition = ? AND {condition}"
             [(counts[group],)] = transaction.rows(f"SELECT count(*) {source}", [*parameters, partition])
-            query = f"SELECT {readable(MESSAGE_COLUMNS, metadata)} {source} ORDER BY due, seq LIMIT {limit:d}"
+            shown = f"SELECT id {source} ORDER BY error = '', due, seq LIMIT {limit:d}"
+            query = f"""SELECT {readable(MESSAGE_COLUMNS, metadata)} FROM tenure_entity_messages
+                WHERE id IN ({shown}) ORDER BY due, seq"""
             details[group] = [
                 _describe(StoredMessage(*row)) for row in transaction.rows(query, [*parameters, partition])
             ]
+        backend = require_sql_store(url)
+        counts["jobs"], details["jobs"] = find_jobs(transaction, backend, entity.kind, entity.key or b"", limit)
     if not states and not any(counts.values()):
-        raise AdminError(NOT_FOUND)
+        raise NoSuchEntity(NOT_FOUND)
     return details
 
 
@@ -105,12 +140,18 @@ def _content(message: StoredMessage) -> object:
         with suppress(ValueError, msgspec.DecodeError):
             end = decode_end(message.data)  # Without the return type, it is unknown whether the result is a secret.
             return {"id": end.id, "name": end.queue, "state": end.state.name.lower(), "error": end.error or None}
-    return _outgoing(message.data) if message.kind.startswith(CHANNEL_PREFIX) else _decode(message.data)
+    return _outgoing(message) if message.kind.startswith(CHANNEL_PREFIX) else _decode(message.data)
 
 
-def _outgoing(data: bytes) -> object:
-    """Return a job or a channel message from the outbox as binary data, unless that may reveal a secret."""
-    return MASK if any(sign in data for sign in _SECRET_SIGNS) else _to_json(data)
+def _outgoing(message: StoredMessage) -> object:
+    """Describe an earlier release's job, or return a channel message as binary data. Mask what may have a secret."""
+    is_secret = any(sign in message.data for sign in _SECRET_SIGNS)
+    if message.key and message.kind.endswith(" jobs"):
+        with suppress(ValueError, msgspec.DecodeError):
+            job = msgspec.msgpack.decode(message.data, type=_OutboxJob)
+            arguments = {name: MASK if is_secret else _decode(data) for name, data in job.arguments.items()}
+            return {"id": job.id, "name": job.channel, "arguments": arguments}
+    return MASK if is_secret else _to_json(message.data)
 
 
 def _format_due(due: float) -> str:

@@ -1,4 +1,7 @@
-"""Detect that an import has separated entities from their jobs, which are in the same database but in no export."""
+"""Find the jobs that entities wait for, and detect that an import has separated them from their entities.
+
+They are in the same database, but in no export.
+"""
 
 from __future__ import annotations
 
@@ -7,6 +10,8 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 from xxhash import xxh3_64_intdigest
 
+from actors.entities._partition_map import hash_of
+from leases._jobs._ends import Recipient
 from leases._jobs._values import State
 
 if TYPE_CHECKING:
@@ -41,6 +46,25 @@ def read_awaited_jobs(transaction: AdminTransaction, backend: str) -> AwaitedJob
         count += 1
         checksum ^= xxh3_64_intdigest(f"{id} {state == State.FAILED}".encode())
     return AwaitedJobs(count, f"{checksum:x}")
+
+
+def find_jobs(
+    transaction: AdminTransaction, backend: str, kind: str, key: bytes, limit: int
+) -> tuple[int, list[tuple[str, str]]]:
+    """Count one entity's `AwaitedJobs`, and return the app and id of up to `limit`, those with failures first."""
+    is_readable, entity = _BY_BACKEND[backend]
+    if not [*transaction.rows(is_readable)]:
+        return 0, []
+    recipient = Recipient(hash_of(key), kind, key).encode()
+    # No index has the entity. Each half matches the condition of a partial one, so that succeeded jobs are not read.
+    jobs, failed = f"SELECT app, id, state, failures, enqueued_at FROM tenure_jobs WHERE {entity} = ?", State.FAILED
+    query = f"""SELECT count(*) OVER (), app, id FROM (
+            {jobs} AND state < {failed:d} AND state != {State.HELD:d} UNION ALL {jobs} AND state = {failed:d}
+        ) jobs ORDER BY state != {failed:d}, failures = 0, enqueued_at, id LIMIT {max(limit, 1):d}"""
+    rows = [*transaction.rows(query, [recipient if backend == "sqlite" else recipient.encode()] * 2)]
+    if backend == "postgres":
+        rows = [(count, *(text.encode().decode("unicode_escape") for text in texts)) for count, *texts in rows]
+    return rows[0][0] if rows else 0, [(app, id) for _, app, id in rows[:limit]]
 
 
 def export_note(exported: AwaitedJobs | None) -> str:

@@ -1,4 +1,4 @@
-"""Delete an entity and redrive dead letters. Both are safe while the application runs."""
+"""Delete an entity, and redrive failing messages. Both are safe while the application runs."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from lifecycle._util._environment import wall_time
 
-from ._inspect import NOT_FOUND
+from ._inspect import NOT_FOUND, RETRYING
 from ._session import AdminError, open_transaction
 
 if TYPE_CHECKING:
@@ -37,11 +37,24 @@ def delete_entity(url: str, entity: Selection, *, dead_letters: bool) -> dict[st
 
 
 def redrive(url: str, selection: Selection) -> dict[str, int]:
-    """Make dead letters due again, and return their number. No fence is needed, because owners do not cache them."""
+    """Make dead letters due again, and for one entity also the messages that wait for a retry. Return their numbers.
+
+    No fence is needed, because owners cache neither kind. They find the messages with their next poll.
+    """
     with open_transaction(url, "redrive", write=True) as (transaction, metadata):
+        now, retrying = wall_time(), 0
+        if selection.key is not None:
+            # Messages that are due at 0 run in the order in which they were sent. `scheduled` keeps a reminder's ticks.
+            retrying = transaction.execute(
+                f"""UPDATE tenure_entity_messages
+                    SET due = CASE WHEN reminder IS NULL THEN 0 WHEN due < ? THEN due ELSE ? END
+                    WHERE {RETRYING} AND {selection.where} AND partition = ?""",
+                [now, now, *selection.parameters, selection.partition(metadata.partitions)],
+            )
         # A repeating reminder that has no scheduled time counts its period from its due time.
         statement = f"""UPDATE tenure_entity_messages
             SET due = CASE WHEN reminder IS NULL THEN 0 ELSE ? END, attempts = 0, error = ''
                 {", unfinished = 0" if metadata.format > 1 else ""}
             WHERE due IS NULL AND {selection.where}"""
-        return {"dead_letters": transaction.execute(statement, [wall_time(), *selection.parameters])}
+        counts = {"dead_letters": transaction.execute(statement, [now, *selection.parameters])}
+        return {**counts, "retrying": retrying} if retrying else counts

@@ -85,9 +85,12 @@ def open_spool() -> IO[bytes]:
 
 @contextmanager
 def open_transaction(
-    url: str, operation: str, *, write: bool = False
+    url: str, operation: str, *, write: bool = False, timeout: float | None = None
 ) -> Generator[tuple[AdminTransaction, StoreMetadata]]:
-    """Yield a transaction and the store's metadata. A read sees one snapshot. Creates and migrates nothing."""
+    """Yield a transaction and the store's metadata. A read sees one snapshot. Creates and migrates nothing.
+
+    `timeout` is the seconds after which a statement is interrupted.
+    """
     backend = require_sql_store(url)
     if backend == "sqlite":
         from actors.entities._stores._sqlite._admin import begin
@@ -97,4 +100,6 @@ def open_transaction(
         if transaction is None:
             hint = "the path and its permissions" if backend == "sqlite" else "the database name and search_path"
             raise StoreMissing(f"there is no entity store at this URL; check {hint}")
+        if timeout is not None:
+            transaction.limit_time(timeout)
         yield transaction, check_metadata(transaction.uid, [*transaction.rows(SELECT_METADATA)], None)

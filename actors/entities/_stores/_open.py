@@ -59,6 +59,18 @@ def open_entity_store(
     return opening(lambda: open_postgres(where, partitions), StoreError)
 
 
+def admin_url(where: str | MemoryEntityStore) -> str | None:
+    """Return a URL of the same database that survives a change of directory, or None if the store is in memory."""
+    if not isinstance(where, str) or entity_backend_of(where) == "memory" or simulated_environment() is not None:
+        return None
+    if entity_backend_of(where) == "postgres":
+        return where
+    from leases.sqlite._url import SqliteUrl
+
+    url = SqliteUrl.parse(where)
+    return f"sqlite:{url.path}?timeout={url.timeout:f}"
+
+
 def entity_backend_of(url: object) -> Literal["memory", "sqlite", "postgres"]:
     """Return the backend that a URL selects. Raises `StoreUrlInvalid`, or `InvalidSetting` if it is not a string."""
     if not isinstance(url, str):

@@ -236,6 +236,10 @@ class AdminTransaction(Protocol):
         """Insert rows in order. Return False for a duplicate key, after which the transaction must be rolled back."""
         ...
 
+    def limit_time(self, seconds: float) -> None:
+        """Make a later statement fail if it runs for longer."""
+        ...
+
     def block_writers(self) -> None:
         """Make every commit and change of owner wait until this transaction ends."""
         ...

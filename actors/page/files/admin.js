@@ -80,6 +80,13 @@ export function confirmPause(name, job, isAuthorized, done) {
   ask([`${verb} ${job}?`], what, go, () => send(`jobs/${name}`, { job }).finally(done), isAuthorized);
 }
 
+/** Like `confirmAction`, to deliver an entity's failing messages now. */
+export function confirmRedrive({ type, key, hex }, isAuthorized, done) {
+  const what = "Its failing reminders and messages become due now, and its dead letters get all their attempts again. Other reminders keep their times.";
+  const go = el("button", { type: "button", class: "restart" }, "Run now");
+  ask([`Run the failing deliveries of ${type} ${key} now?`], what, go, () => send("entities/redrive", { type, key, hex }).finally(done), isAuthorized);
+}
+
 /** Asks for the token, which the next requests then carry. `url` is a route that is redacted without it. */
 export function signIn(url = "tree.json?limit=1") {
   token.value = "";

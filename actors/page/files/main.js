@@ -5,6 +5,7 @@ import { byId, el, setText } from "./dom.js";
 import * as format from "./format.js";
 import { Connection } from "./connection.js";
 import { confirmAction, signIn } from "./admin.js";
+import { Entities } from "./entities.js";
 import { Jobs } from "./jobs.js";
 import { Panels } from "./panels.js";
 import { Plot } from "./plot.js";
@@ -15,7 +16,7 @@ const KEYS = [
   ["→ ←", "expand or collapse"],
   ["Enter", "show details"],
   ["Esc", "close"],
-  ["/", "filter actors, or find a job"],
+  ["/", "filter actors, or find a job or an entity"],
   ["s", "sort by another column"],
   ["1 to 9", "switch tabs"],
   ["?", "show this help"],
@@ -40,6 +41,7 @@ const table = new Table(byId("table"), { updateRequest: (request) => link.update
 const detail = new Detail(byId("detail"), { close: () => visit(null), confirmAction });
 const panels = new Panels(byId("tables"));
 const jobs = new Jobs();
+const entities = new Entities();
 let tab = "actors";
 let hasChosenTab = location.hash !== "";
 let head = {};
@@ -60,6 +62,7 @@ function show(message, redacted) {
   if ("actor" in message) detail.show(message, head.orders);
   if (message.jobs) jobs.show(message.jobs, message.part, head.orders, redacted);
   else if (message.part) panels.show(message.part);
+  if (tab === "entities") entities.show(head.orders, redacted);
 }
 
 function showHead({ system, node, uptime, left, crashes, dead, tabs, home }) {
@@ -107,6 +110,7 @@ function showTabs(tabs) {
     );
     if (!tabs.some(([name]) => name === tab)) selectTab("actors");
     else if (isJobsUrl() && tabs.some(([name]) => name === "jobs")) selectTab("jobs");
+    else if (isEntitiesUrl() && tabs.some(([name]) => name === "entities")) selectTab("entities");
   }
   for (const each of root.children) each.setAttribute("aria-selected", each.dataset.tab === tab);
 }
@@ -139,6 +143,10 @@ function isJobsUrl() {
   return /^#jobs($|\?)/.test(location.hash);
 }
 
+function isEntitiesUrl() {
+  return /^#entities($|\?)/.test(location.hash);
+}
+
 /** Returns the actor path in the URL fragment, or null if it is missing or malformed. */
 function pathFromUrl() {
   try {
@@ -155,7 +163,9 @@ function opened() {
   } else if (tab === "jobs") {
     jobs.open("");
   }
-  const path = isJobsUrl() ? null : pathFromUrl();
+  entities.open(isEntitiesUrl() ? location.hash.slice("#entities".length) : "");
+  if (isEntitiesUrl()) selectTab("entities");
+  const path = isJobsUrl() || isEntitiesUrl() ? null : pathFromUrl();
   if (path === detail.path) return;
   document.body.toggleAttribute("data-detail", path != null);
   detail.open(path);
@@ -170,7 +180,8 @@ function opened() {
 
 /** Selects a tab for the user, and leaves the view of jobs that the URL names. */
 function chooseTab(name) {
-  if (isJobsUrl()) history.pushState(null, "", location.pathname);
+  if (isJobsUrl() || isEntitiesUrl()) history.pushState(null, "", location.pathname);
+  entities.open("");
   if (name === "jobs") jobs.open("");
   selectTab(name);
 }
@@ -182,10 +193,11 @@ function selectTab(name) {
   byId("actors").hidden = name !== "actors";
   byId("jobs").hidden = name !== "jobs";
   byId("part").hidden = name === "actors" || name === "jobs";
+  byId("entities").hidden = name !== "entities";
   byId("plots").hidden = name === "jobs";
   byId("job-plots").hidden = name !== "jobs";
   document.body.dataset.view = name;
-  if (name !== "actors" && detail.path != null && !isJobsUrl()) visit(null);
+  if (name !== "actors" && detail.path != null && !isJobsUrl() && !isEntitiesUrl()) visit(null);
   for (const each of byId("tabs").children) each.setAttribute("aria-selected", each.dataset.tab === name);
   link.updateRequest({ tab: name === "actors" ? "" : name });
 }
@@ -214,7 +226,7 @@ function showKeys() {
 
 function press(event) {
   if (event.ctrlKey || event.metaKey || event.altKey || document.querySelector("dialog[open]")) return;
-  if (event.target.matches("#jobs :is(input, select)")) return;
+  if (event.target.matches(":is(#jobs, #entities) :is(input, select)")) return;
   const isTyping = event.target.matches("input");
   if (event.key === "Escape") {
     if (isTyping) clearFilter();
@@ -224,6 +236,8 @@ function press(event) {
       table.focus();
       table.move(0);
     } else return;
+  } else if (event.key === "/" && tab === "entities") {
+    byId("entity-search").select();
   } else if (event.key === "/") {
     if (tab !== "jobs") selectTab("actors");
     byId(tab === "jobs" ? "job-search" : "filter").select();

@@ -13,3 +13,9 @@ def no_rebuild_cooldown(request, monkeypatch):
 @pytest.fixture
 def rebuild_cooldown():
     """Leave the cooldown after a slow rebuild enabled."""
+
+
+@pytest.fixture
+def long_backoff(monkeypatch):
+    """Retry no reminder or message of an entity during the test."""
+    monkeypatch.setattr("actors.entities._runtime._attempts.FIRST_RETRY_DELAY", 3000.0)

@@ -88,5 +88,8 @@ class _Transaction:
             return False
         return True
 
+    def limit_time(self, seconds: float) -> None:
+        self.execute(f"SET LOCAL statement_timeout = {ceil(seconds * 1000)}")
+
     def block_writers(self) -> None:
         self.execute("LOCK TABLE tenure_entity_partitions IN EXCLUSIVE MODE")

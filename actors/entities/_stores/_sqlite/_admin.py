@@ -83,5 +83,9 @@ class _Transaction:
             return False
         return True
 
+    def limit_time(self, seconds: float) -> None:
+        deadline = time.monotonic() + seconds
+        self._connection.set_progress_handler(lambda: time.monotonic() > deadline, 1_000_000)
+
     def block_writers(self) -> None:
         """Do nothing: a write transaction already holds the file's only write lock."""

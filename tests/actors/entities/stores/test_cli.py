@@ -77,6 +77,10 @@ def test_list(cli, url):
     assert [each["type"] for each in cli("list", url, "--json")] == ["Cart"] * 3 + ["Order", "channel:orders"]
     assert [each["key"] for each in cli("list", url, "Order", "--json")] == ["größe"]
     assert [each["key"] for each in cli("list", url, "--dead-letters", "--json")] == ["alice", "bob"]
+    failing = [
+        (each["key"], each["version"], each["error"]) for each in cli("list", url, "Cart", "--failing", "--json")
+    ]
+    assert failing == [("alice", 2, "ValueError: out of stock"), ("bob", None, "KeyError: 'ü'")]
     assert (cli("list", url, "None"), cli("list", url, "None", "--json")) == ("No entities found.\n", [])
 
 
@@ -134,6 +138,37 @@ def test_redrive(cli, url):
     pending = cli("show", url, "Cart", "alice", "--json")["pending"]
     assert [(each["message"]["n"], each["due"], each["attempts"]) for each in pending] == [(7, "now", 0), (4, "now", 0)]
     assert cli("show", url, "Cart", "bob", "--json")["counts"]["reminders"] == 1
+
+
+def test_redrive_with_a_key_runs_retries_in_the_order_of_sending(cli, url):
+    def failed(number, due, **fields):
+        return message(number, partition=partition_of(*ALICE, 8), due=due, attempts=3, error="OSError", **fields)
+
+    healthy = message(5, partition=partition_of(*ALICE, 8), due=4e9, reminder=b"healthy")
+    added = [failed(1, 5e9), failed(2, 4e9), failed(3, 1e9), failed(4, 5e9, reminder=b"late"), healthy]
+    trio.run(write, url, batch(added=added))
+    assert cli("show", url, "Cart", "alice", "--json", "--limit", 1)["reminders"][0]["reminder"] == "late"
+    assert cli("list", url, "--failing").splitlines()[2] == "  failing (4 retrying): OSError"
+    assert cli("redrive", url, "Cart", "--json") == {"dead_letters": 0}
+    assert cli("redrive", url, "Cart", "alice", "--json") == {"dead_letters": 0, "retrying": 4}
+    shown = cli("show", url, "Cart", "alice", "--json")
+    assert [(int(each["id"]), each["due"], each["attempts"]) for each in shown["pending"]] == [
+        (number, "now", 3) for number in (1, 2, 3)
+    ]
+    late, healthy = (datetime.fromisoformat(each["due"]) for each in shown["reminders"])
+    assert (late <= datetime.now(UTC), healthy.timestamp()) == (True, 4e9)
+
+
+def test_show_decodes_a_job_in_the_outbox_of_an_earlier_release(cli, sqlite_url):
+    outbox, job = ("channel:shop jobs", b"ship"), {"channel": "ship", "id": "1", "arguments": {"order": b"\x11"}}
+    contents = [msgpack.encode(job), msgpack.encode({**job, "secret": "order"}), b"\xc1"]
+    added = [message(n, outbox, partition_of(*outbox, 8), data) for n, data in enumerate(contents)]
+    trio.run(write, sqlite_url, batch(added=added))
+    assert [each["message"] for each in cli("show", sqlite_url, outbox[0], "ship", "--json")["pending"]] == [
+        {"id": "1", "name": "ship", "arguments": {"order": 17}},
+        {"id": "1", "name": "ship", "arguments": {"order": "**********"}},
+        {"base64": "wQ=="},
+    ]
 
 
 async def test_a_running_application_sees_each_change(cli, url, tmp_path):

@@ -1,0 +1,39 @@
+"""Describe the jobs of an entity for `tenure entities show`, as `tenure jobs` sees them."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import trio
+
+from actors.app._monitor import ChannelJobs, JobBrowser, JobMonitor
+from actors.mq import open_channels
+from leases import LeasesError
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from ._store_argument import StoreArgument
+
+
+def describe_jobs(
+    store: StoreArgument, jobs: Sequence[tuple[str, str]], warn: Callable[[str], None]
+) -> list[dict[str, object]]:
+    """Return a JSON value for each pair of an app and an id. It has only the id if the job cannot be read."""
+    found: dict[str, dict[str, object]] = {}
+    for app in dict.fromkeys(app for app, _ in jobs):
+        try:
+            found |= trio.run(_read, store, app, [id for owner, id in jobs if owner == app])
+        except LeasesError as error:  # A role that may only read tables still gets the rest of the entity.
+            warn(f"Warning: cannot read the jobs of {app}: {error}")
+    return [found.get(id, {"id": id}) for _, id in jobs]
+
+
+async def _read(store: StoreArgument, app: str, ids: Sequence[str]) -> dict[str, dict[str, object]]:
+    definitions = store.app.registry_.jobs if store.app is not None and store.app.name == app else {}
+    async with open_channels(store.url, cluster=app) as client:
+        jobs = await JobBrowser(JobMonitor(ChannelJobs(client), definitions)).summaries(ids)
+    return {
+        job.id: {**job.fields(), "error": job.error or None, "reason": job.reason and job.reason._asdict()}
+        for job in jobs
+    }

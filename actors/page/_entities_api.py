@@ -1,0 +1,166 @@
+"""The routes that list failing entities, show one, and run its failing deliveries now.
+
+They call the blocking functions of `tenure entities` in a thread, and import them late, because a dashboard without
+entities does not import that package.
+"""
+
+from __future__ import annotations
+
+import json
+from contextlib import suppress
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final, TypeVar, final
+from urllib.parse import parse_qsl
+
+import trio
+
+from lifecycle._util._logs import get_logger
+from lifecycle._util._struct import Struct
+
+from ._api import FORMAT
+from ._discovery import components
+from ._job_rows import job_row
+from ._store_answer import STORE_TIMEOUT, Refused, decode_body, store_answer
+from ._text import MAX_TEXT, PublicText, public
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+    from actors._core._system import System
+    from actors.entities._admin._session import Selection
+    from transport import HttpRequest, HttpResponse
+
+    from ._jobs import JobsPanel
+    from ._presenter import Presenter
+
+T = TypeVar("T")
+
+MAX_FAILING: Final = 100
+MAX_PER_SECTION: Final = 20
+MAX_STATE_LINES: Final = 200
+_SECTIONS: Final = ("reminders", "pending", "dead_letters")
+
+_log = get_logger("tenure.page")
+
+
+class EntityName(Struct, frozen=True, forbid_unknown_fields=True):
+    """The JSON body of a redrive. `hex` replaces `key`; see `entity_row`."""
+
+    type: str
+    key: str
+    hex: str | None = None
+
+
+@final
+class EntitiesApi:
+    """HTTP handlers for stored entities. The server has authorized a request before it calls one of `actions`."""
+
+    def __init__(self, system: System, jobs: JobsPanel, presenter_for: Callable[[HttpRequest], Presenter]) -> None:
+        self._system = system
+        self._jobs = jobs
+        self._presenter_for = presenter_for
+        self._threads = {False: trio.CapacityLimiter(2), True: trio.CapacityLimiter(1)}
+        """Limits the load on the store. Anonymous clients have their own thread, so that they delay nobody else."""
+        self.views: dict[str, Callable[[HttpRequest], Awaitable[HttpResponse]]] = {
+            "/entities/failing.json": partial(self._answer, self._failing, "Cannot read the entities"),
+            "/entities/entity.json": partial(self._answer, self._entity, "Cannot read the entity"),
+        }
+        self.actions: dict[str, Callable[[HttpRequest], Awaitable[HttpResponse]]] = {
+            "/entities/redrive": partial(self._answer, self._redrive, "The redrive may have failed; repeat it")
+        }
+
+    async def _answer(
+        self, route: Callable[[HttpRequest, Presenter], Awaitable[object]], failure: str, request: HttpRequest
+    ) -> HttpResponse:
+        presenter = self._presenter_for(request)
+        return await store_answer(partial(route, request, presenter), presenter, failure)
+
+    async def _in_thread(self, presenter: Presenter, call: Callable[[], T]) -> T:
+        # An abandoned thread keeps its place in the limiter until the store's own timeout ends it.
+        return await trio.to_thread.run_sync(call, limiter=self._threads[presenter.redacted], abandon_on_cancel=True)
+
+    def _stores(self) -> dict[str, list[str]]:
+        """Return the entity types of this process by the URL of their store, except for stores in memory."""
+        found: dict[str, list[str]] = {}
+        for store in components(self._system, "entities"):
+            if store.url is not None:
+                found.setdefault(store.url, []).extend(store.types)
+        return found
+
+    async def _failing(self, _: HttpRequest, presenter: Presenter) -> object:
+        """`GET /entities/failing.json`"""
+        found: list[dict[str, Any]] = []
+        for url in (stores := self._stores()):
+            found += await self._in_thread(presenter, partial(_list_failing, url))
+        rows = [
+            {name: each[name] for name in ("retrying", "dead_letters", "error")}
+            | entity_row(each["type"], each["key"], presenter)
+            for each in found[:MAX_FAILING]
+        ]
+        page = {"entities": rows, "has_more": len(found) > MAX_FAILING, "is_readable": bool(stores)}
+        return presenter.present({"format": FORMAT, **page})
+
+    async def _entity(self, request: HttpRequest, presenter: Presenter) -> object:
+        """`GET /entities/entity.json?type=Order&key=17`. Without `type`, it looks for the key in each type."""
+        if presenter.redacted:  # Any other response would confirm a guessed key.
+            raise Refused(403, "Sign in to see an entity.")
+        query = dict(parse_qsl(request.query))
+        name, found = EntityName(query.get("type", ""), query.get("key", ""), query.get("hex")), list[object]()
+        for url, types in self._stores().items():
+            for kind in [name.type] if name.type else types:
+                if details := await self._in_thread(presenter, partial(_show, url, _selection(kind, name))):
+                    monitor, ids = self._jobs.monitor, [id for _, id in details["jobs"]]
+                    jobs = await monitor.browser().summaries(ids) if monitor is not None and ids else []
+                    found.append(
+                        details | entity_row(kind, details["key"], presenter) | {"jobs": [*map(job_row, jobs)]}
+                    )
+        return presenter.present({"format": FORMAT, "entities": found})
+
+    async def _redrive(self, request: HttpRequest, presenter: Presenter) -> object:
+        """`POST /entities/redrive` with an `EntityName`"""
+        from actors.entities._admin._repair import redrive
+
+        name = decode_body(request.body, EntityName, '{"type": "Order", "key": "17"}')
+        selection, count = _selection(name.type, name), 0
+        _log.warning("%s: redrive of %r %r requested through the dashboard", self._system.name, name.type, name.key)
+        for url in self._stores():
+            count += sum((await self._in_thread(presenter, partial(redrive, url, selection))).values())
+        if not count:
+            raise Refused(404, "This entity has no failing reminders or messages.")
+        return {"count": count}
+
+
+def entity_row(kind: str, key: str, presenter: Presenter) -> dict[str, object]:
+    """Name an entity. If `presenter` escapes or shortens its key, `hex` has the key's bytes, for links and actions."""
+    needs_hex = not presenter.redacted and presenter.present(key) != key
+    hex = PublicText(key.encode(errors="surrogatepass").hex()) if needs_hex else None
+    return {"type": public(kind), "key": key, "hex": hex}
+
+
+def _selection(kind: str, name: EntityName) -> Selection:
+    from actors.entities._admin._session import AdminError, Selection
+
+    try:
+        return Selection.of(kind, bytes.fromhex(name.hex).decode(errors="surrogatepass") if name.hex else name.key)
+    except (AdminError, ValueError) as error:
+        raise Refused(400, f"Invalid entity: {error}") from None
+
+
+def _list_failing(url: str) -> list[dict[str, Any]]:
+    from actors.entities._admin._inspect import list_entities
+    from actors.entities._admin._session import Selection
+
+    return [*list_entities(url, Selection(), failing=True, limit=MAX_FAILING + 1, timeout=STORE_TIMEOUT)]
+
+
+def _show(url: str, entity: Selection) -> dict[str, Any] | None:
+    """Describe an entity, with its data as text of bounded length."""
+    from actors.entities._admin._inspect import NoSuchEntity, show_entity
+
+    with suppress(NoSuchEntity):
+        details = show_entity(url, entity, MAX_PER_SECTION, STORE_TIMEOUT)
+        for message in (each for name in _SECTIONS for each in details[name]):
+            message["message"] = json.dumps(message["message"], ensure_ascii=False)[: MAX_TEXT + 1]
+        lines = json.dumps(details["state"], indent=2, ensure_ascii=False).split("\n", MAX_STATE_LINES)
+        return details | {"state": [*lines[:-1], "..."] if len(lines) > MAX_STATE_LINES else lines}
+    return None

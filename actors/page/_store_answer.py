@@ -1,0 +1,59 @@
+"""What the routes that use a store share: their timeout, their errors and the decoding of a body."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, TypeVar
+
+import msgspec
+import trio
+
+from actors._errors import InvalidSetting
+from lifecycle._util._logs import get_logger
+from lifecycle._util._text import describe_error
+
+from ._api import json_answer, text_answer
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+    from transport import HttpResponse
+
+    from ._presenter import Presenter
+
+T = TypeVar("T")
+
+STORE_TIMEOUT: Final = 9.0
+"""Seconds per request. The HTTP server allows ten, and its own timeout response would not say what to do."""
+
+_log = get_logger("tenure.page")
+
+
+class Refused(Exception):
+    """Ends a request with an HTTP status and one line of text."""
+
+    def __init__(self, status: int, line: str) -> None:
+        super().__init__(line)
+        self.status = status
+
+
+async def store_answer(call: Callable[[], Awaitable[object]], presenter: Presenter, failure: str) -> HttpResponse:
+    """Return the result of `call` as JSON. `failure` begins the response to a store error."""
+    try:
+        with trio.move_on_after(STORE_TIMEOUT):
+            return json_answer(await call(), presenter)
+    except Refused as refusal:
+        return text_answer(refusal.status, str(refusal))
+    except InvalidSetting as error:  # The store is etcd.
+        return text_answer(501, str(error))
+    except Exception as error:
+        _log.debug("%s", failure, exc_info=error)
+        return text_answer(503, f"{failure}: {presenter.present(describe_error(error))}")
+    return text_answer(503, f"{failure}: the store did not finish within {STORE_TIMEOUT:g} s.")
+
+
+def decode_body(body: bytes, kind: type[T], expected: str) -> T:
+    """Decode a JSON body. Raises `Refused`, which names the `expected` form."""
+    try:
+        return msgspec.json.decode(body, type=kind)
+    except (msgspec.MsgspecError, UnicodeError) as error:
+        raise Refused(400, f"Invalid body, expected {expected}: {error}") from None

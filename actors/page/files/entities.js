@@ -1,0 +1,131 @@
+// The stored entities on the Entities tab. The view is in the URL fragment: `#entities` lists the failing ones,
+// `#entities?type=TYPE&key=KEY` is one entity, and `#entities?key=KEY` those of any type.
+
+import { confirmRedrive, signIn } from "./admin.js";
+import { byId, el, setText } from "./dom.js";
+import * as format from "./format.js";
+import { link, query, Resource } from "./job-requests.js";
+import { relative } from "./job-views.js";
+import { isMounted } from "./token.js";
+
+const SECTIONS = [["reminders", "Reminders"], ["pending", "Pending messages"], ["dead_letters", "Dead letters"]];
+
+export class Entities {
+  #resource = new Resource((result) => this.#showResponse(result));
+  #route = "";
+  #response = {};
+  #access = null;
+  #rendered = "";
+
+  constructor() {
+    const onkeydown = ({ key, target }) => key === "Enter" && (location.hash = `#entities${query({ key: target.value.trim().toWellFormed() })}`);
+    const label = "Find an entity by its key";
+    byId("entities").append(
+      el("div", { class: "tools" },
+        el("input", { id: "entity-search", type: "search", placeholder: label, "aria-label": label, maxlength: 1024, autocomplete: "off", spellcheck: "false", onkeydown }),
+        el("kbd", { "aria-hidden": "true" }, "/"),
+        el("a", { id: "entity-back", href: "#entities" }, "← Failing entities")),
+      el("p", { id: "entity-problem", class: "notice", role: "alert" }),
+      el("p", { id: "entities-redacted", class: "notice", hidden: true }, "Keys, errors and data need the admin token. ",
+        el("button", { type: "button", onclick: () => signIn("entities/failing.json") }, "Sign in…")),
+      el("div", { id: "entity-view" }));
+  }
+
+  /** Shows the view that a query string names. */
+  open(search) {
+    const { type, key, hex } = Object.fromEntries(new URLSearchParams(search));
+    const route = query({ type, key, hex });
+    if (route === this.#route) return;
+    [this.#route, this.#response] = [route, {}];
+    document.body.toggleAttribute("data-entity", route !== "");
+    this.#update();
+  }
+
+  /** Refreshes the view while the tab is open. The arguments are those of `Jobs.show`. */
+  show(hasToken, redacted) {
+    const isAuthorized = isMounted && !redacted;
+    this.#access = { hasToken, isAuthorized, canAct: Boolean(hasToken || isAuthorized) };
+    this.#update();
+  }
+
+  #showResponse(result) {
+    // After an error, the last data stays.
+    this.#response = result.data ? result : { ...this.#response, problem: result.problem };
+    this.#update();
+  }
+
+  #update() {
+    const { data, problem, redacted } = this.#response;
+    const { hasToken, isAuthorized, canAct } = this.#access ?? {};
+    if (this.#access) this.#resource.follow(this.#route ? `entities/entity.json${this.#route}` : "entities/failing.json", this.#access);
+    setText(byId("entity-problem"), problem ?? "");
+    byId("entities-redacted").hidden = isMounted || !(redacted || problem?.startsWith("Sign in")); // a mounted dashboard says so at the top
+    byId("entities-redacted").lastChild.hidden = !hasToken;
+    const button = (entity) => el("button", {
+      type: "button", "data-action": "redrive", disabled: !canAct || redacted,
+      title: canAct ? null : "Actions need an admin token or a login. Or use tenure entities redrive.",
+      onclick: () => confirmRedrive(entity, isAuthorized, () => this.#resource.reload()),
+    }, this.#route ? "Run failing deliveries now" : "Run now");
+    const text = JSON.stringify([data, canAct]); // unchanged content keeps the focus and the text selection
+    if (text !== this.#rendered) byId("entity-view").replaceChildren(...(!data ? [] : this.#route ? found(data, button) : failing(data, redacted, button)));
+    this.#rendered = text;
+    for (const each of document.querySelectorAll("#entities time")) setText(each, relative(each.dataset.at));
+  }
+}
+
+/** Creates a link to the page of an entity. */
+export function entityLink({ type, key, hex }) {
+  return el("a", { href: `#entities${query(hex ? { type, hex } : { type, key })}` }, el("b", {}, type), ` ${key}`);
+}
+
+const counted = (count, what) => `${format.count(count)} ${what}${count === 1 ? "" : "s"}`;
+const since = (seconds) => el("time", { "data-at": seconds, title: format.date(seconds) });
+
+function failing({ entities, has_more: hasMore, is_readable: isReadable }, redacted, button) {
+  const note = !isReadable ? "cannot be listed, because the store is in memory"
+    : hasMore ? `the first ${entities.length}; tenure entities list --failing has all` : entities.length ? "over all processes" : "none";
+  const rows = entities.map((entity) => el("li", {},
+    el("div", {},
+      el("p", {}, redacted ? `${entity.type} ${entity.key}` : entityLink(entity)),
+      el("p", { class: "error" }, entity.error),
+      el("small", {}, [entity.retrying && `${format.count(entity.retrying)} retrying`, entity.dead_letters && counted(entity.dead_letters, "dead letter")].filter(Boolean).join(" · "))),
+    button(entity)));
+  return [el("h2", {}, "Failing entities", el("small", {}, note)), el("ul", { id: "failing", class: "rows" }, ...rows)];
+}
+
+function found({ entities }, button) {
+  if (!entities.length) return [el("p", { class: "empty" }, "No stored entity has this key.")];
+  return entities.map((entity) => {
+    const isFailing = entity.dead_letters.length || SECTIONS.some(([name]) => entity[name].some((each) => each.error));
+    const section = (name, title, row) => {
+      const [count, shown] = [entity.counts[name], entity[name]];
+      const note = count > shown.length ? `${shown.length} of ${format.count(count)}` : count ? format.count(count) : "none";
+      return el("section", { "data-section": name }, el("h3", {}, title, el("small", {}, note)), el("ul", { class: "rows" }, ...shown.map(row)));
+    };
+    return el("article", {},
+      el("header", {}, el("h2", {}, `${entity.type} ${entity.key}`, el("small", {}, `partition ${entity.partition}`)), isFailing ? button(entity) : null),
+      section("jobs", "Unfinished and failed jobs", jobRow),
+      ...SECTIONS.map(([name, title]) => section(name, title, messageRow)),
+      el("h3", {}, "State", el("small", {}, entity.version == null ? "none" : `version ${entity.version}`)),
+      entity.version == null ? null : el("pre", {}, entity.state.join("\n")));
+  });
+}
+
+function jobRow(job) {
+  const time = ["due", "started", "finished"].find((name) => job[`${name}_at`] != null);
+  return el("li", {}, el("div", {},
+    el("p", {}, link({ id: job.id }, { class: "call" }, el("b", {}, job.job), ` ${job.id}`)),
+    job.error && el("p", { class: "error" }, job.error),
+    job.reason && el("p", { class: "reason" }, `${job.reason.text} ${job.reason.detail ?? ""}`),
+    el("small", {}, el("span", { class: "state", "data-state": job.state }, job.state),
+      ...(time ? [` · ${time} `, since(job[`${time}_at`])] : []), job.failures ? ` · ${counted(job.failures, "failed attempt")}` : null)));
+}
+
+function messageRow({ reminder, message_type: type, message, due, every, attempts, error }) {
+  const at = Date.parse(due) / 1000; // "now" and "never" are no dates
+  return el("li", {}, el("div", {},
+    el("p", { class: "call" }, reminder == null ? null : `${reminder}: `, el("b", {}, type), ` ${message}`),
+    error ? el("p", { class: "error" }, error) : null,
+    el("small", {}, ...(due == null ? ["no attempts left"] : [error ? "next try " : "due ", at ? since(at) : due]),
+      every ? ` · every ${format.time(every)}` : null, attempts ? ` · ${counted(attempts, "attempt")}` : null)));
+}
