@@ -98,7 +98,7 @@ class LivePage(Actor[GetAddress]):
         jobs = JobsApi(self._panels.jobs, self._job_presenter_for)
         entities = EntitiesApi(self.context.system, self._panels.jobs, self._job_presenter_for)
         views = {"/tree.json": api.tree, "/actor.json": api.actor, **jobs.views, **entities.views}
-        store_actions = {**jobs.actions, **entities.actions}
+        store_actions = entities.actions | jobs.actions
         site = HttpSite(
             files=_static_files(polling=self.mounted_),
             views={**views, "/live.json": self._poll} if self.mounted_ else views,

@@ -56,7 +56,7 @@ def find_jobs(
     if not [*transaction.rows(is_readable)]:
         return 0, []
     recipient = Recipient(hash_of(key), kind, key).encode()
-    # No index has the entity. Each half matches the condition of a partial one, so that succeeded jobs are not read.
+    # No index has the entity. Each half matches the condition of a partial one, which omits the succeeded jobs.
     jobs, failed = f"SELECT app, id, state, failures, enqueued_at FROM tenure_jobs WHERE {entity} = ?", State.FAILED
     query = f"""SELECT count(*) OVER (), app, id FROM (
             {jobs} AND state < {failed:d} AND state != {State.HELD:d} UNION ALL {jobs} AND state = {failed:d}

@@ -11,6 +11,7 @@ from urllib.parse import urlencode
 import pytest
 import trio
 
+from actors.aio import AdminApp
 from actors.cli import main
 from actors.entities._admin._session import open_transaction
 from actors.page import PageSettings
@@ -18,6 +19,7 @@ from leases import StoreError, StoreUnavailable
 from tests._polling import until
 from transport import HttpSettings
 
+from ..aio.test_admin_access import client_of
 from ._orders import Orders
 from ._served import write_token
 from ._shop import standalone
@@ -159,6 +161,21 @@ async def test_a_redacted_client_learns_no_key_and_changes_nothing(tmp_path, set
         name = {"type": "Order", "key": "alice\n"}
         assert (await page.post("/entities/redrive", name, token="wrong")).status == 401
         assert (await page.post("/entities/redrive", name)).status == 200
+
+
+async def test_a_mounted_dashboard_follows_the_login(tmp_path):
+    staff, name = {"Cookie": "user=staff"}, {"type": "Order", "key": "alice"}
+    admin = AdminApp(authorize=lambda scope: (b"cookie", b"user=staff") in scope["headers"])
+    orders = Orders(f"sqlite:{tmp_path}/shop.db", admin)
+    async with orders.app.open(), client_of(admin) as client:
+        await orders.arm("alice")
+        read = partial(client.get, "/entities/failing.json")
+        assert "alice" not in (await until(read, accepts=lambda answer: answer.json()["entities"])).text
+        assert (await client.get("/entities/entity.json?key=alice")).status_code == 403
+        assert "no stock" in (await client.get("/entities/entity.json?key=alice", headers=staff)).text
+        refused = await client.post("/entities/redrive", json=name)
+        assert refused.status_code == (await client.post("/jobs/retry", json={})).status_code != 200
+        assert (await client.post("/entities/redrive", json=name, headers=staff)).status_code == 200
 
 
 async def test_invalid_requests_are_refused(url, settings):
