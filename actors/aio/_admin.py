@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from transport import HttpPage, HttpSocket
 
 
-_DATA_ROUTES: Final = ("/tree.json", "/actor.json", "/live.json", "/jobs/")
+_DATA_ROUTES: Final = ("/tree.json", "/actor.json", "/live.json", "/jobs/", "/entities/")
 """Prefixes of the routes that consult `authorize`. Probes and metrics must work while the login does not."""
 
 _log = get_logger("tenure.page")
@@ -62,7 +62,7 @@ class AdminApp:
     Args:
         admin_token_file: A file with the bearer token that reveals everything and permits the POST routes.
         authorize: A `def` or `async def` function that receives the ASGI scope of a request for dashboard data, and
-            returns True to reveal everything and to permit the actions on jobs. It never permits the other POST
+            returns True to reveal everything and to permit actions on jobs and entities. It permits no other POST
             routes. It runs on the server's event loop, after the application's middleware, about once a second per
             viewer, and must not block. An exception is logged and counts as False. For local development, pass
             `lambda scope: True`.

@@ -5,7 +5,8 @@ To serve it, add `Child(LivePage, PageSettings(port=8080), name="dashboard")` to
 The dashboard adds nothing to the message path. `_tree_index` flattens the actor tree, and `_sampler` periodically reads
 the actors' counters, both in short time slices. Each browser has a `_viewer_session` on a WebSocket, which sends the
 visible rows that `_view` selects; a mounted dashboard uses `_polling` instead. `_api` serves the same data as JSON,
-and `_jobs_api` an app's jobs. `_presenter` escapes and redacts all of it. The front end in `files` has no build step.
+`_jobs_api` an app's jobs, and `_entities_api` stored entities.
+`_presenter` escapes and redacts all of it. The front end in `files` has no build step.
 """
 
 from __future__ import annotations
