@@ -19,9 +19,9 @@ from lifecycle._util._struct import Struct
 
 from ._api import FORMAT
 from ._discovery import components
-from ._job_rows import job_row
+from ._job_rows import entity_row, job_row
 from ._store_answer import STORE_TIMEOUT, Refused, decode_body, store_answer
-from ._text import MAX_TEXT, PublicText, public
+from ._text import MAX_TEXT
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -94,7 +94,7 @@ class EntitiesApi:
             found += await self._in_thread(presenter, partial(_list_failing, url))
         rows = [
             {name: each[name] for name in ("retrying", "dead_letters", "error")}
-            | entity_row(each["type"], each["key"], presenter)
+            | entity_row(each["type"], each["key"], redacted=presenter.redacted)
             for each in found[:MAX_FAILING]
         ]
         page = {"entities": rows, "has_more": len(found) > MAX_FAILING, "is_readable": bool(stores)}
@@ -111,9 +111,8 @@ class EntitiesApi:
                 if details := await self._in_thread(presenter, partial(_show, url, _selection(kind, name))):
                     monitor, ids = self._jobs.monitor, [id for _, id in details["jobs"]]
                     jobs = await monitor.browser().summaries(ids) if monitor is not None and ids else []
-                    found.append(
-                        details | entity_row(kind, details["key"], presenter) | {"jobs": [*map(job_row, jobs)]}
-                    )
+                    rows = [job_row(job, redacted=False) | {"arguments": None} for job in jobs]
+                    found.append(details | entity_row(kind, details["key"], redacted=False) | {"jobs": rows})
         return presenter.present({"format": FORMAT, "entities": found})
 
     async def _redrive(self, request: HttpRequest, presenter: Presenter) -> object:
@@ -128,13 +127,6 @@ class EntitiesApi:
         if not count:
             raise Refused(404, "This entity has no failing reminders or messages.")
         return {"count": count}
-
-
-def entity_row(kind: str, key: str, presenter: Presenter) -> dict[str, object]:
-    """Name an entity. If `presenter` escapes or shortens its key, `hex` has the key's bytes, for links and actions."""
-    needs_hex = not presenter.redacted and presenter.present(key) != key
-    hex = PublicText(key.encode(errors="surrogatepass").hex()) if needs_hex else None
-    return {"type": public(kind), "key": key, "hex": hex}
 
 
 def _selection(kind: str, name: EntityName) -> Selection:

@@ -5,7 +5,7 @@ import { confirmRedrive, signIn } from "./admin.js";
 import { byId, el, setText } from "./dom.js";
 import * as format from "./format.js";
 import { link, query, Resource } from "./job-requests.js";
-import { relative } from "./job-views.js";
+import { entityLink, relative } from "./job-views.js";
 import { isMounted } from "./token.js";
 
 const SECTIONS = [["reminders", "Reminders"], ["pending", "Pending messages"], ["dead_letters", "Dead letters"]];
@@ -71,11 +71,6 @@ export class Entities {
     this.#rendered = text;
     for (const each of document.querySelectorAll("#entities time")) setText(each, relative(each.dataset.at));
   }
-}
-
-/** Creates a link to the page of an entity. */
-export function entityLink({ type, key, hex }) {
-  return el("a", { href: `#entities${query(hex ? { type, hex } : { type, key })}` }, el("b", {}, type), ` ${key}`);
 }
 
 const counted = (count, what) => `${format.count(count)} ${what}${count === 1 ? "" : "s"}`;

@@ -141,7 +141,7 @@ async def test_the_dead_letters_of_any_key_can_be_opened_and_redriven(url, setti
     async with standalone(orders, settings) as page:
         await orders.arm(key)
         [row] = await failing(page, "dead_letters", 4)
-        name = {field: row[field] for field in ("type", "key", "hex")}
+        name = {field: row.get(field) for field in ("type", "key", "hex")}
         shown = await entity(page, **{field: value for field, value in name.items() if value})
         assert [each["message"] for each in shown["dead_letters"]].count('{"text": "a"}') == 1
         orders.is_fixed = True
@@ -154,7 +154,7 @@ async def test_a_redacted_client_learns_no_key_and_changes_nothing(tmp_path, set
     orders = Orders(f"sqlite:{tmp_path}/shop.db")
     async with standalone(orders, settings) as page:
         await orders.arm("alice\n")
-        hidden = {"key": "[redacted]", "error": "[redacted]", "hex": None}
+        hidden = {"key": "[redacted]", "error": "[redacted]"}
         assert await failing(page, "retrying", 4) == [{"type": "Order", "retrying": 4, "dead_letters": 0, **hidden}]
         replies = [await page.get(f"/entities/entity.json?{query}") for query in ("key=alice%0A", "key=bob", "hex=x")]
         assert {(each.status, each.body) for each in replies} == {(403, b"Sign in to see an entity.\n")}

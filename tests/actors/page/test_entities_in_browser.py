@@ -54,7 +54,7 @@ async def test_a_key_or_a_link_leads_to_the_job_that_a_workflow_waits_for(chromi
             await search(tab, "order 17")
             await press(tab, "[data-section=jobs] a")
             await shows(tab, "#job-page", charge)
-            await tab.run("history.back()")
+            await press(tab, "#job-page a[href^='#entities']")
             await shows(tab, "#entity-view pre", "placed")
 
 

@@ -7,6 +7,7 @@ import pytest
 from actors.app._monitor import ChannelJobs
 from actors.page import PageSettings
 from benchmarks.page._browser import Tab, open_tab
+from tests._polling import until
 from transport import HttpSettings
 
 from ..aio._server import serving
@@ -74,7 +75,7 @@ async def test_failed_jobs_are_listed_retried_and_discarded(chromium, tmp_path):
             await lists(tab, 4)
             for text in (ids[3], "charge(card='last')", r"ValueError: declined last \ud83d"):
                 await shows(tab, "#job-list li", text)
-            for text in (HOSTILE[0], r"\x00x"):
+            for text in (HOSTILE[0], "charge(card=<1,048,582 bytes>)"):
                 await shows(tab, "#job-list", text)
             assert await tab.run("document.querySelectorAll('main img, main script').length") == 0
             await fits_a_phone(tab)
@@ -84,7 +85,7 @@ async def test_failed_jobs_are_listed_retried_and_discarded(chromium, tmp_path):
             await confirm(tab, TOKEN)
             await lists(tab, 3)
             await press(tab, "#discard-all")
-            await shows(tab, "#order", "Discard all failed jobs of charge")
+            await shows(tab, "#order", "Discard 3 failed jobs of charge?")
             await press(tab, "#order .quiet")
             await press(tab, "[data-action=discard]")
             await shows(tab, "#order", ids[2])
@@ -118,7 +119,7 @@ async def test_a_job_has_a_page_that_a_search_or_a_link_opens(chromium):  # noqa
             await shows(tab, "#job-page", hostile)
             await tab.run("document.activeElement.blur()")
             await search(tab, "Chrage")
-            await shows(tab, "#job-problem", "Did you mean the job charge?")
+            await shows(tab, "#no-jobs", "No jobs match “Chrage”.")
             await press(tab, "[data-tab=actors]")
             await shows(tab, "#table", "charge")
             tab.problems[:] = [each for each in tab.problems if "404" not in each]
@@ -144,7 +145,7 @@ async def test_workers_pages_cancel_and_pause(chromium, tmp_path):  # noqa: F811
             await press(tab, "#job-pages [rel=next]")
             await lists(tab, 10)
             await press(tab, "#cancel-all")
-            await shows(tab, "#order", "Cancel all waiting jobs (60)?")
+            await shows(tab, "#order", "Cancel 60 waiting jobs?")
             await confirm(tab)
             await shows(tab, "#job-states [data-state=cancelled]", "61")
 
@@ -196,3 +197,43 @@ async def test_a_mounted_tab_follows_the_login(chromium, tmp_path):  # noqa: F81
             await confirm(tab)
             await shows(tab, "#no-jobs", "No failed jobs.")
             assert tab.problems == []
+
+
+async def test_a_search_selects_the_jobs_to_retry(chromium, tmp_path, monkeypatch):  # noqa: F811
+    monkeypatch.setattr("actors.page._jobs_api.PART_TIME", 0)
+    monkeypatch.setattr("actors.app._monitor._selection.STEP", 2)
+    shop, document = Shop(), "5f" * 12
+    async with standalone(shop, PageSettings(admin_token_file=write_token(tmp_path))) as page:
+        await fail(shop, page, "visa 1", "amex", document, "visa 2", "amex", "visa 3")
+        shop.is_fixed = True
+        async with open_dashboard(chromium, page, "#jobs") as tab:
+            await shows(tab, "#queues", "charge")
+            await search(tab, document)  # It looks like the id of a job.
+            await shows(tab, "#job-list", document)
+            await tab.run("document.activeElement.blur()")
+            await search(tab, "declined visa")
+            await lists(tab, 3)
+            await press(tab, "#retry-all")
+            await shows(tab, "#order", "Retry 3 failed jobs matching “declined visa”?")
+            await confirm(tab, TOKEN)
+            await until(lambda: len(shop.charged) == 3)
+            tab.problems[:] = [each for each in tab.problems if "404" not in each]
+    assert shop.charged == ["visa 1", "visa 2", "visa 3"]
+
+
+async def test_a_scheduled_job_and_a_schedule_run_now(chromium, tmp_path):  # noqa: F811
+    async def report() -> None: ...
+
+    shop = Shop()
+    shop.is_fixed = True
+    shop.app.cron("0 3 29 2 *")(report)
+    async with standalone(shop, PageSettings(admin_token_file=write_token(tmp_path))) as page:
+        id = await shop.charge.options(delay=3600).enqueue("later")
+        async with open_dashboard(chromium, page, f"#jobs?id={id}") as tab:
+            await press(tab, "#job-page [data-action=retry]")
+            await confirm(tab, TOKEN)
+            await shows(tab, "#job-page", "paid later")
+            await press(tab, "[data-tab=schedules]")
+            await press(tab, "#tables [data-action=run]")
+            await confirm(tab)
+            await shows(tab, "#job-page header", "report succeeded")
