@@ -63,7 +63,7 @@ class AdminApp:
     Args:
         admin_token_file: A file with the bearer token that reveals everything and permits the POST routes.
         authorize: A `def` or `async def` function that receives the ASGI scope of a request for dashboard data, and
-            returns True to reveal everything and to permit the actions on jobs. It never permits the other POST
+            returns True to reveal everything and to permit actions on jobs and entities. It permits no other POST
             routes. It runs on the server's event loop, after the application's middleware, about once a second per
             viewer, and must not block. An exception is logged and counts as False. For local development, pass
             `lambda scope: True`. Under `tenure run --page`, no middleware precedes it, and it has five seconds.

@@ -8,19 +8,17 @@ from __future__ import annotations
 from difflib import get_close_matches
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING, Final, Literal, TypeVar, final
+from typing import TYPE_CHECKING, Final, Literal, final
 from urllib.parse import parse_qsl
 
-import msgspec
 import trio
 
-from actors._errors import InvalidSetting
 from lifecycle._util._logs import get_logger
 from lifecycle._util._struct import Struct
-from lifecycle._util._text import describe_error
 
-from ._api import FORMAT, json_answer, text_answer
+from ._api import FORMAT
 from ._job_rows import failed_row, job_page, job_row
+from ._store_answer import Refused, decode_body, store_answer
 from ._text import PublicText, public
 
 if TYPE_CHECKING:
@@ -33,15 +31,12 @@ if TYPE_CHECKING:
     from ._jobs import JobsPanel
     from ._presenter import Presenter
 
-T = TypeVar("T")
 
 MAX_FAILED: Final = 50
 """Maximum failed jobs per response."""
 DEFAULT_LIMIT: Final = 50
 MAX_LIMIT: Final = 200
 
-STORE_TIMEOUT: Final = 9.0
-"""Seconds per request. The HTTP server allows ten, and its own timeout response would not say what to do."""
 PART_TIME: Final = 1.0
 """Seconds after which a search, a count or an action on many jobs responds, if the client will continue it."""
 
@@ -65,12 +60,6 @@ class JobAction(Struct, frozen=True, forbid_unknown_fields=True):
     match: str | None = None
     after: str | None = None
     """If present, the response may cover a part, and then has the `after` of the next request."""
-
-
-class _Refused(Exception):
-    def __init__(self, status: int, line: str) -> None:
-        super().__init__(line)
-        self.status = status
 
 
 @final
@@ -103,17 +92,17 @@ class JobsApi:
             return presenter.present({"format": FORMAT, **await view(dict(parse_qsl(request.query)), presenter)})
 
         async with self._listing[presenter.redacted]:
-            return await _answer(call, presenter, "Cannot read the jobs")
+            return await store_answer(call, presenter, "Cannot read the jobs")
 
     async def _write(
         self, name: str, action: Callable[[bytes], Awaitable[object]], request: HttpRequest
     ) -> HttpResponse:
         failure = f"The {name} may be incomplete, and is safe to repeat"
-        return await _answer(partial(action, request.body), self._presenter_for(request), failure)
+        return await store_answer(partial(action, request.body), self._presenter_for(request), failure)
 
     def _monitor(self, missing: str) -> JobMonitor:
         if (monitor := self._jobs.monitor) is None:
-            raise _Refused(404, f"No such job: {missing}")
+            raise Refused(404, f"No such job: {missing}")
         return monitor
 
     def _browser(self, missing: str) -> JobBrowser:
@@ -121,7 +110,7 @@ class JobsApi:
 
     async def _named(self, name: str) -> JobStatus:
         if (job := await self._jobs.find(name)) is None:
-            raise _Refused(404, f"No such job: {name}")
+            raise Refused(404, f"No such job: {name}")
         return job
 
     # ---------------------------------------------------------------- reads
@@ -130,18 +119,18 @@ class JobsApi:
         self, name: str | None, state: JobState | None, text: str | None, after: str = "", *, redacted: bool = False
     ) -> JobSelection:
         if text is not None and redacted:  # The results would confirm a guess.
-            raise _Refused(403, "Sign in to search. Without that, a job can be found only by its id.")
+            raise Refused(403, "Sign in to search. Without that, a job can be found only by its id.")
         browser, job = self._browser(name or ""), None if name is None else await self._named(name)
         try:
             return browser.select(job, state, () if text is None else [text], after)
         except ValueError:
-            raise _Refused(400, "match must have text, and after must be a value from a previous response") from None
+            raise Refused(400, "match must have text, and after must be a value from a previous response") from None
 
     async def _failed(self, query: dict[str, str], presenter: Presenter) -> dict[str, object]:
         """`GET /jobs/failed.json?job=name&order=oldest`"""
         name, order = _required(query, "job"), query.get("order", "oldest")
         if order not in ("oldest", "newest"):
-            raise _Refused(400, "order must be oldest or newest")
+            raise Refused(400, "order must be oldest or newest")
         selection = await self._select(name, "failed", query.get("match"), redacted=presenter.redacted)
         found = await (selection.oldest_failed if order == "oldest" else selection.last_failed)(MAX_FAILED)
         return {"failed": [failed_row(each.as_dead_letter(), redacted=presenter.redacted) for each in found]}
@@ -150,7 +139,7 @@ class JobsApi:
         """`GET /jobs/list.json?job=name&state=failed&match=text&limit=50&after=position`"""
         state, limit, text = _state(query), query.get("limit", str(DEFAULT_LIMIT)), query.get("match")
         if not (limit.isascii() and limit.isdecimal() and len(limit) <= 3 and 1 <= int(limit) <= MAX_LIMIT):
-            raise _Refused(400, f"limit must be an integer from 1 to {MAX_LIMIT}")
+            raise Refused(400, f"limit must be an integer from 1 to {MAX_LIMIT}")
         selection = await self._select(query.get("job"), state, text, redacted=presenter.redacted)
         page, after = await selection.newest(int(limit), _position(query.get("after", "")), PART_TIME)
         rows = [job_row(each, redacted=presenter.redacted) for each in page]
@@ -174,7 +163,7 @@ class JobsApi:
             advice = (
                 f"Did you mean the job {near[0]}?" if near else "It may have succeeded and expired, or been discarded."
             )
-            raise _Refused(404, f"No job has the id {id}. {advice}")
+            raise Refused(404, f"No job has the id {id}. {advice}")
         stack_of = self._monitor(id).stacks.get(job.name) if job.state == "running" else None
         return job_page(job, () if stack_of is None else stack_of(job.id), redacted=presenter.redacted)
 
@@ -182,7 +171,7 @@ class JobsApi:
 
     async def _set_paused(self, action: str, body: bytes) -> object:
         """`POST /jobs/pause` or `/jobs/resume` with `{"job": "name"}`"""
-        name = _decode(body, QueueAction, '{"job": "name"}').job
+        name = decode_body(body, QueueAction, '{"job": "name"}').job
         browser, job = self._browser(name), await self._named(name)
         _log.warning("%s: %s of %s requested through the dashboard", self._monitor(name).name, action, name)
         await browser.set_paused(job, is_paused=action == "pause")
@@ -190,24 +179,24 @@ class JobsApi:
 
     async def _act(self, action: Action, body: bytes) -> object:
         """`POST /jobs/retry`, `/jobs/discard` or `/jobs/cancel` with a `JobAction`. Null stands for all."""
-        target = _decode(body, JobAction, '{"job": "name", "id": "ID" or null for all}')
+        target = decode_body(body, JobAction, '{"job": "name", "id": "ID" or null for all}')
         browser = self._browser(target.job or "")
         if target.id is None:
             return await self._act_on_all(browser, action, target)
         if target.job is None or target.match is not None:
-            raise _Refused(400, "An action on one id needs its job, and takes no match")
+            raise Refused(400, "An action on one id needs its job, and takes no match")
         job, which = await self._named(target.job), f"job {public(target.id)}"
         _log.warning(_REQUESTED, browser.monitor.name, action, which, job.name)
         try:
             changed = await browser.change(action, job, target.id)
         except browser.NotChanged as error:
-            raise _Refused(404, f"Cannot {action} {which}: {error}.") from None
+            raise Refused(404, f"Cannot {action} {which}: {error}.") from None
         return {"count": 1, "id": changed.id} if changed.state == "schedule" else {"count": 1}
 
     async def _act_on_all(self, browser: JobBrowser, action: Action, target: JobAction) -> object:
         state, states = target.state or (None if action == "cancel" else "failed"), browser.states_for[action]
         if state is None or state not in states:
-            raise _Refused(400, f"To {action} all jobs, state must be one of {', '.join(states)}")
+            raise Refused(400, f"To {action} all jobs, state must be one of {', '.join(states)}")
         selection = await self._select(target.job, state, target.match, target.after or "")
         if selection.after == selection.start:  # The text may be application data.
             which = f"all {'' if target.match is None else 'matching '}{state} jobs"
@@ -217,24 +206,9 @@ class JobsApi:
         return {"count": selection.count, **problems, **({} if is_done else {"after": selection.after})}
 
 
-async def _answer(call: Callable[[], Awaitable[object]], presenter: Presenter, failure: str) -> HttpResponse:
-    """Return the result of `call` as JSON. `failure` begins the response to a store error."""
-    try:
-        with trio.move_on_after(STORE_TIMEOUT):
-            return json_answer(await call(), presenter)
-    except _Refused as refusal:
-        return text_answer(refusal.status, str(refusal))
-    except InvalidSetting as error:  # The store is etcd.
-        return text_answer(501, str(error))
-    except Exception as error:
-        _log.debug("%s", failure, exc_info=error)
-        return text_answer(503, f"{failure}: {presenter.present(describe_error(error))}")
-    return text_answer(503, f"{failure}: the store did not finish within {STORE_TIMEOUT:g} s.")
-
-
 def _required(query: dict[str, str], name: str) -> str:
     if not (value := query.get(name, "")):
-        raise _Refused(400, f"Missing parameter: {name}")
+        raise Refused(400, f"Missing parameter: {name}")
     return value
 
 
@@ -243,14 +217,7 @@ def _state(query: dict[str, str]) -> JobState | None:
 
     if (state := query.get("state")) is None or state in JOB_STATES:
         return state
-    raise _Refused(400, f"state must be one of {', '.join(JOB_STATES)}")
-
-
-def _decode(body: bytes, kind: type[T], expected: str) -> T:
-    try:
-        return msgspec.json.decode(body, type=kind)
-    except (msgspec.MsgspecError, UnicodeError) as error:
-        raise _Refused(400, f"Invalid body, expected {expected}: {error}") from None
+    raise Refused(400, f"state must be one of {', '.join(JOB_STATES)}")
 
 
 def _position(text: str) -> Position:
@@ -259,4 +226,4 @@ def _position(text: str) -> Position:
     try:
         return Position.parse(text)
     except ValueError:
-        raise _Refused(400, "after must be the value from the previous response") from None
+        raise Refused(400, "after must be the value from the previous response") from None

@@ -38,8 +38,8 @@ function buttons(job, { canAct, act }) {
     el("button", { type: "button", "data-action": action, disabled: !canAct || job.is_cancelling, onclick: () => act(action, job) }, label(action, job.state)));
 }
 
-function entityLink({ type, key }) {
-  return el("a", { href: `#entities${query({ type, key })}` }, `${type} ${key}`);
+export function entityLink({ type, key, hex }) {
+  return el("a", { href: `#entities${query(hex ? { type, hex } : { type, key })}` }, `${type} ${key}`);
 }
 
 function reason({ reason, holder }) {
