@@ -8,7 +8,9 @@ from __future__ import annotations
 import reprlib
 from typing import TYPE_CHECKING, Final
 
-from ._text import MAX_NAME, MAX_TEXT, REDACTED, public
+from lifecycle._util._text import printable
+
+from ._text import MAX_NAME, MAX_TEXT, REDACTED, PublicText, public
 
 if TYPE_CHECKING:
     from actors.app._monitor import Call, JobView
@@ -37,6 +39,14 @@ def _lines(lines: list[str], *, redacted: bool) -> list[str]:
     return [""] if redacted and lines else lines
 
 
+def entity_row(kind: str, key: str, *, redacted: bool) -> dict[str, object]:
+    """Name an entity. If the presenter escapes or shortens its key, `hex` has its bytes, for links and actions."""
+    row: dict[str, object] = {"type": public(kind), "key": key}
+    if not redacted and printable(key, MAX_TEXT) != key:
+        row["hex"] = PublicText(key.encode(errors="surrogatepass").hex())
+    return row
+
+
 def failed_row(job: JobView, *, redacted: bool) -> dict[str, object]:
     """Return an item of `/jobs/failed.json`."""
     return {
@@ -62,7 +72,7 @@ def _row(job: JobView, call: Call | None) -> dict[str, object]:
         "worker": public(job.worker) or None,
         "task": call and call.task,
         "arguments": (REDACTED * job.has_arguments if call is None else _arguments(call)) or None,
-        "entity": entity and {"type": public(entity[0]), "key": entity[1]},
+        "entity": entity and entity_row(*entity, redacted=call is None),
         "error": job.error or None,
         "reason": reason
         and {"code": public(reason.code), "text": public(reason.text), "detail": reason.detail or None},

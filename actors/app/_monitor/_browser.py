@@ -84,6 +84,10 @@ class JobBrowser:
         details = await self._row(id, prefix)
         return None if details is None else (await self.views([details]))[0]
 
+    async def summaries(self, ids: Sequence[str]) -> list[JobView]:
+        """Return those of these jobs that exist, in order, without reading their arguments."""
+        return await self.views([row for id in ids if (row := await self._row(id, 0)) is not None])
+
     async def _row(self, id: str, prefix: int) -> JobDetails | None:
         table = await self.monitor.table() if id.isprintable() else None  # PostgreSQL cannot compare a NUL.
         return None if table is None else await table.control.find(id, prefix=prefix)

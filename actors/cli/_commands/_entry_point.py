@@ -15,7 +15,7 @@ from _tenure.shadowing import describe_shadowing
 from actors.cli._help import UsageError
 from lifecycle._util._callables import is_async, is_lambda, name_of, signature_of, wraps_async
 from lifecycle._util._logs import get_logger
-from lifecycle._util._parse import backend_of
+from lifecycle._util._parse import backend_of, environment_variable
 from lifecycle._util._text import printable
 
 from ._store_argument import describe_store
@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from types import ModuleType
 
     from actors import System, Tracer
+    from actors.aio import AdminApp
     from actors.app import App
 
 SIGNATURE_HINT = "expected an `async def` that takes a `System` or a `ServiceContext`"
@@ -74,6 +75,7 @@ class EntryPoint(NamedTuple):
     within: float = 30.0
     """The default graceful shutdown timeout, in seconds."""
     tracer: Tracer | None = None
+    admin: AdminApp | None = None
 
 
 def load_entry_point(target: str, jobs: str | None = None, *, has_log_level: bool = False) -> EntryPoint:
@@ -86,7 +88,9 @@ def load_entry_point(target: str, jobs: str | None = None, *, has_log_level: boo
     function = _load(target, "MODULE:APP or MODULE:FUNCTION, such as shop.main:app")
     if _is_app(function):
         main = _serving(target, function, jobs, has_log_level)
-        return EntryPoint(function.name, main, False, function.shutdown_within_, function.tracer_())
+        return EntryPoint(
+            function.name, main, False, function.shutdown_within_, function.tracer_(), function.given_admin_
+        )
     if not wraps_async(function, guess=True) and not is_lambda(function):
         raise InvalidEntryPoint(target, f"{name} is not an App or an async function; {_hint(module_name)}")
     if [*signature_of(function).parameters] == ["scope", "receive", "send"]:
@@ -219,7 +223,7 @@ def log_start(app: App, jobs: str | None, *, is_new: bool, has_log_level: bool) 
 
     store = describe_store(app.store_())
     notes = ["in memory"] if store.startswith("embedded:") else []
-    notes += ["from TENURE_STORE"] if os.environ.get("TENURE_STORE", "").strip() else []
+    notes += ["from TENURE_STORE"] if environment_variable("TENURE_STORE") else []
     shown = f"{store} ({', '.join(notes)})" if notes else store
     served = ", ".join(_served(app, app.served_(jobs)))
     line = printable(f"App {app.name} {'created' if is_new else 'opened'} the store {shown} and serves {served}")

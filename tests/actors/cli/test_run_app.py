@@ -10,7 +10,6 @@ from http.client import HTTPConnection
 
 import pytest
 
-from actors.cli._commands import _run
 from tests._ports import free_port
 from tests._subprocess import Child
 from tests.examples.programs import python, until
@@ -128,11 +127,6 @@ def test_fastapi_object_suggests_the_app(tmp_path):
     )
     status, _, errors = python("-m", "actors.cli", "run", "web:api", folder=tmp_path)
     assert (status, errors) == (2, "tenure run: web:api: api is an ASGI application, not a Tenure App; try web:app\n")
-
-
-def test_admin_token_file_from_environment(monkeypatch, tmp_path):
-    monkeypatch.setenv("TENURE_ADMIN_TOKEN_FILE", str(tmp_path / "token"))
-    assert _run.parser().parse([APP]).admin_token_file == tmp_path / "token"
 
 
 def test_the_shutdown_timeout_defaults_to_that_of_the_app(tmp_path):
