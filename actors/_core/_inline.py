@@ -157,8 +157,8 @@ def _crashed(cell: Cell, item: MessageEnvelope, exc: BaseException, scope: objec
     if ask is None:
         cell.dead_letter(message, sender, "crashed")
     else:
-        (error := ActorCrashed(cell.path, message, exc)).__cause__ = exc
-        ask.fail(error)
+        (crashed := ActorCrashed(cell.path, message, exc)).__cause__ = exc
+        ask.fail(crashed)
 
 
 def raise_inline_error(cell: Cell) -> None:
