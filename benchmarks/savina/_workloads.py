@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import random
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
@@ -251,6 +252,8 @@ class Branch(Actor[Go | int]):
 
 @workload(1000)
 async def skynet(system: AnySystem, latch: Latch, size: int, width: int = 10) -> int:
+    if width > 2:  # Another number of leaves would leave branches without any.
+        size = width ** round(math.log(size, width))
     (await system.spawn(Branch, latch.add, size, width)).tell(Go())
     assert await latch.wait() == size
     return (size * width - 1) // (width - 1)
