@@ -10,6 +10,9 @@ from contextlib import suppress
 from contextvars import ContextVar
 from dataclasses import replace
 from datetime import UTC, datetime
+from functools import lru_cache
+from inspect import signature
+from itertools import chain, repeat
 from traceback import format_exception
 from typing import TYPE_CHECKING, Any, Final, cast
 
@@ -27,6 +30,8 @@ from ._api import base, exceptions, normalize_json, signals
 from ._project import JOB_PREFIX
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from actors.app import JobInfo
 
     Task = base.Task[..., Any]
@@ -91,7 +96,18 @@ def _shown_call(arguments: dict[str, Any]) -> tuple[str | None, list[tuple[str, 
         return None, [*arguments.items()]
     args, kwargs = arguments.get("args", ()), arguments.get("kwargs", arguments.get("", {}))
     named = [*kwargs.items()] if kwargs.__class__ is dict else [("", kwargs)]
-    return task, [*(("", each) for each in (args if args.__class__ in (list, tuple) else [args])), *named]
+    if args.__class__ not in (list, tuple):
+        return task, [("", args), *named]
+    module, _, name = task.rpartition(".")
+    found = vars(sys.modules[module]).get(name) if module in sys.modules else None  # Showing a task imports nothing.
+    names = _positional_names(found.func)[found.takes_context :] if isinstance(found, base.Task) else ()
+    return task, [*zip(chain(names, repeat("")), args, strict=False), *named]
+
+
+@lru_cache(maxsize=1024)
+def _positional_names(function: Callable[..., object]) -> tuple[str, ...]:
+    parameters = signature(function).parameters.values()
+    return tuple(each.name for each in parameters if each.kind in (each.POSITIONAL_ONLY, each.POSITIONAL_OR_KEYWORD))
 
 
 vars(run_task).update(on_failure_=_announce_failure, shown_call_=_shown_call)

@@ -37,6 +37,11 @@ class CachedRead(Generic[T]):
         self._error: str | None = None
         self._stale_at = inf
         self._wanted = trio.Event()
+        self._pause = trio.CancelScope()
+
+    def hurry(self) -> None:
+        """Make the next read wait for no more than `interval`, because the data has changed."""
+        self._pause.cancel()
 
     def get(self) -> T:
         """Return the last value without blocking, and request a refresh."""
@@ -53,6 +58,7 @@ class CachedRead(Generic[T]):
         while True:
             await self._wanted.wait()
             self._wanted = trio.Event()
+            self._pause = trio.CancelScope()
             self._stale_at = (began := trio.current_time()) + STALE_AFTER
             try:
                 with trio.move_on_after(READ_TIMEOUT) as scope:
@@ -63,4 +69,6 @@ class CachedRead(Generic[T]):
                 self._error = error_text(exc) or type(exc).__name__
             self._stale_at = inf
             pause = 0.0 if self._error else (trio.current_time() - began) * (1 / self._share - 1)
-            await trio.sleep(max(self._interval, min(pause, READ_TIMEOUT)))
+            await trio.sleep(self._interval)
+            with self._pause:
+                await trio.sleep(max(0.0, min(pause, READ_TIMEOUT) - self._interval))

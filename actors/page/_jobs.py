@@ -94,9 +94,12 @@ class JobsPanel:
             return []
         poll = self.polls.get()
         jobs = [] if poll is None else [job for job in poll.jobs if job.schedule]
-        rows: list[tuple[object, ...]] = [(job.name, *_schedule_cells(job), job.running, job.failed) for job in jobs]
+        rows: list[tuple[object, ...]] = [
+            (job.name, *_schedule_cells(job), job.running, job.failed, "missed" if job.has_missed_tick else _state(job))
+            for job in jobs
+        ]
         columns: tuple[tuple[str, ColumnFormat], ...]
-        columns = (("Job", "text"), *_SCHEDULE_COLUMNS, ("Running", "count"), ("Failed", "count"))
+        columns = (("Job", "text"), *_SCHEDULE_COLUMNS, ("Running", "count"), ("Failed", "count"), ("State", "state"))
         return mark_stale([table("Cron jobs", "schedules, over all processes", columns, rows)], self.polls.problem)
 
     def summary(self) -> dict[str, Any]:

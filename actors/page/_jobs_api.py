@@ -98,7 +98,9 @@ class JobsApi:
         self, name: str, action: Callable[[bytes], Awaitable[object]], request: HttpRequest
     ) -> HttpResponse:
         failure = f"The {name} may be incomplete, and is safe to repeat"
-        return await store_answer(partial(action, request.body), self._presenter_for(request), failure)
+        response = await store_answer(partial(action, request.body), self._presenter_for(request), failure)
+        self._jobs.polls.hurry()
+        return response
 
     def _monitor(self, missing: str) -> JobMonitor:
         if (monitor := self._jobs.monitor) is None:
@@ -123,8 +125,8 @@ class JobsApi:
         browser, job = self._browser(name or ""), None if name is None else await self._named(name)
         try:
             return browser.select(job, state, () if text is None else [text], after)
-        except ValueError:
-            raise Refused(400, "match must have text, and after must be a value from a previous response") from None
+        except ValueError as error:
+            raise Refused(400, f"Invalid selection: {error}") from None
 
     async def _failed(self, query: dict[str, str], presenter: Presenter) -> dict[str, object]:
         """`GET /jobs/failed.json?job=name&order=oldest`"""
@@ -186,7 +188,8 @@ class JobsApi:
         if target.job is None or target.match is not None:
             raise Refused(400, "An action on one id needs its job, and takes no match")
         job, which = await self._named(target.job), f"job {public(target.id)}"
-        _log.warning(_REQUESTED, browser.monitor.name, action, which, job.name)
+        what = ("run", "the schedule") if action == "retry" and target.id == job.name else (action, which)
+        _log.warning(_REQUESTED, browser.monitor.name, *what, job.name)
         try:
             changed = await browser.change(action, job, target.id)
         except browser.NotChanged as error:

@@ -32,6 +32,7 @@ class Changed(NamedTuple):
 
     id: str
     state: JobState | Literal["schedule"]
+    is_missed_tick: bool = False
 
 
 class NotChanged(Exception):
@@ -125,7 +126,7 @@ class JobBrowser:
         """
         definition, id = self.monitor.definition(job.channel), stored_id(id)
         if action == "retry" and definition is not None and definition.cron is not None and id == job.name:
-            return Changed(await self._run_schedule(definition), "schedule")
+            return await self._run_schedule(definition)
         if action == "cancel":
             await self.control("Cancelling a job")
         table, row = await self.monitor.table(), await self._row(id, 0)
@@ -168,22 +169,22 @@ class JobBrowser:
         """Return the message for `ConsumerPresent`."""
         return f"another operator is retrying or discarding failed jobs of {job.name}; try again soon"
 
-    async def _run_schedule(self, job: JobDefinition) -> str:
+    async def _run_schedule(self, job: JobDefinition) -> Changed:
         """Enqueue the tick that was missed, whose id keeps a later catch-up from repeating it, or else the present."""
         assert job.cron is not None
         channels, table = self.monitor.channels, await self.monitor.table(create=True)
         now = channels.stores.clock.now()
         tick = missed_tick(job.cron, await read_record(channels.stores.control, self.monitor.name, job.name), now)
-        if tick is None or table is None or await self._row(tick_id(job.name, tick), 0):
-            tick = floor(now)
+        is_missed = tick is not None and table is not None and not await self._row(tick_id(job.name, tick), 0)
+        tick = tick if tick is not None and is_missed else floor(now)
         request = JobRequest(channel=job.channel, id=tick_id(job.name, tick), arguments={}, at=tick)
         if table is None:
             await channels.put(request, job.capacity)
-            return request.id
+            return Changed(request.id, "schedule")
         await table.declare([QueueDeclaration(job.channel, job.capacity, job.max_running, is_served=False)])
         if await table.insert([NewJob(request.id, job.channel, b"\x80", job.capacity, scheduled_at=tick)]):
             raise NotChanged("failed", f"the queue of {job.name} is full")
-        return request.id
+        return Changed(request.id, "schedule", is_missed)
 
     async def set_paused(self, job: JobStatus, *, is_paused: bool) -> None:
         """Pause or resume a queue."""

@@ -73,9 +73,9 @@ class Cursor(Struct, frozen=True, array_like=True):
         """Reverse `text`. Raises `ValueError`."""
         try:
             cursor = msgspec.json.decode(urlsafe_b64decode(text), type=Cursor)
-        except msgspec.MsgspecError:
-            raise ValueError(text) from None
-        Position.parse(cursor.row or "")
+            Position.parse(cursor.row or "")
+        except (msgspec.MsgspecError, ValueError):
+            raise ValueError("after must be the value from the previous response") from None
         return cursor
 
 

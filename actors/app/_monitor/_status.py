@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, final
 import attrs
 
 from actors.app._channels._adapter import ChannelCounts, ChannelJobs as ChannelJobs
-from actors.app._cron._ticks import MAX_LATENESS, first_open_tick, read_records, zone_name
+from actors.app._cron._ticks import MAX_LATENESS, first_open_tick, missed_tick, read_records, tick_id, zone_name
 from actors.app._registry._definition import CRON_PREFIX, ENTITY_PREFIX
 from leases._jobs._control import JOB_STATES
 from leases._jobs._protocol import open_job_store
@@ -161,7 +161,7 @@ class JobMonitor:
     async def jobs(self) -> list[JobStatus]:
         """Return the app's jobs, and other queues of it that are in use, by name.
 
-        The number of calls is constant, except that each real channel takes about ten.
+        The number of calls is constant, except that each real channel takes about ten, and a missed tick one.
         """
         definitions = self._definitions.values()
         channels = await self.channels.counts({job.channel: job.concurrency for job in definitions})
@@ -172,6 +172,10 @@ class JobMonitor:
         found, names = list[JobStatus](), {*channels, *rows, *(job.channel for job in definitions)}
         for name in names:
             status = self._without_counts(name, names, records.get(self.name_of(name)))
+            if status.has_missed_tick and table and (cron := self._definitions[status.name].cron):
+                tick = missed_tick(cron, records.get(status.name), self._clock.now())
+                if tick is not None and await table.control.find(tick_id(status.name, tick), prefix=0):
+                    status = attrs.evolve(status, tick_overdue=0.0)  # An operator has enqueued it.
             status = _with_counts(status, channels.get(name), rows.get(name), queues.get(name))
             if self.definition(name) or status.backlog or status.running or status.failed or status.workers:
                 found.append(status)

@@ -234,8 +234,8 @@ class Search:
     """Finds the jobs that have each of `texts` as their id, or in their arguments, error, keys or Django task.
 
     It sees only what an authorized client is shown, so a search cannot confirm a guessed secret. Case, quotes and
-    backslashes do not matter, `:` equals `=`, and a number does not match a part of a longer one. The constructor
-    raises `ValueError`.
+    backslashes do not matter, and `:` equals `=`. A number does not match a part of a longer one, nor `name=value` a
+    part of a longer name or word. The constructor raises `ValueError`.
     """
 
     def __init__(self, texts: Sequence[str]) -> None:
@@ -255,6 +255,9 @@ def _folded(text: str) -> str:
 
 def _pattern(text: str) -> re.Pattern[str]:
     if not (folded := _folded(text).strip()):
-        raise ValueError(f"the text to search for is empty (got {text!r})")
+        raise ValueError(f"the text to search for has only spaces, quotes and backslashes (got {text!r})")
     pattern = " ?[:=] ?".join(map(re.escape, re.split(" ?[:=] ?", folded)))
-    return re.compile(r"(?<!\d)" * folded[0].isdecimal() + pattern + r"(?!\d)" * folded[-1].isdecimal())
+    start, end = r"(?<!\d)(?<!\d\.)" * folded[0].isdecimal(), r"(?!\.?\d)" * folded[-1].isdecimal()
+    if re.fullmatch(r"\w+ ?=.*\w", folded):
+        start, end = r"(?<!\w)", r"(?![-.@]?\w)"
+    return re.compile(start + pattern + end)

@@ -170,6 +170,7 @@ def _details(details: dict[str, Any]) -> Iterator[str]:
         for job in details["jobs"]:
             yield from _job(job)
         yield from _omitted(details, "jobs")
+        yield "  Act on one with `tenure jobs MODULE:APP` and --show ID, --retry ID, --cancel ID or --resume JOB."
 
 
 def _omitted(details: dict[str, Any], name: str) -> Iterator[str]:

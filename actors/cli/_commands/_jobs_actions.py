@@ -77,7 +77,8 @@ class ChangeCommand(JobsCommand):
                 continue
             counts[changed.state] += 1
             if changed.state == "schedule":
-                lines.append(f"Enqueued a run of {id}. Show it with: {self.command('--show', changed.id)}")
+                run = "the missed run" if changed.is_missed_tick else "an extra run"
+                lines.append(f"Enqueued {run} of {id}. Show it with: {self.command('--show', changed.id)}")
         total, done = counts.total(), _DONE[action]
         if action == "cancel":
             lines.append(f"Cancelled {counted(total)}.{_INTERRUPTION if counts['running'] else ''}")

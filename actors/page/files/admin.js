@@ -10,7 +10,7 @@ const TEXTS = {
   stop: ["Stop", "The actor stops after its current message and is not restarted. Queued messages are discarded."],
   restart: ["Restart", "The actor restarts after its current message. Its mailbox is preserved."],
   retry: ["Retry", "A retried job returns to its queue with the same id and arguments, and gets all its attempts again."],
-  run: ["Run", "The job becomes due at once, instead of waiting for its time. It keeps its id and its count of attempts."],
+  run: ["Run", "Each job becomes due at once, instead of waiting for its time. It keeps its id and its count of attempts."],
   schedule: ["Run", "One run is enqueued: that of the latest tick if it was missed, and otherwise an extra one."],
   discard: ["Discard", "A discarded job is deleted with its arguments and error. This cannot be undone."],
   cancel: ["Cancel", "A cancelled job does not run again, and a running one is interrupted. This cannot be undone."],
@@ -50,8 +50,9 @@ export function confirmAction(name, path) {
   ask(title, what, el("button", { type: "button", class: name }, verb), () => send(`actor/${name}`, { path }));
 }
 
-/** Like `confirmAction`, for the job `id`, which is in `state`. Calls `done(response)` after each attempt. */
+/** Like `confirmAction`, for the job `id`, which is in `state`, or to resume its name. Calls `done(response)` after each attempt. */
 export function confirmJobAction(name, { job, id, state }, isAuthorized, done) {
+  if (name === "resume") return confirmPause(name, job, isAuthorized, done);
   const [verb, what] = textsFor(name, state);
   const title = state === "schedule" ? `Run ${job} now?` : `${verb} ${job} ${id}${verb === "Run" ? " now" : ""}?`;
   const go = el("button", { type: "button", class: name === "retry" ? "restart" : "stop" }, verb === "Run" ? "Run now" : `${verb} job`);

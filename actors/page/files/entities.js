@@ -1,11 +1,11 @@
 // The stored entities on the Entities tab. The view is in the URL fragment: `#entities` lists the failing ones,
 // `#entities?type=TYPE&key=KEY` is one entity, and `#entities?key=KEY` those of any type.
 
-import { confirmRedrive, signIn } from "./admin.js";
+import { confirmJobAction, confirmRedrive, signIn } from "./admin.js";
 import { byId, el, setText } from "./dom.js";
 import * as format from "./format.js";
 import { link, query, Resource } from "./job-requests.js";
-import { entityLink, relative } from "./job-views.js";
+import { buttons, entityLink, relative } from "./job-views.js";
 import { isMounted } from "./token.js";
 
 const SECTIONS = [["reminders", "Reminders"], ["pending", "Pending messages"], ["dead_letters", "Dead letters"]];
@@ -66,8 +66,9 @@ export class Entities {
       title: canAct ? null : "Actions need an admin token or a login. Or use tenure entities redrive.",
       onclick: () => confirmRedrive(entity, isAuthorized, () => this.#resource.reload()),
     }, this.#route ? "Run failing deliveries now" : "Run now");
+    const hooks = { canAct, act: (action, job) => confirmJobAction(action, job, isAuthorized, () => this.#resource.reload()) };
     const text = JSON.stringify([data, canAct]); // unchanged content keeps the focus and the text selection
-    if (text !== this.#rendered) byId("entity-view").replaceChildren(...(!data ? [] : this.#route ? found(data, button) : failing(data, redacted, button)));
+    if (text !== this.#rendered) byId("entity-view").replaceChildren(...(!data ? [] : this.#route ? found(data, button, hooks) : failing(data, redacted, button)));
     this.#rendered = text;
     for (const each of document.querySelectorAll("#entities time")) setText(each, relative(each.dataset.at));
   }
@@ -88,7 +89,7 @@ function failing({ entities, has_more: hasMore, is_readable: isReadable }, redac
   return [el("h2", {}, "Failing entities", el("small", {}, note)), el("ul", { id: "failing", class: "rows" }, ...rows)];
 }
 
-function found({ entities }, button) {
+function found({ entities }, button, hooks) {
   if (!entities.length) return [el("p", { class: "empty" }, "No stored entity has this key.")];
   return entities.map((entity) => {
     const isFailing = entity.dead_letters.length || SECTIONS.some(([name]) => entity[name].some((each) => each.error));
@@ -99,21 +100,21 @@ function found({ entities }, button) {
     };
     return el("article", {},
       el("header", {}, el("h2", {}, `${entity.type} ${entity.key}`, el("small", {}, `partition ${entity.partition}`)), isFailing ? button(entity) : null),
-      section("jobs", "Unfinished and failed jobs", jobRow),
+      section("jobs", "Unfinished and failed jobs", (job) => jobRow(job, hooks)),
       ...SECTIONS.map(([name, title]) => section(name, title, messageRow)),
       el("h3", {}, "State", el("small", {}, entity.version == null ? "none" : `version ${entity.version}`)),
       entity.version == null ? null : el("pre", {}, entity.state.join("\n")));
   });
 }
 
-function jobRow(job) {
+function jobRow(job, hooks) {
   const time = ["due", "started", "finished"].find((name) => job[`${name}_at`] != null);
   return el("li", {}, el("div", {},
     el("p", {}, link({ id: job.id }, { class: "call" }, el("b", {}, job.job), ` ${job.id}`)),
     job.error && el("p", { class: "error" }, job.error),
     job.reason && el("p", { class: "reason" }, `${job.reason.text} ${job.reason.detail ?? ""}`),
     el("small", {}, el("span", { class: "state", "data-state": job.state }, job.state),
-      ...(time ? [` · ${time} `, since(job[`${time}_at`])] : []), job.failures ? ` · ${counted(job.failures, "failed attempt")}` : null)));
+      ...(time ? [` · ${time} `, since(job[`${time}_at`])] : []), job.failures ? ` · ${counted(job.failures, "failed attempt")}` : null)), ...buttons(job, hooks));
 }
 
 function messageRow({ reminder, message_type: type, message, due, every, attempts, error }) {

@@ -33,8 +33,8 @@ function badge({ state, is_cancelling: isCancelling }) {
 const timeOf = (job) => job.due_at ?? job.started_at ?? job.finished_at;
 const timeLabel = (job) => TIME_LABELS[job.state] ?? job.state;
 
-function buttons(job, { canAct, act }) {
-  return actionsFor(job.state).map((action) =>
+export function buttons(job, { canAct, act }) {
+  return [...(job.reason?.code === "paused" ? ["resume"] : []), ...actionsFor(job.state)].map((action) =>
     el("button", { type: "button", "data-action": action, disabled: !canAct || job.is_cancelling, onclick: () => act(action, job) }, label(action, job.state)));
 }
 

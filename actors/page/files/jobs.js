@@ -11,6 +11,7 @@ import { Plot } from "./plot.js";
 import { isMounted } from "./token.js";
 
 const MAX_RUNNING = 200;
+const MAX_QUIET_AGE = 6; // seconds after which the counts show their age
 
 const PLOTS = [
   ["Finished per second", format.rate, 10],
@@ -32,6 +33,7 @@ export class Jobs {
   #response = {};
   #access = {};
   #plottedAt = 0;
+  #counted = {};
   #rendered = {};
 
   constructor() {
@@ -65,6 +67,9 @@ export class Jobs {
     document.body.toggleAttribute("data-stale", problem != null);
     const since = sample ? ` Showing the data of ${format.date(sample[0])}.` : "";
     setText(byId("stale"), problem == null ? "" : `Cannot read the store (${problem}).${since}`);
+    if (sample?.[0] !== this.#counted.sample) this.#counted = { sample: sample?.[0], at: Date.now() };
+    const age = Math.round((Date.now() - this.#counted.at) / 1000);
+    setText(byId("job-count-age"), sample && age > MAX_QUIET_AGE ? `Counted ${format.time(age)} ago` : "");
     setText(byId("unserved"), [
       unserved.length && `No process serves the backlog of ${unserved.join(", ")}. Start one, and check its TENURE_JOBS or jobs= setting.`,
       removed.length && `This version does not define ${removed.join(", ")}, and no process serves that backlog. Restore the job (after a rename, pass the old name as name=), or cancel its calls.`,

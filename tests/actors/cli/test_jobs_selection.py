@@ -57,6 +57,12 @@ async def failures(run, count):
         (["customer=4711"], "ab"),
         (['"Customer": 4711'], "ab"),
         (["471"], ""),
+        (["order=47"], "a"),
+        (["order=47.5"], "b"),
+        (["order=47-B"], "c"),
+        (["47"], "abc"),
+        (["tier: go"], "b"),
+        (["tier=go"], ""),
         (["4711", "gold"], "b"),
         (["note=STRASSE 5"], "a"),
         (["Zoe\N{COMBINING DIAERESIS}"], "c"),
@@ -75,9 +81,11 @@ async def test_a_search_finds_what_a_list_shows(run, url, other_app, texts, expe
     async def bill(customer: int, note: str = "", more: dict | None = None, key: SecretStr | None = None) -> None: ...
 
     ids = {
-        "a": await bill.options(lock="account:9").enqueue(4711, "Straße 5", key=SecretStr("hunter2")),
-        "b": await bill.options(delay=60).enqueue(1, "x" * 20_000, {"customer": 4711, "tier": "gold"}),
-        "c": await bill.options(unique="once-c").enqueue(47110, "Zoë O'Brien C:\\data"),
+        "a": await bill.options(lock="account:9").enqueue(4711, "Straße 5", {"order": 47}, key=SecretStr("hunter2")),
+        "b": await bill.options(delay=60).enqueue(
+            1, "x" * 20_000, {"customer": 4711, "tier": "gold", "order": 47.5, "old_order": 47}
+        ),
+        "c": await bill.options(unique="once-c").enqueue(47110, "Zoë O'Brien C:\\data", {"order": "47-B"}),
     }
     found = await run(*(f"--match={text}" for text in texts), "--json")
     assert {each["id"] for each in found["jobs"]} == {ids[name] for name in expected}
@@ -187,12 +195,12 @@ async def test_a_schedule_runs_now(run, store, other_app):
 
     async with other_app.open():
         began = time.time()
-        assert "Enqueued a run of report. Show it with" in await run("--retry", "report")
+        assert "Enqueued an extra run of report. Show it with" in await run("--retry", "report")
         await until(lambda: runs)
     assert began - 1 <= runs[0] <= time.time()
 
 
-async def test_a_missed_tick_runs_once_with_its_own_time(run, store, other_app):
+async def test_a_missed_tick_runs_once_with_its_own_time(run, store, other_app, monkeypatch):
     runs, tick = [], datetime.fromtimestamp(int(time.time()) + 5, UTC)
 
     @other_app.cron(f"{tick.second} {tick.minute} {tick.hour} * * *", zone="UTC")
@@ -204,7 +212,11 @@ async def test_a_missed_tick_runs_once_with_its_own_time(run, store, other_app):
     if runs or time.time() > tick.timestamp():
         pytest.skip("the machine was too slow to miss the tick")
     await trio.sleep(tick.timestamp() + 1.5 - time.time())
-    assert f"--show nightly-{tick:%Y%m%dT%H%M%SZ}\n" in await run("--retry", "nightly")
+    monkeypatch.setattr("actors.app._monitor._status.MAX_LATENESS", 0)
+    assert f"Enqueue it with: tenure jobs {OTHER} --retry nightly" in await run()
+    text = await run("--retry", "nightly")
+    assert ("the missed run" in text, f"--show nightly-{tick:%Y%m%dT%H%M%SZ}\n" in text) == (True, True)
+    assert "has enqueued the tick" not in await run()
     async with other_app.open():  # It catches up.
         await until(
             lambda: run("--json"), accepts=lambda rows: rows[0]["schedule"]["last_run"] and not rows[0]["backlog"]

@@ -205,12 +205,12 @@ def test_tasks_are_listed_and_selected_by_their_path_and_arguments(project):
     )
     first, large, third, named = project.shell(code).split()
     listing = project.manage("tenure_jobs", "--match", "shop.tasks.say")
-    for id, arguments in (first, "'K4711'"), (large, r"<20,\d+ bytes>, \.\.\."), (named, "text='K9'"):
+    for id, arguments in (first, "text='K4711'"), (large, r"<20,\d+ bytes>, \.\.\."), (named, "text='K9'"):
         assert re.search(rf"{id} +shop.tasks.say +waiting .* 0 +{arguments} ", listing)
     assert re.search(
-        r"task: +shop.tasks.say\n.*arguments: +'K4711'\n", project.manage("tenure_jobs", "--show", first), re.S
+        r"task: +shop.tasks.say\n.*arguments: +text='K4711'\n", project.manage("tenure_jobs", "--show", first), re.S
     )
-    assert project.manage("tenure_jobs", "--cancel", "waiting", "--match", "say('K4711')") == "Cancelled 1 job.\n"
+    assert project.manage("tenure_jobs", "--cancel", "waiting", "--match", "text=K4711") == "Cancelled 1 job.\n"
     assert project.manage("tenure_jobs", "--cancel", large, "--cancel", third) == "Cancelled 2 jobs.\n"
 
 

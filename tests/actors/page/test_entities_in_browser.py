@@ -56,6 +56,7 @@ async def test_a_key_or_a_link_leads_to_the_job_that_a_workflow_waits_for(chromi
             await shows(tab, "#job-page", charge)
             await press(tab, "#job-page a[href^='#entities']")
             await shows(tab, "#entity-view pre", "placed")
+            await shows(tab, "[data-section=jobs] [data-action=retry]", "Retry")
 
 
 async def test_signing_in_reveals_the_keys(chromium, tmp_path, monkeypatch):  # noqa: F811
