@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import inspect
-from types import FunctionType
+from copy import copy
+from types import FunctionType, MethodType
 from typing import TYPE_CHECKING, Any, final, get_args, get_origin, get_type_hints
 
 from actors._errors import InvalidMailbox, NotABody
@@ -64,6 +65,15 @@ class Body:
     def kind(self) -> str:
         """The name of the class or function that implements the actor, if known. Used as a metric label."""
         return self.name
+
+    def without_state(self) -> Body:
+        """Return the body of a terminated actor. Its arguments and instance may refer to the actor, and are dropped."""
+        self.args, factory = (), self.factory
+        if type(factory) is not MethodType and not is_actor(factory):
+            return self
+        body = copy(self)  # A pool shares the body of its first member, and matches lookups against its factory.
+        body.factory = factory.__func__ if type(factory) is MethodType else type(factory)
+        return body
 
     def begin(self, cell: Cell) -> None:
         """Create the state of a new incarnation."""

@@ -12,6 +12,7 @@ Rejected: Collecting from every child. A parent that answers each result with mo
 from __future__ import annotations
 
 import logging
+import weakref
 from itertools import chain
 from math import inf
 from typing import TYPE_CHECKING, final
@@ -34,10 +35,10 @@ class Needs:
     """The shutdown dependencies of one actor, in both directions."""
 
     __slots__ = (
-        "_cell",
         "_has_timer",
         "_postponed",
         "_released_at",
+        "_weak_cell",
         "delegate_of",
         "delegates",
         "dependents",
@@ -45,7 +46,7 @@ class Needs:
     )
 
     def __init__(self, cell: Cell) -> None:
-        self._cell = cell
+        self._weak_cell = weakref.ref(cell)  # A terminated actor keeps this part; see `_ended`.
         self.needed: tuple[Cell, ...] = ()
         self.dependents: dict[Cell, None] = {}
         self.delegates: Delegates | None = None
@@ -54,6 +55,12 @@ class Needs:
         self._postponed: tuple[StopMode, bool] | None = None
         self._released_at = -inf
         self._has_timer = False
+
+    @property
+    def _cell(self) -> Cell:
+        cell = self._weak_cell()
+        assert cell is not None
+        return cell
 
     @property
     def is_postponed(self) -> bool:
@@ -117,7 +124,7 @@ class Needs:
             needed.dependents.pop(self._cell, None)
             if not needed.dependents:
                 needed._end_postponed()
-        self.needed = ()
+        self.needed, self.delegates = (), None
         if self.delegate_of is not None:
             self.delegate_of.remove(self._cell)
 

@@ -144,7 +144,7 @@ class _PoolCell(Cell):
         model = members[0].mailbox_.cell if members else supervisor
         super().__init__(supervisor.name, supervisor.namespace, model.body, Mailbox(), None, supervisor.group)
         self.mailbox = _PoolQueue(pool, model.mailbox.spec, self)
-        self._ref = pool
+        self.ref_ = pool
         self.generation = 1
         self.state = "running"
         links_of(self).stands_for = tuple(ref.mailbox_.cell for ref in members)

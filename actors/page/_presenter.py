@@ -15,6 +15,7 @@ import attrs
 import msgspec
 
 from actors._core._cell import Cell
+from actors._core._ended import EndedCell
 from actors._core._inspection import body_name
 from lifecycle._util._text import printable
 
@@ -56,7 +57,7 @@ class Presenter:
 
     def path_of(self, cell: Cell) -> str:
         """Return an actor's path for `present`. Redacted, an entity's actor is named like `Cart:[redacted]#12`."""
-        if self.redacted and type(cell) is not Cell:
+        if self.redacted and type(cell) not in (Cell, EndedCell):
             return REDACTED  # A remote actor may be an entity.
         entity = _entity_of(cell) if self.redacted else None
         if entity is None:

@@ -9,7 +9,8 @@ Invariants:
 
 Design: A Trio nursery ends with the block that opened it, but a component must start tasks from anywhere and outlive
 the call that created it. A host task in the parent's nursery therefore holds each group's nursery open. It starts at
-the first spawn, so an unused group costs no task, and spawns wait in `_pending` until it runs.
+the first spawn, so an unused group costs no task, and spawns wait in `_pending` until it runs. A group that a task
+owns, such as the children of an actor, uses an ancestor's nursery instead, because its owner waits for it.
 
 A shutdown has two deadlines. Tasks may finish on their own until `work`, when they are cancelled, and may clean up
 until `end`. Trio cannot kill a task that is shielded or ignores cancellation, so the report lists whatever still runs
@@ -79,6 +80,7 @@ class TaskGroup:
         "_children",
         "_closing_at",
         "_empty",
+        "_host",
         "_members",
         "_nursery",
         "_over",
@@ -111,6 +113,10 @@ class TaskGroup:
         self.tree: TaskTreeState = tree
         self.owner: TaskRecord | None = owner
         self.level: int = 0 if parent is None else parent.level + 1
+        self._host: TaskGroup | None = None
+        """The ancestor whose nursery runs this group's tasks, if the group has none of its own."""
+        if parent is not None and (owner is not None or self.level > MAX_NURSERY_DEPTH):
+            self._host = parent._host or parent
         self.state: State = "open"
         self.cause: Exception | None = None
         self.stop_requested: bool = parent is not None and parent.stop_requested
@@ -286,7 +292,7 @@ class TaskGroup:
         `fn` must call `settle` exactly once, and may raise only non-`Exception` errors such as `Cancelled`.
         """
         self._members[record] = None
-        nursery = self._nursery
+        nursery = (self._host or self)._nursery
         if nursery is not None:
             nursery.start_soon(fn, *args, name=record.name)
         else:
@@ -355,11 +361,8 @@ class TaskGroup:
     def _launch(self, fn: Callable[..., Awaitable[object]], args: tuple[object, ...]) -> None:
         if self._pending is not None:  # The host task is scheduled but has not opened the nursery yet.
             self._pending.append((fn, args, copy_context()))
-        elif self.level > MAX_NURSERY_DEPTH:
-            anchor: TaskGroup = self
-            while anchor.level > MAX_NURSERY_DEPTH and anchor.parent is not None:
-                anchor = anchor.parent
-            anchor._start(fn, args)
+        elif self._host is not None:
+            self._host._start(fn, args)
         else:
             self._pending = [(fn, args, copy_context())]
             assert self.parent is not None, "the root's nursery is opened by the runtime"
@@ -540,6 +543,8 @@ class TaskGroup:
 
     def _refuse_wait_from_inside(self, call: str) -> None:
         """Raise if the group cannot end until the current task does."""
+        if self.owner is not None and self.owner.task is trio.lowlevel.current_task():
+            return  # Searching the subtree at each level of a chain would take quadratic time.
         tasks = set(enclosing_tasks())
         if self._nursery is not None and not any(task.parent_nursery is self._nursery for task in tasks):
             return  # the usual case, decided without visiting the members

@@ -233,7 +233,7 @@ class RemoteCell(Cell):
         self.state: State = "running"
         made = RemoteQueue if system.tracer is None else TracedRemoteQueue
         self.mailbox = made(self, system)  # pyright: ignore[reportIncompatibleVariableOverride]  # set once
-        self._ref: Ref[Any] | None = Ref(self.mailbox)
+        self.ref_: Ref[Any] | None = Ref(self.mailbox)
 
     @property
     def path(self) -> str:
