@@ -78,7 +78,7 @@ class Body:
     def begin(self, cell: Cell) -> None:
         """Create the state of a new incarnation."""
 
-    async def run(self, cell: Cell, fresh: bool) -> None:
+    def run(self, cell: Cell, fresh: bool) -> Awaitable[None]:
         """Run an incarnation. `fresh` is False when it resumes after an interruption."""
         raise NotImplementedError
 
@@ -188,7 +188,12 @@ class ClassBody(Body):
                 error.add_note("A function actor that takes an Inbox must be an `async def`.")
             raise
 
-    async def run(self, cell: Cell, fresh: bool) -> None:
+    def run(self, cell: Cell, fresh: bool) -> Awaitable[None]:
+        if cell.state == "running" and fresh:  # The spawner has made the actor ready, so it has no start of its own.
+            return serve(cell, is_new_task=True)
+        return self._start_and_serve(cell, fresh)
+
+    async def _start_and_serve(self, cell: Cell, fresh: bool) -> None:
         target = cell.target
         assert target is not None
         if "__call__" in target.hooks_:
@@ -243,13 +248,11 @@ def original(factory: object) -> object:
 
 def body_of(what: Any, args: tuple[Any, ...], inline: bool) -> Body:
     """Wrap the first argument of `spawn` or `Child` in a `Body`. Raise `NotABody` if it is unsupported."""
-    if is_actor(what):
-        return ClassBody(what, args, inline)
-    if inspect.isclass(what):
+    if isinstance(what, type):
         if not issubclass(what, Actor):
             raise NotABody(repr(what), "a class that does not derive from Actor")
         return ClassBody(what, args, inline)
-    if takes_inbox(what, len(args)):
+    if not is_actor(what) and takes_inbox(what, len(args)):
         return FunctionBody(what, args, inline)
     if callable(what):
         return ClassBody(what, args, inline)
@@ -287,7 +290,9 @@ def _can_take(signature: inspect.Signature, count: int) -> bool:
 
 def mailbox_of(what: Any, given: Mailbox | None) -> Mailbox:
     """Return `given`, or else the class's default mailbox. Raise `InvalidMailbox` if it is not a `Mailbox`."""
-    spec: object = given if given is not None else _default_mailbox(what)
+    spec: object = given if given is not None else getattr(what, "mailbox", None)
+    if given is None and not isinstance(spec, Mailbox):
+        spec = _default_mailbox(what)
     if not isinstance(spec, Mailbox):
         raise InvalidMailbox(f"mailbox must be a Mailbox, such as Mailbox(limit=100) (got {spec!r})")
     return spec
