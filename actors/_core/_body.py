@@ -38,6 +38,7 @@ if TYPE_CHECKING:
     from ._cell import Cell
 
 _DECLARES_MAILBOX = (type, FunctionType, Actor)
+_HOLDS_STATE = (MethodType, Actor)
 
 
 class Body:
@@ -69,7 +70,7 @@ class Body:
     def without_state(self) -> Body:
         """Return the body of a terminated actor. Its arguments and instance may refer to the actor, and are dropped."""
         self.args, factory = (), self.factory
-        if type(factory) is not MethodType and not is_actor(factory):
+        if not issubclass(type(factory), _HOLDS_STATE):
             return self
         body = copy(self)  # A pool shares the body of its first member, and matches lookups against its factory.
         body.factory = factory.__func__ if type(factory) is MethodType else type(factory)
@@ -156,7 +157,7 @@ class ClassBody(Body):
     begins_early = True
 
     def __init__(self, factory: Any, args: tuple[Any, ...], inline: bool) -> None:
-        super().__init__(factory, args, inline)
+        self.factory, self.args, self.inline, self.transparent = factory, args, inline, False
         self.interrupt_on_stop = bool(getattr(factory, "interrupt_on_stop_", False))
         self.actor_class: type[Actor[Any]] | None = None
         """The class of the most recently created instance."""
@@ -166,12 +167,15 @@ class ClassBody(Body):
         return self.name if self.actor_class is None or is_proxy(self.factory) else self.actor_class.__name__
 
     def begin(self, cell: Cell) -> None:
-        target: object = self.factory if is_actor(self.factory) else self._make()
+        factory = self.factory
+        # A plain class always creates a new instance. Looking for its context would cost an `AttributeError`.
+        is_new = type(factory) is type and factory.__new__ is object.__new__
+        target: object = self._make() if is_new or not is_actor(factory) else factory
         if not is_actor(target):
             if inspect.iscoroutine(target):
                 target.close()
-            raise NotABody(repr(self.factory), repr(type(target)))
-        context = getattr(target, "context", None)
+            raise NotABody(repr(factory), repr(type(target)))
+        context = None if is_new else getattr(target, "context", None)
         if context is not None and context.cell_ is not cell and context.cell_.exit is None:
             raise NotABody(repr(target), f"an instance that is already running as {context.path}")
         self.actor_class = type(target)

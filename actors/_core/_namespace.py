@@ -24,13 +24,14 @@ class ChildNamespace:
     An unnamed supervisor has a *transparent* namespace: its children register their names in the parent's.
     """
 
-    __slots__ = ("_serial", "cell", "names", "supervisor", "system", "task_group", "transparent")
+    __slots__ = ("_serial", "_taken", "cell", "names", "supervisor", "system", "task_group", "transparent")
 
     def __init__(self, system: System, cell: Cell | None, *, transparent: bool = False) -> None:
         self.system: System = system
         self.cell: Cell | None = cell
         self.transparent: bool = transparent
         self.names: dict[str, Cell] = {}
+        self._taken: dict[str, Cell] = self.registry.names if transparent else self.names
         self.task_group: TaskGroup | None = None
         """The children and background tasks of the actor's current incarnation. See `group`."""
         self.supervisor: Supervisor | None = None
@@ -62,13 +63,13 @@ class ChildNamespace:
 
     def free_name(self, wanted: str | None, stem: str) -> str:
         """Return `wanted`, or `stem` with a unique number if it is None. Raise `NameTaken` or `NameInvalid`."""
-        names = self.registry.names
+        names = self._taken
         if wanted is not None:
             check_name(wanted)
             if wanted in names:
                 raise NameTaken(wanted, self.registry.path)
             return wanted
-        space = self.registry
+        space = self.registry if self.transparent else self
         while True:
             space._serial += 1
             name = f"{stem}-{space._serial}"
@@ -77,12 +78,12 @@ class ChildNamespace:
 
     def take(self, cell: Cell) -> None:
         self.system.changes += 1
-        self.registry.names[cell.name] = cell
+        self._taken[cell.name] = cell
 
     def forget(self, cell: Cell) -> None:
         """Release the name of a terminated child."""
         self.system.changes += 1
-        names = self.registry.names
+        names = self._taken
         if names.get(cell.name) is cell:
             del names[cell.name]
 

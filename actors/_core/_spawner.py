@@ -85,7 +85,19 @@ class Spawner:
         Also raises `NameTaken`, `NameInvalid`, `NotABody`, `SystemStopped` or `ActorStopped`. Always checks for
         cancellation, and yields at least once per time slice. Cancellation kills the partly started actor.
         """
-        return await spawn(self.children_(), body, args, name, mailbox, inline, tuple(needs))
+        namespace, needs = self.children_(), tuple(needs)
+        slice_ = namespace.system.slice
+        slice_.left -= 1
+        if slice_.left < 0 or slice_.clock() > slice_.end:
+            await trio.lowlevel.checkpoint()
+            slice_.renew()
+        else:
+            await trio.lowlevel.checkpoint_if_cancelled()
+        cell = start_cell(namespace, body, args, name, mailbox, inline, needs)
+        if not cell.is_ready:
+            await await_ready(cell)
+            slice_.renew()
+        return cell.ref
 
     async def supervise(
         self, strategy: Strategy, /, *children: AnyChild, name: str | None = None, needs: Iterable[AnyRef] = ()
@@ -279,27 +291,3 @@ def _log_failed_start(cell: Cell) -> None:
     """Log a failure that cannot be raised as `StartFailed`, because the spawner was cancelled."""
     if not cell.is_ready and cell.exit is not None and cell.exit.failed:
         cell.system.log_(cell, logging.ERROR, "failed to start: %r", cell.exit.cause, error=cell.exit.cause)
-
-
-async def spawn(
-    namespace: ChildNamespace,
-    what: Any,
-    args: tuple[Any, ...],
-    name: str | None,
-    mailbox: Mailbox | None,
-    inline: bool | None,
-    needs: Iterable[AnyRef],
-) -> Ref[Any]:
-    """Start an actor in `namespace`, and return its ref when it is ready. See `Spawner.spawn`."""
-    slice_ = namespace.system.slice
-    slice_.left -= 1
-    if slice_.left < 0 or slice_.clock() > slice_.end:
-        await trio.lowlevel.checkpoint()
-        slice_.renew()
-    else:
-        await trio.lowlevel.checkpoint_if_cancelled()
-    cell = start_cell(namespace, what, args, name, mailbox, inline, needs)
-    if not cell.is_ready:
-        await await_ready(cell)
-        slice_.renew()
-    return cell.ref
