@@ -59,7 +59,7 @@ class Body:
     @property
     def name(self) -> str:
         """The prefix for generated actor names."""
-        name: str = name_of(self.factory)
+        name: str = self.factory.__name__ if type(self.factory) is type else name_of(self.factory)
         return "actor" if name == "<lambda>" else name.lstrip("_")
 
     @property
@@ -77,7 +77,8 @@ class Body:
         return body
 
     def begin(self, cell: Cell) -> None:
-        """Create the state of a new incarnation."""
+        """Start a new generation and create the instance of a class actor. Factory errors propagate."""
+        cell.generation += 1
 
     def run(self, cell: Cell, fresh: bool) -> Awaitable[None]:
         """Run an incarnation. `fresh` is False when it resumes after an interruption."""
@@ -167,6 +168,7 @@ class ClassBody(Body):
         return self.name if self.actor_class is None or is_proxy(self.factory) else self.actor_class.__name__
 
     def begin(self, cell: Cell) -> None:
+        cell.generation += 1
         factory = self.factory
         # A plain class always creates a new instance. Looking for its context would cost an `AttributeError`.
         is_new = type(factory) is type and factory.__new__ is object.__new__
@@ -295,11 +297,9 @@ def _can_take(signature: inspect.Signature, count: int) -> bool:
 def mailbox_of(what: Any, given: Mailbox | None) -> Mailbox:
     """Return `given`, or else the class's default mailbox. Raise `InvalidMailbox` if it is not a `Mailbox`."""
     spec: object = given if given is not None else getattr(what, "mailbox", None)
-    if given is None and not isinstance(spec, Mailbox):
-        spec = _default_mailbox(what)
-    if not isinstance(spec, Mailbox):
-        raise InvalidMailbox(f"mailbox must be a Mailbox, such as Mailbox(limit=100) (got {spec!r})")
-    return spec
+    if isinstance(spec, Mailbox) or (given is None and isinstance(spec := _default_mailbox(what), Mailbox)):
+        return spec
+    raise InvalidMailbox(f"mailbox must be a Mailbox, such as Mailbox(limit=100) (got {spec!r})")
 
 
 def _default_mailbox(what: object) -> object:

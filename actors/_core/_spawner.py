@@ -25,7 +25,7 @@ from ._deadlock import TrackedWait
 from ._links import links_of
 from ._needs import declare_needs
 from ._ref import cell_of
-from ._runner import begin, run
+from ._runner import run
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable
@@ -230,7 +230,7 @@ def _begin_early(cell: Cell, needs: Iterable[AnyRef], group: TaskGroup) -> None:
     """Create a class actor's instance now. Without a `started` hook, it is ready before its task first runs."""
     CURRENT.set(cell)
     try:
-        begin(cell)
+        cell.body.begin(cell)
     except BaseException as exc:
         if not isinstance(exc := with_ordinary_errors(exc), Exception):
             raise
@@ -238,7 +238,7 @@ def _begin_early(cell: Cell, needs: Iterable[AnyRef], group: TaskGroup) -> None:
         report_received(exc)
         raise StartFailed(cell.path, exc) from exc  # noqa: ASYNC104 (a cancellation is no Exception)
     _enter_tree(cell, needs, group)
-    if not cell.body.may_await_on_entry(cell, fresh=True):
+    if not cell.body.may_await_on_entry(cell, True):
         cell.ready()
 
 
