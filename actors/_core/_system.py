@@ -119,6 +119,8 @@ class System(Spawner):
         self._owns_runtime = owns_runtime
         self._token = trio.lowlevel.current_trio_token()
         self._accepted: WeakKeyDictionary[Any, tuple[type[object], ...] | None] = WeakKeyDictionary()
+        self.has_failed_manager_ = False
+        """Whether a context manager of any actor has ever cancelled its block. If not, nothing searches for one."""
         self._failures: list[Exception] = []
         self._body_scope = trio.CancelScope()
         self._asked = trio.Event()

@@ -79,6 +79,7 @@ class TaskGroup:
         "_at_stop",
         "_children",
         "_closing_at",
+        "_deadline",
         "_empty",
         "_host",
         "_members",
@@ -132,6 +133,7 @@ class TaskGroup:
         self._empty: trio.Event | None = None
         self._over = False
         self._own_deadline: ShutdownDeadline | None = None
+        self._deadline: ShutdownDeadline = tree.deadline if parent is None else parent._deadline
         self._unfollow: Callable[[], None] | None = None
         self._closing_at = 0.0
         self._at_stop: dict[int, Callable[[], object]] | None = None
@@ -198,12 +200,10 @@ class TaskGroup:
     @property
     def deadline(self) -> ShutdownDeadline:
         """The nearest shutdown deadline: of this group, of an ancestor, or of the runtime."""
-        group: TaskGroup | None = self
-        while group is not None:
-            if group._own_deadline is not None:
-                return group._own_deadline
-            group = group.parent
-        return self.tree.deadline
+        group: TaskGroup = self
+        while group._over and group._own_deadline is None and group.parent is not None:
+            group = group.parent  # `freeze` updates only unfinished groups.
+        return group._deadline
 
     def walk(self) -> Iterator[TaskGroup]:
         """Yield this group and its descendants, parents first."""
@@ -613,6 +613,8 @@ class TaskGroup:
         within = to_seconds(within)
         if self._own_deadline is None:
             self._own_deadline = self._deadline_below(self.deadline)
+            for group in self.walk():
+                group._deadline = group._own_deadline or (group.parent or group)._deadline
         own = self._own_deadline
         own.freeze(trio.current_time(), within, reason)
         for group in self.walk():

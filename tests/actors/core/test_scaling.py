@@ -1,0 +1,147 @@
+"""Stopping and unwatching take linear time. The tests count executed lines, so they do not depend on the machine."""
+
+from __future__ import annotations
+
+import sys
+from contextlib import contextmanager
+
+import pytest
+import trio
+from trio.testing import wait_all_tasks_blocked
+
+from actors import Actor, Child, Mailbox, Terminated, handles, one_for_one, open_system
+from tests.actors._systems import Do, Doer, DoNow, Note, Recorder
+
+SIZE = 100
+
+
+@contextmanager
+def counting_lines(counts):
+    def trace(frame, event, argument):
+        counts[-1] += event == "line"
+        return None if frame.f_code.co_name == "path_of" else trace  # A dead letter has a path as long as the chain.
+
+    counts.append(0)
+    previous = sys.gettrace()
+    sys.settrace(trace)
+    try:
+        yield
+    finally:
+        sys.settrace(previous)
+
+
+async def assert_linear(scenario):
+    counts = []
+    for size in SIZE, 6 * SIZE:
+        async with open_system() as system:
+            await scenario(system, size, counting_lines(counts))
+    assert 3 < counts[1] / counts[0] < 7.5
+
+
+async def chain(system, size, link):
+    refs = [await system.spawn(Doer)]
+    while len(refs) < size:
+        refs.append(await refs[-1].ask(Do(link)))
+    return refs
+
+
+def plain(actor):
+    return actor.context.spawn(Doer)
+
+
+async def supervised(actor):
+    return (await actor.context.supervise(one_for_one(), Child(Doer))).children()[0]
+
+
+@pytest.mark.parametrize("link", [plain, supervised])
+@pytest.mark.parametrize("how", ["stop", "drain", "kill", "own stop", "kill while busy", "escalate", "shutdown"])
+async def test_chain_stops_in_linear_time(autojump_clock, link, how):
+    async def scenario(system, size, counting):
+        refs = await chain(system, size, link)
+        for ref in refs if how == "kill while busy" else ():
+            ref.tell(Do(lambda _: trio.sleep_forever()))
+        if how == "escalate":  # Each level waits for the last one, until the kill.
+            refs[-1].tell(Do(lambda _: trio.sleep_forever()))
+            await wait_all_tasks_blocked()
+            refs[0].tell(DoNow(lambda actor: actor.context.stop()))
+        await wait_all_tasks_blocked()
+        with counting, trio.CancelScope(shield=True):  # A shutdown cancels the block of the system.
+            if how == "own stop":
+                refs[0].tell(DoNow(lambda actor: actor.context.stop()))
+            elif how == "shutdown":
+                system.stop()
+            else:
+                await {"stop": refs[0].stop, "drain": refs[0].drain}.get(how, refs[0].kill)()
+            await refs[0].wait_stopped()
+        assert not any(ref.alive for ref in refs)
+
+    await assert_linear(scenario)
+
+
+class Watcher(Actor[Do | DoNow | Terminated | Note]):
+    mailbox = Mailbox(10 * SIZE)
+    do, do_now = Doer.do, Doer.do_now
+
+    @handles(Terminated)
+    def terminated(self, msg):
+        raise AssertionError(f"{msg} was delivered after unwatch()")
+
+    @handles(Note)
+    def note(self, msg):
+        pass
+
+
+@pytest.mark.parametrize("order", [list, reversed])
+@pytest.mark.parametrize("notices", ["none", "queued", "held behind messages"])
+async def test_unwatching_many_actors_takes_linear_time(autojump_clock, notices, order):
+    async def scenario(system, size, counting):
+        async def watch_and_unwatch(actor):
+            refs = [await system.spawn(Doer) for _ in range(size)]
+            for ref in refs:
+                actor.context.watch(ref)
+                if notices == "held behind messages":
+                    await ref.ask(DoNow(lambda _: actor.context.ref.tell(Note(0))))
+            with counting:
+                for ref in refs if notices != "none" else ():
+                    await ref.stop()
+                for ref in order(refs):
+                    actor.context.unwatch(ref)
+
+        await (await system.spawn(Watcher)).ask(Do(watch_and_unwatch))
+
+    await assert_linear(scenario)
+
+
+async def test_many_watchers_unwatch_in_linear_time(autojump_clock):
+    async def scenario(system, size, counting):
+        watched, watchers = await system.spawn(Doer), [await system.spawn(Watcher) for _ in range(size)]
+        for watcher in watchers:
+            await watcher.ask(DoNow(lambda actor: actor.context.watch(watched)))
+        with counting:
+            for watcher in watchers:
+                await watcher.ask(DoNow(lambda actor: actor.context.unwatch(watched)))
+        await watched.stop()
+
+    await assert_linear(scenario)
+
+
+@pytest.mark.parametrize("policy", ["wait", "drop_oldest", "drop_newest"])
+@pytest.mark.parametrize("is_actor", [False, True])
+async def test_send_loop_lets_other_tasks_run(system, policy, is_actor):
+    sent, turns = [0], []
+
+    async def flood(_):
+        for n in range(2000):
+            await target.send(Note(n))
+            sent[0] += 1
+
+    async def observe():
+        while sent[0] < 2000:
+            turns.append(sent[0])
+            await trio.lowlevel.checkpoint()
+
+    target = await system.spawn(Recorder, [], mailbox=Mailbox(10, policy))
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(observe)
+        await ((await system.spawn(Doer)).ask(Do(flood)) if is_actor else flood(None))
+    assert max(after - before for before, after in zip([0, *turns], [*turns, 2000], strict=True)) < 200
