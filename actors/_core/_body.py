@@ -171,7 +171,7 @@ class ClassBody(Body):
         cell.generation += 1
         factory = self.factory
         # A plain class always creates a new instance. Looking for its context would cost an `AttributeError`.
-        is_new = type(factory) is type and factory.__new__ is object.__new__
+        is_new = type(factory) is type and self.factory.__new__ is object.__new__
         target: object = self._make() if is_new or not is_actor(factory) else factory
         if not is_actor(target):
             if inspect.iscoroutine(target):
@@ -254,7 +254,7 @@ def original(factory: object) -> object:
 
 def body_of(what: Any, args: tuple[Any, ...], inline: bool) -> Body:
     """Wrap the first argument of `spawn` or `Child` in a `Body`. Raise `NotABody` if it is unsupported."""
-    if isinstance(what, type):
+    if inspect.isclass(what):
         if not issubclass(what, Actor):
             raise NotABody(repr(what), "a class that does not derive from Actor")
         return ClassBody(what, args, inline)

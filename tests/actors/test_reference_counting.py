@@ -88,6 +88,10 @@ KINDS = {
 }
 
 
+async def do_nothing(_):
+    pass
+
+
 async def use_every_part(actor):
     context = actor.context
     child = await context.spawn(function, needs=[context.ref])
@@ -95,7 +99,7 @@ async def use_every_part(actor):
     await sibling.ask(Do(lambda actor: actor.context.spawn(Doer)))
     await context.supervise(one_for_one(), Child(Doer), Child(Supervisor, one_for_one(), Child(function)))
     await context.enter(nullcontext())
-    context.watch(child, as_=Do(lambda _: trio.sleep(0)))
+    context.watch(child, as_=Do(do_nothing))
     context.unwatch(child)
     context.send_every(100, Note(0))
     context.start_soon(trio.sleep_forever)
@@ -104,7 +108,7 @@ async def use_every_part(actor):
 
 
 @pytest.mark.parametrize("how", ["stop", "drain", "kill"])
-@pytest.mark.parametrize("work", [lambda _: trio.sleep(0), use_every_part], ids=["plain", "every part"])
+@pytest.mark.parametrize("work", [do_nothing, use_every_part], ids=["plain", "every part"])
 @pytest.mark.parametrize("kind", KINDS)
 async def test_stopped_actor_is_freed(actor_system, garbage, kind, work, how):
     for _ in range(3):

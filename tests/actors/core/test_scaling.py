@@ -45,6 +45,10 @@ async def chain(system, size, link):
     return refs
 
 
+async def block(_):
+    await trio.sleep_forever()
+
+
 def plain(actor):
     return actor.context.spawn(Doer)
 
@@ -59,9 +63,9 @@ async def test_chain_stops_in_linear_time(autojump_clock, link, how):
     async def scenario(system, size, counting):
         refs = await chain(system, size, link)
         for ref in refs if how == "kill while busy" else ():
-            ref.tell(Do(lambda _: trio.sleep_forever()))
+            ref.tell(Do(block))
         if how == "escalate":  # Each level waits for the last one, until the kill.
-            refs[-1].tell(Do(lambda _: trio.sleep_forever()))
+            refs[-1].tell(Do(block))
             await wait_all_tasks_blocked()
             refs[0].tell(DoNow(lambda actor: actor.context.stop()))
         await wait_all_tasks_blocked()
