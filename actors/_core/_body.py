@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import inspect
-from types import FunctionType
+from copy import copy
+from types import FunctionType, MethodType
 from typing import TYPE_CHECKING, Any, final, get_args, get_origin, get_type_hints
 
 from actors._errors import InvalidMailbox, NotABody
@@ -37,6 +38,7 @@ if TYPE_CHECKING:
     from ._cell import Cell
 
 _DECLARES_MAILBOX = (type, FunctionType, Actor)
+_HOLDS_STATE = (MethodType, Actor)
 
 
 class Body:
@@ -57,7 +59,7 @@ class Body:
     @property
     def name(self) -> str:
         """The prefix for generated actor names."""
-        name: str = name_of(self.factory)
+        name: str = self.factory.__name__ if type(self.factory) is type else name_of(self.factory)
         return "actor" if name == "<lambda>" else name.lstrip("_")
 
     @property
@@ -65,10 +67,20 @@ class Body:
         """The name of the class or function that implements the actor, if known. Used as a metric label."""
         return self.name
 
-    def begin(self, cell: Cell) -> None:
-        """Create the state of a new incarnation."""
+    def without_state(self) -> Body:
+        """Return the body of a terminated actor. Its arguments and instance may refer to the actor, and are dropped."""
+        self.args, factory = (), self.factory
+        if not issubclass(type(factory), _HOLDS_STATE):
+            return self
+        body = copy(self)  # A pool shares the body of its first member, and matches lookups against its factory.
+        body.factory = factory.__func__ if type(factory) is MethodType else type(factory)
+        return body
 
-    async def run(self, cell: Cell, fresh: bool) -> None:
+    def begin(self, cell: Cell) -> None:
+        """Start a new generation and create the instance of a class actor. Factory errors propagate."""
+        cell.generation += 1
+
+    def run(self, cell: Cell, fresh: bool) -> Awaitable[None]:
         """Run an incarnation. `fresh` is False when it resumes after an interruption."""
         raise NotImplementedError
 
@@ -146,7 +158,7 @@ class ClassBody(Body):
     begins_early = True
 
     def __init__(self, factory: Any, args: tuple[Any, ...], inline: bool) -> None:
-        super().__init__(factory, args, inline)
+        self.factory, self.args, self.inline, self.transparent = factory, args, inline, False
         self.interrupt_on_stop = bool(getattr(factory, "interrupt_on_stop_", False))
         self.actor_class: type[Actor[Any]] | None = None
         """The class of the most recently created instance."""
@@ -156,12 +168,16 @@ class ClassBody(Body):
         return self.name if self.actor_class is None or is_proxy(self.factory) else self.actor_class.__name__
 
     def begin(self, cell: Cell) -> None:
-        target: object = self.factory if is_actor(self.factory) else self._make()
+        cell.generation += 1
+        factory = self.factory
+        # A plain class always creates a new instance. Looking for its context would cost an `AttributeError`.
+        is_new = type(factory) is type and self.factory.__new__ is object.__new__
+        target: object = self._make() if is_new or not is_actor(factory) else factory
         if not is_actor(target):
             if inspect.iscoroutine(target):
                 target.close()
-            raise NotABody(repr(self.factory), repr(type(target)))
-        context = getattr(target, "context", None)
+            raise NotABody(repr(factory), repr(type(target)))
+        context = None if is_new else getattr(target, "context", None)
         if context is not None and context.cell_ is not cell and context.cell_.exit is None:
             raise NotABody(repr(target), f"an instance that is already running as {context.path}")
         self.actor_class = type(target)
@@ -178,7 +194,12 @@ class ClassBody(Body):
                 error.add_note("A function actor that takes an Inbox must be an `async def`.")
             raise
 
-    async def run(self, cell: Cell, fresh: bool) -> None:
+    def run(self, cell: Cell, fresh: bool) -> Awaitable[None]:
+        if cell.state == "running" and fresh:  # The spawner has made the actor ready, so it has no start of its own.
+            return serve(cell, is_new_task=True)
+        return self._start_and_serve(cell, fresh)
+
+    async def _start_and_serve(self, cell: Cell, fresh: bool) -> None:
         target = cell.target
         assert target is not None
         if "__call__" in target.hooks_:
@@ -233,13 +254,11 @@ def original(factory: object) -> object:
 
 def body_of(what: Any, args: tuple[Any, ...], inline: bool) -> Body:
     """Wrap the first argument of `spawn` or `Child` in a `Body`. Raise `NotABody` if it is unsupported."""
-    if is_actor(what):
-        return ClassBody(what, args, inline)
     if inspect.isclass(what):
         if not issubclass(what, Actor):
             raise NotABody(repr(what), "a class that does not derive from Actor")
         return ClassBody(what, args, inline)
-    if takes_inbox(what, len(args)):
+    if not is_actor(what) and takes_inbox(what, len(args)):
         return FunctionBody(what, args, inline)
     if callable(what):
         return ClassBody(what, args, inline)
@@ -277,10 +296,10 @@ def _can_take(signature: inspect.Signature, count: int) -> bool:
 
 def mailbox_of(what: Any, given: Mailbox | None) -> Mailbox:
     """Return `given`, or else the class's default mailbox. Raise `InvalidMailbox` if it is not a `Mailbox`."""
-    spec: object = given if given is not None else _default_mailbox(what)
-    if not isinstance(spec, Mailbox):
-        raise InvalidMailbox(f"mailbox must be a Mailbox, such as Mailbox(limit=100) (got {spec!r})")
-    return spec
+    spec: object = given if given is not None else getattr(what, "mailbox", None)
+    if isinstance(spec, Mailbox) or (given is None and isinstance(spec := _default_mailbox(what), Mailbox)):
+        return spec
+    raise InvalidMailbox(f"mailbox must be a Mailbox, such as Mailbox(limit=100) (got {spec!r})")
 
 
 def _default_mailbox(what: object) -> object:

@@ -24,8 +24,9 @@ from ._current import CURRENT
 from ._deadlock import TrackedWait
 from ._links import links_of
 from ._needs import declare_needs
+from ._open_scopes import is_cancelled
 from ._ref import cell_of
-from ._runner import begin, run
+from ._runner import run
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable
@@ -85,7 +86,19 @@ class Spawner:
         Also raises `NameTaken`, `NameInvalid`, `NotABody`, `SystemStopped` or `ActorStopped`. Always checks for
         cancellation, and yields at least once per time slice. Cancellation kills the partly started actor.
         """
-        return await spawn(self.children_(), body, args, name, mailbox, inline, tuple(needs))
+        namespace, needs = self.children_(), tuple(needs)
+        slice_ = namespace.system.slice
+        slice_.left -= 1
+        if slice_.left < 0 or slice_.clock() > slice_.end:
+            await trio.lowlevel.checkpoint()
+            slice_.renew()
+        elif is_cancelled():
+            await trio.lowlevel.checkpoint_if_cancelled()
+        cell = start_cell(namespace, body, args, name, mailbox, inline, needs)
+        if not cell.is_ready:
+            await await_ready(cell)
+            slice_.renew()
+        return cell.ref
 
     async def supervise(
         self, strategy: Strategy, /, *children: AnyChild, name: str | None = None, needs: Iterable[AnyRef] = ()
@@ -218,7 +231,7 @@ def _begin_early(cell: Cell, needs: Iterable[AnyRef], group: TaskGroup) -> None:
     """Create a class actor's instance now. Without a `started` hook, it is ready before its task first runs."""
     CURRENT.set(cell)
     try:
-        begin(cell)
+        cell.body.begin(cell)
     except BaseException as exc:
         if not isinstance(exc := with_ordinary_errors(exc), Exception):
             raise
@@ -226,7 +239,7 @@ def _begin_early(cell: Cell, needs: Iterable[AnyRef], group: TaskGroup) -> None:
         report_received(exc)
         raise StartFailed(cell.path, exc) from exc  # noqa: ASYNC104 (a cancellation is no Exception)
     _enter_tree(cell, needs, group)
-    if not cell.body.may_await_on_entry(cell, fresh=True):
+    if not cell.body.may_await_on_entry(cell, True):
         cell.ready()
 
 
@@ -279,27 +292,3 @@ def _log_failed_start(cell: Cell) -> None:
     """Log a failure that cannot be raised as `StartFailed`, because the spawner was cancelled."""
     if not cell.is_ready and cell.exit is not None and cell.exit.failed:
         cell.system.log_(cell, logging.ERROR, "failed to start: %r", cell.exit.cause, error=cell.exit.cause)
-
-
-async def spawn(
-    namespace: ChildNamespace,
-    what: Any,
-    args: tuple[Any, ...],
-    name: str | None,
-    mailbox: Mailbox | None,
-    inline: bool | None,
-    needs: Iterable[AnyRef],
-) -> Ref[Any]:
-    """Start an actor in `namespace`, and return its ref when it is ready. See `Spawner.spawn`."""
-    slice_ = namespace.system.slice
-    slice_.left -= 1
-    if slice_.left < 0 or slice_.clock() > slice_.end:
-        await trio.lowlevel.checkpoint()
-        slice_.renew()
-    else:
-        await trio.lowlevel.checkpoint_if_cancelled()
-    cell = start_cell(namespace, what, args, name, mailbox, inline, needs)
-    if not cell.is_ready:
-        await await_ready(cell)
-        slice_.renew()
-    return cell.ref
