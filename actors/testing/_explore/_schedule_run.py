@@ -125,6 +125,7 @@ def without_logs() -> Generator[None]:
 def _yield_often(system: System) -> None:
     """Make the system yield after every message and at every inline ask."""
     system.slice.messages = 1
+    system.slice.skips_yields = False
     system.slice.seconds = 0.0
     system.slice.clock = count().__next__
 

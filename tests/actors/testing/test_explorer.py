@@ -48,6 +48,26 @@ def test_planted_bug_is_found_shrunk_and_replayed(name: str) -> None:
     assert [repr(leaf) for leaf in leaves(caught.value)] == [repr(leaf) for leaf in leaves(error)]
 
 
+RELEASED_REPLAYS = {
+    "lost_update": {"seed": 8, "inline": True, "replay": [("/one", 5, -1)]},
+    "sold_twice": {"seed": 47, "inline": False, "replay": [("/till-0", 4, -1)]},
+    "stale_cache": {"seed": 6, "inline": True, "patience": 5, "replay": [("/store", 1, -1), ("reader", 2, -2)]},
+    "torn_read": {"seed": 148, "inline": True, "replay": [("/left", 1, -2), ("writer", 1, -1), ("reader", 10, -3)]},
+    "old_end": {"seed": 4, "inline": True, "replay": [("/old", 1, -1)]},
+    "restart_between": {"seed": 9, "inline": False, "replay": [("client", 2, -1)]},
+    "stopped_too_soon": {"seed": 2, "inline": True, "replay": [("client", 6, -1)]},
+    "overtaken": {"seed": 10, "inline": True, "patience": 1, "replay": [("/short", 2, -1)]},
+}
+"""From the reports of release 0.3.0."""
+
+
+@pytest.mark.parametrize("name", RELEASED_REPLAYS)
+def test_a_replay_from_an_earlier_release_finds_the_same_race(name: str) -> None:
+    with pytest.raises((AssertionError, ExceptionGroup)) as caught:
+        explore(PLANTED[name], unhealthy=True, **RELEASED_REPLAYS[name])
+    assert not isinstance(caught.value, NotReplayed)
+
+
 def test_failure_reports_the_task_location() -> None:
     _, _, explanation = failure_of(lambda: explore(lost_update))
     assert re.search(r"at Adder\.add \(.*_known_races\.py:\d+\), until ", explanation)
