@@ -74,9 +74,9 @@ def run_inline(
             refuse_coroutine(value, handler, PLAIN_HANDLER)
         if getattr(task, INNERMOST_SCOPE, None) is not scope:
             close_inline_scopes(cell, scope, item[0])
-    except BaseException as exc:
+    except BaseException as exc:  # noqa: ASYNC103 (`_crashed` raises what is no ordinary error)
         _crashed(cell, item, exc, scope)
-        return PENDING
+        return PENDING  # noqa: ASYNC104
     if cell.current is not item:
         cell.handled += item[1] is not INLINE  # `DeferredMessages` counts the others.
         return PENDING  # Holding a `DeferredReply` would prevent its collection.

@@ -136,15 +136,17 @@ class ChangeCommand(JobsCommand):
             except NotChanged as error:
                 if error.state == "failed":
                     raise
+        found = None
         try:
             found = await self.find(monitor, only, id)
         except UsageError as error:
             if action == "cancel":
                 raise NotChanged(None, str(error)) from None
+        if found is None:
             advice = f"list them with: {self.command('--failed')}"
             if not self.name and (names := get_close_matches(id, [job.name for job in await monitor.jobs()], 1)):
                 advice = f"for all failed jobs of that name, use: {self.command(names[0], f'--{action}', 'all')}"
-            raise NotChanged(None, f"no failed job has the id {id!r}; {advice}") from None
+            raise NotChanged(None, f"no failed job has the id {id!r}; {advice}")
         if action == "cancel":
             raise NotChanged(None, f"job {found.id} has already finished: its state is {found.state}")
         reason = f". {found.reason.text}" if found.reason else ""
