@@ -123,7 +123,7 @@ class ManualStore:
     def hold_presence(self) -> AbstractContextManager[None]:
         return nullcontext()
 
-    async def listen(self, on_hint: Callable[[str | None], None], pace: Callable[[], Awaitable[None]]) -> None:
+    async def listen(self, on_hint: Callable[[str | None], None], on_signal: Callable[[], Awaitable[None]]) -> None:
         raise AssertionError("an app under test serves no jobs")
 
 

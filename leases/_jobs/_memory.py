@@ -176,7 +176,7 @@ class _MemoryExecutor:
             self._tables.presences.remove(presence.id)
             self._tables.send(self._app, [None])
 
-    async def listen(self, on_hint: Callable[[str | None], None], pace: Callable[[], Awaitable[None]]) -> None:
+    async def listen(self, on_hint: Callable[[str | None], None], on_signal: Callable[[], Awaitable[None]]) -> None:
         connection = self._connection
         if connection is None:
             with self._listening(on_hint):

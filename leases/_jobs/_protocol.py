@@ -268,10 +268,13 @@ class WorkerSession(Protocol):
         """Return those of the worker's jobs that were cancelled. A store that never polls gives a hint for each."""
         ...
 
-    async def listen(self, on_hint: Callable[[str | None], None]) -> None:
+    async def listen(self, on_hint: Callable[[str | None], None], claim_any: Callable[[], None] | None = None) -> None:
         """Until cancelled, report a queue that may have a new `READY` job, or None to ask for a survey. Never raises.
 
         Hints can be lost, because `Survey.wait` covers that.
+
+        If a job is likely but its queue is unknown, a store may call `claim_any` to ask for an `exchange` or a survey.
+        The next exchange then skips the empty queues of `wanted` cheaply, and gives hints for all other work.
         """
         ...
 

@@ -120,8 +120,11 @@ class Listener:
                         self.is_listening = self._expects_hints = self._has_received = True
                         self._session.deadline, self._replacements = inf, 0
                         self._publish(notification.extra)
-                    with trio.CancelScope() as self._waiting:
+                    if self._hears_jobs:  # A new subscriber then needs no statement.
                         await trio.lowlevel.wait_readable(connection.pgconn.socket)
+                    else:
+                        with trio.CancelScope() as self._waiting:
+                            await trio.lowlevel.wait_readable(connection.pgconn.socket)
                     connection.pgconn.consume_input()
             finally:
                 self.is_listening = self._expects_hints = self._hears_jobs = False

@@ -60,6 +60,11 @@ class Transaction:
         """Whether the stored deadlines refer to another boot or another machine."""
         return self._boot_id != _clock.boot_id() or self._now < self._last_commit
 
+    @property
+    def has_changes(self) -> bool:
+        """Whether the transaction has changed the store's own tables."""
+        return self.connection.total_changes != self._changes_before
+
     def resume_leases(self) -> None:
         """After a reboot, give each lease the time that it had left at the last commit."""
         if self.is_new_boot:
@@ -76,7 +81,7 @@ class Transaction:
 
     def commit(self) -> None:
         """Commit, which fsyncs unless nothing has changed."""
-        if self.connection.total_changes != self._changes_before:
+        if self.has_changes:
             self.connection.execute("UPDATE meta SET revision = ?, uptime = ?", (self.keys.revision, self._now))
         self.connection.execute("COMMIT")
 

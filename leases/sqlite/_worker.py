@@ -90,6 +90,7 @@ class SqliteWorker:
         self._batch_at = 0.0  # when the watches were last read with new revisions
         self._busy_until = 0.0
         self._may_be_behind = False  # whether the watches must be read even if `has_changed` returns False
+        self._has_no_news = False  # whether the write of this step has shown that the parked watches are up to date
 
     def run(self) -> None:
         """The main function of the thread."""
@@ -102,7 +103,7 @@ class SqliteWorker:
 
     def step(self, *, may_pause_watches: bool = False) -> None:
         """Serve one group of writes, one group of reads, and all watches unless they may pause."""
-        started = time.monotonic()
+        started, self._has_no_news = time.monotonic(), False
         write_blocked = self._serve_writes()
         is_paused = may_pause_watches and time.monotonic() < max(self._busy_until, self._idle_until)
         self._may_be_behind = is_paused and not self._queue.has("read")
@@ -196,6 +197,8 @@ class SqliteWorker:
                         _run(request, transaction)
                     committing = True
                     transaction.commit()
+                if self._is_known(transaction):
+                    self._has_no_news, self.checked_at = True, time.monotonic()
         except Exception as error:
             if is_locked(error) and (single or not group):
                 self._fail(self._queue.retry_alone(group) if single else (), error)
@@ -216,9 +219,15 @@ class SqliteWorker:
                 self._changed_at = time.monotonic()
         return False
 
+    def _is_known(self, transaction: Transaction) -> bool:
+        """Return whether a transaction has found and left the keys and leases as `_serve_reads` last saw them."""
+        state = transaction.cluster, transaction.keys.revision, transaction.next_expiry
+        is_same = state == (self._cluster, self._revision, self._next_expiry)
+        return is_same and not (transaction.has_changes or transaction.has_expired_leases)
+
     def _serve_reads(self) -> bool:
         """Serve reads and watches from one snapshot. Return whether a lock prevented it."""
-        if not (self._queue.has("read") or self._queue.has("watch") or self._queue.parked):
+        if not (self._queue.has("read") or self._queue.has("watch") or (self._queue.parked and not self._has_no_news)):
             return False
         # List the requests before taking the snapshot: a read must see every commit that preceded its call.
         reads, watches = self._queue.peek("read")[:GROUP_REQUESTS], self._queue.peek("watch")

@@ -93,6 +93,8 @@ class Fetcher:
         self._isolated: Claim | None = None
         self._ready: dict[Slots, None] = {}
         """The queues that may have work, in the order of their turns."""
+        self._any_may_be_ready = False
+        """Whether the store has asked for an exchange or a survey, because of a job in an unknown queue."""
         self._suspect: dict[Slots, None] = {}
         """The queues from which to claim a suspect next, out of `_surveyed_suspects`."""
         self._surveyed_suspects: list[Slots] = []
@@ -100,6 +102,7 @@ class Fetcher:
         self._settle_at = self._first_unwritten = inf
         self._pause_until = self._start_before = -inf
         self._sleep = trio.CancelScope()
+        self._sleeper = trio.lowlevel.ParkingLot()  # Unparking is cheaper than cancelling `_sleep`.
         self._exchanged = trio.Event()
         self._survey_wanted = trio.Event()
         self._has_requests = trio.Event()
@@ -143,7 +146,7 @@ class Fetcher:
 
     def wake(self) -> None:
         """Check again whether there is anything to claim."""
-        self._sleep.cancel()
+        self._sleeper.unpark_all()
 
     def release_slot(self, slots: Slots) -> None:
         """Record the end of a task that `Slots.start` has started."""
@@ -245,7 +248,11 @@ class Fetcher:
                 nursery.cancel_scope.cancel()
 
     async def _listen(self) -> None:
-        await self._session.listen(self.hint)
+        await self._session.listen(self.hint, self._claim_any)
+
+    def _claim_any(self) -> None:
+        self._any_may_be_ready = True
+        self._wake_at(self._pause_until)
 
     async def _survey(self) -> None:
         retry, checked_at = CallRetry(self._stores, "look for jobs"), -inf
@@ -311,20 +318,24 @@ class Fetcher:
         suspect = None
         if now >= self._pause_until and not self.stopping.is_set():
             suspect = self._choose_suspect() if self._suspect else None
-            granted = allot(self._ready, self._threads) if suspect is None else {}
+            queues = self.queues.values() if self._any_may_be_ready and not self._ready else self._ready
+            granted = allot(queues, self._threads) if suspect is None else {}
         if granted or suspect is not None or now >= self._settle_at:
             await self._exchange(granted, suspect)
             return
         if self._ready and now >= self._pause_until:
             self._counters.note_backlog()
-        has_work = (self._ready or self._suspect) and now < self._pause_until
+        if self._any_may_be_ready and now >= self._pause_until:
+            self._any_may_be_ready = False
+            self.hint(None)
+        has_work = (self._ready or self._suspect or self._any_may_be_ready) and now < self._pause_until
         with trio.CancelScope(deadline=min(timer, self._settle_at, self._pause_until if has_work else inf)) as scope:
             self._sleep = scope
-            await trio.sleep_forever()
+            await self._sleeper.park()
 
     def _wake_at(self, time: float) -> None:
         if time <= trio.current_time():
-            self._sleep.cancel()
+            self.wake()
         elif time < self._sleep.deadline:
             self._sleep.deadline = time
 
@@ -396,8 +407,8 @@ class Fetcher:
         settlements, self._settlements, self._settle_at = self._settlements, [], inf
         wanted = {slots: count + slots.ahead for slots, count in granted.items()}
         for slots in wanted:  # A hint that comes during the call adds it again.
-            del self._ready[slots]
-        claimed = None
+            self._ready.pop(slots, None)
+        claimed, self._any_may_be_ready = None, False
         try:
             claimed = await self._session.exchange(
                 self._epoch,
@@ -430,7 +441,7 @@ class Fetcher:
                 self._isolated = self._claims[claimed[0].id]
         elif wanted:
             self._distribute(claimed, granted, wanted, now)
-        if claimed:
+        if claimed and now >= min(self._pause_until, self._settle_at):
             await trio.lowlevel.checkpoint()  # Fast jobs finish now, in time for the next exchange.
 
     def _distribute(

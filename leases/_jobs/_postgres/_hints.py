@@ -3,9 +3,12 @@
 A hint is a list of words: a checksum for each queue with a new job, or for one of two requests to all workers of an
 app. Every role can listen, so a hint has no names, and the checksums depend on the id of the tables.
 
-Each notification takes a server-wide lock, so a producer sends a word at most once per `WINDOW`. A worker looks at once
-and again after `WINDOW`. The window starts for the producer before it sends the word, and for a worker after, so no
-commit falls into a gap, and a producer needs no timer.
+Each notification takes a server-wide lock, so a producer omits a word for `WINDOW` after sending it. A worker looks at
+once and again after `WINDOW`. The window starts for the producer before it sends the word, and for a worker after, so
+no commit falls into a gap, and a producer needs no timer.
+
+A second look would double the calls of a worker whose jobs come one at a time. So an insert that follows a quiet
+`WINDOW` marks its words with `NO_WINDOW`, and the next insert sends them again. Release 0.3.0 ignores the mark.
 """
 
 from __future__ import annotations
@@ -25,6 +28,9 @@ if TYPE_CHECKING:
 WINDOW: Final = 0.025
 """Seconds. Releases share a database during an upgrade, so workers must never shorten it."""
 
+NO_WINDOW: Final = b"-"
+"""Follows a word and `@` if the word stands only for the jobs of its own transaction."""
+
 NOTIFY: Final = f"SELECT pg_notify('{JOB_CHANNEL}', $1::text)"
 
 _MAX_WORDS: Final = 500  # A notification must be shorter than 8,000 bytes.
@@ -38,6 +44,7 @@ class Hints:
     def __init__(self, tables_id: str, app: str) -> None:
         self._seed = crc32(text(f"{tables_id}/{app}/"))
         self._ends: dict[bytes, float] = {}
+        self._quiet_from: dict[bytes, float] = {}
         self.survey: bytes = b"?%x" % self._seed
         """Asks for a survey, because a job is scheduled or has a lock key, a place is free, or many queues changed."""
         self.rescan: bytes = b"!%x" % self._seed
@@ -61,6 +68,14 @@ class Hints:
         if len(times) > _MAX_WORDS // 2:
             return [self.rescan]
         return [b"%s@%d" % (self.word(queue), at) for queue, at in times.items()]
+
+    def take_unshared(self, words: Collection[bytes], now: float) -> bytes:
+        """Return a hint that opens no window, for an insert to carry. It is empty if a word was needed recently."""
+        if len(self._quiet_from) > _MAX_WINDOWS:
+            self._quiet_from = {}
+        is_quiet = all(self._quiet_from.get(word, now) <= now for word in words)
+        self._quiet_from.update(dict.fromkeys(words, now + WINDOW))
+        return b" ".join([b"%s@%s" % (word, NO_WINDOW) for word in words]) if is_quiet else b""
 
     def take(self, words: Iterable[bytes], now: float) -> bytes:
         """Return the hint to send now, which is empty if the windows of all words are open.

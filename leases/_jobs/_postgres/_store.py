@@ -170,7 +170,10 @@ class PostgresJobs:
             # The plain insert can skip some queues, whose jobs would then lose their places in the line for a key.
             stored = len((await self.insert_all(jobs)).ids)
         else:
-            stored = await self._insert_plainly(jobs, words)
+            unshared = self.hints.take_unshared(words, self.pool.waits.now())
+            stored = await self._insert_plainly(jobs, words, unshared)
+            if unshared and stored == len(jobs):
+                return refused
         if stored < len(jobs):
             arguments = counting_arguments(self._app, jobs)[1:]
             try:
@@ -209,12 +212,12 @@ class PostgresJobs:
         reply = await self.read("enqueue", FIRST_FULL, *first_full_arguments(jobs), extra_time=COUNTING_TIME)
         return reply.text() if reply else ""
 
-    async def _insert_plainly(self, jobs: Sequence[NewJob], words: Collection[bytes]) -> int:
+    async def _insert_plainly(self, jobs: Sequence[NewJob], words: Collection[bytes], unshared: bytes) -> int:
         """Return the number of jobs that it has stored."""
         luck = self.pool.random()
         if jobs[0].capacity * luck <= _values.COUNT_EVERY:
             return 0  # Unless an operator has raised its capacity, the statement would skip this job.
-        session, hint, stored = self._session, self.hints.take(words, self.pool.waits.now()), 0
+        session, hint, stored = self._session, unshared or self.hints.take(words, self.pool.waits.now()), 0
 
         async def send(hint: bytes) -> int:
             sql, parameters = plain_insert(self._app, jobs, luck, self.pool.lock_timeout(), hint)

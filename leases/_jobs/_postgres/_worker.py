@@ -21,7 +21,7 @@ from . import _floors, _worker_routines
 from ._control_routines import CANCELLED_CLAIMS
 from ._encoding import failure_json, optional_texts, text, texts, unescape
 from ._floors import WHOLE_QUEUE, Floors
-from ._hints import WINDOW
+from ._hints import NO_WINDOW, WINDOW
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Mapping, Sequence
@@ -249,7 +249,7 @@ class PostgresWorker:
     async def cancelled(self, ids: Sequence[str]) -> Collection[str]:
         return (await self._jobs.read("survey", CANCELLED_CLAIMS, texts(ids), kind="ordinary")).texts()
 
-    async def listen(self, on_hint: Callable[[str | None], None]) -> None:
+    async def listen(self, on_hint: Callable[[str | None], None], claim_any: Callable[[], None] | None = None) -> None:
         listener = self._jobs.pool.listener
         self._on_hint = on_hint
         try:
@@ -286,9 +286,10 @@ class PostgresWorker:
                 queue = self._queues.get(word)
                 if queue is not None and at.isdigit():
                     self._old_places[queue] = min(float(at), self._old_places.get(queue, inf))
-                self._second_looks.pop(queue, None)
-                self._second_looks[queue] = trio.current_time() + WINDOW
-                self._has_second_look.set()
+                if at != NO_WINDOW:
+                    self._second_looks.pop(queue, None)
+                    self._second_looks[queue] = trio.current_time() + WINDOW
+                    self._has_second_look.set()
                 self._hint(queue)
 
     def _hint(self, queue: str | None) -> None:

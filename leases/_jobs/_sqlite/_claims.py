@@ -111,12 +111,27 @@ def exchange(
             _settle(tx, worker, settlement)
     if sample := [(app, id) for _, app, id, _, _ in successes if crc32(id.encode()) % _MERGE_EVERY == 0]:
         tx.connection.executemany(_MERGE_PAGES, sample)
+    if len(wanted) > 2:  # One statement then saves one for each empty queue.
+        ready = {name for (name,) in tx.connection.execute(_READY_QUEUES, (tx.app,))}
+        wanted = [(queue, count) for queue, count in wanted if queue in ready]
     claimed = [job for queue, count in wanted for job in _claim(tx, worker, queue, READY, count)]
     if suspect is not None:
         claimed += _claim(tx, worker, suspect, SUSPECT, 1)
     if limited and limited != _at_limit(tx):  # Workers whose claims the limit has refused are waiting for this.
         tx.hint()
     return claimed
+
+
+def exchange_and_look(
+    tx: JobTransaction,
+    worker: WorkerDeclaration,
+    epoch: int,
+    settlements: Sequence[Settlement],
+    wanted: Sequence[tuple[str, int]],
+    suspect: str | None,
+) -> tuple[list[ClaimedJob] | None, Findings]:
+    """Return the result of `exchange`, and the work that it has left."""
+    return exchange(tx, worker, epoch, settlements, wanted, suspect), look(tx, with_presences=False)
 
 
 def _at_limit(tx: JobTransaction) -> list[tuple[int]]:

@@ -122,7 +122,7 @@ class _FileExecutor:
             for hint in (*hints, None) if needs_survey else hints:
                 on_hint(hint)
 
-    async def listen(self, on_hint: Callable[[str | None], None], pace: Callable[[], Awaitable[None]]) -> None:
+    async def listen(self, on_hint: Callable[[str | None], None], on_signal: Callable[[], Awaitable[None]]) -> None:
         receiver = None
         try:
             receiver = open_receiver(self._path)
@@ -137,8 +137,7 @@ class _FileExecutor:
                 while True:
                     await trio.lowlevel.wait_readable(receiver)
                     if take_signals(receiver):
-                        on_hint(None)
-                        await pace()
+                        await on_signal()
         finally:
             self._listeners.remove((on_hint, receiver))
             if receiver is not None:

@@ -185,6 +185,8 @@ class _Session:
         self._presences_checked_at = -inf
         self._surveyed = trio.Event()
         self._hint_pause = 0.0
+        self._has_claimed = False  # in or since the last exchange that stood for a survey
+        self._report_to: Callable[[str | None], None] | None = None  # set if the next exchange stands for a survey
 
     async def join(self, epoch: int, claims: Mapping[str, int]) -> Collection[str]:
         presence = "" if self._presence is None else self._presence.id
@@ -195,11 +197,21 @@ class _Session:
     async def exchange(
         self, epoch: int, settlements: Sequence[Settlement], wanted: Sequence[tuple[str, int]], suspect: str | None
     ) -> list[ClaimedJob] | None:
-        claimed = await self._executor.write(
-            "exchange", _claims.exchange, self._worker, epoch, [*settlements], [*wanted], suspect, is_durable=False
-        )
+        executor, arguments = self._executor, (self._worker, epoch, [*settlements], [*wanted], suspect)
+        on_hint, self._report_to = self._report_to, None
+        if on_hint is None:
+            claimed = await executor.write("exchange", _claims.exchange, *arguments, is_durable=False)
+        else:
+            claimed, found = await executor.write("exchange", _claims.exchange_and_look, *arguments, is_durable=False)
+            self._surveyed.set()
+            asked, self._has_claimed = dict(wanted), False
+            for queue in found.ready:
+                if queue not in asked:
+                    on_hint(queue)
+            if found.suspect or found.next_due < executor.poll_interval:
+                on_hint(None)
         if claimed:
-            self._hint_pause = 0.0
+            self._hint_pause, self._has_claimed = 0.0, True
         return claimed
 
     async def survey(self) -> Survey:
@@ -219,8 +231,19 @@ class _Session:
     async def cancelled(self, ids: Sequence[str]) -> Collection[str]:
         return await self._executor.read("survey", _claims.cancelled, [*ids])
 
-    async def listen(self, on_hint: Callable[[str | None], None]) -> None:
-        await self._executor.listen(on_hint, self._pace_hints)
+    async def listen(self, on_hint: Callable[[str | None], None], claim_any: Callable[[], None] | None = None) -> None:
+        async def on_signal() -> None:
+            # An exchange takes the write lock, so a worker that has not got the last job only reads.
+            if claim_any is not None and self._has_claimed:
+                is_first, self._report_to = self._report_to is None, on_hint
+                claim_any()
+                if is_first:
+                    return
+            else:
+                on_hint(None)
+            await self._pace_hints()
+
+        await self._executor.listen(on_hint, on_signal)
 
     async def _pace_hints(self) -> None:
         """Wait until another request to survey is useful: after the survey, and longer while they lead to no claim."""

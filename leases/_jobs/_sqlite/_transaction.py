@@ -112,6 +112,6 @@ class Executor(Runner, Protocol):
         """Hold a presence during a block. It yields None if the store cannot see the death of a worker."""
         ...
 
-    async def listen(self, on_hint: Callable[[str | None], None], pace: Callable[[], Awaitable[None]]) -> None:
-        """Do what `WorkerSession.listen` does. If hints cost a wake-up, await `pace` after each request to survey."""
+    async def listen(self, on_hint: Callable[[str | None], None], on_signal: Callable[[], Awaitable[None]]) -> None:
+        """Do what `WorkerSession.listen` does. For a signal, which names no queue, await `on_signal`."""
         ...
