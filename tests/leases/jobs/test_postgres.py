@@ -312,9 +312,10 @@ async def test_a_scan_that_takes_longer_than_the_timeout_gets_more_time(table, o
 # ---------------------------------------------------------------- hints
 
 
-async def test_a_producer_notifies_once_per_window_and_a_worker_looks_again_at_its_end(table, other, mock_clock):
+async def test_a_producer_opens_a_window_with_its_second_job_and_a_worker_looks_again_at_its_end(table, other, mock_clock):
     producer, blog = await table.other_client(), await table.other_client("blog")
     worker, hints = await table.worker(("payroll", "last")), []
+    await producer.declare([QueueDeclaration(queue, LARGE, None, False) for queue in ("payroll", "last")])
     other.execute("LISTEN tenure_jobs")
     async with trio.open_nursery() as nursery:
         nursery.start_soon(worker.session.listen, hints.append)
@@ -323,12 +324,18 @@ async def test_a_producer_notifies_once_per_window_and_a_worker_looks_again_at_i
         for number, queue in enumerate(["payroll", "payroll", "unserved", "payroll", "last"]):
             await producer.insert([new(str(number), queue, LARGE)])
         await until(lambda: "last" in hints)
-        assert hints == [None, "payroll", "last"]
+        assert hints == [None, "payroll", "payroll", "last"]
         mock_clock.jump(WINDOW)
-        await until(lambda: hints[3:] == ["payroll", "last"])
+        await until(lambda: hints[4:])
+        await producer.insert([new("after a quiet window", "payroll", LARGE)])
+        await until(lambda: hints[5:])
+        mock_clock.jump(WINDOW)
+        await trio.testing.wait_all_tasks_blocked()
+        assert hints[4:] == ["payroll", "payroll"]
         nursery.cancel_scope.cancel()
-    payloads = [each.payload for each in other.notifies(timeout=TIMEOUT, stop_after=4)]
-    assert len(set(payloads)) == len(payloads) == 4
+    payloads = [each.payload for each in other.notifies(timeout=TIMEOUT, stop_after=6)]
+    words = [payload.partition("@")[0] for payload in payloads]  # as release 0.3.0 reads them
+    assert [words.index(word) for word in words] == [0, 1, 1, 3, 4, 1]
     assert "payroll" not in " ".join(payloads)
 
 
