@@ -278,8 +278,10 @@ class Fetcher:
                 self.wake()
             now = trio.current_time()
             if self._claims and now + survey.wait > checked_at + CANCEL_POLL:  # The next survey would be too late.
-                checked_at = now
-                await self._check_cancellations([*self._claims])
+                settled = {each.id for each in self._settlements}
+                if ids := [id for id in self._claims if id not in settled]:
+                    checked_at = now
+                    await self._check_cancellations(ids)
             with trio.move_on_at(now + (min(survey.wait, HEAD_START) if deferred else survey.wait)):
                 await self._survey_wanted.wait()
                 # While jobs are waiting, surveys find little that the exchanges do not.

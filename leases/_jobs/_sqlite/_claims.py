@@ -37,6 +37,10 @@ _QUEUES_IN_STATE: Final = f"""
     SELECT name FROM found CROSS JOIN tenure_job_queues USING (id) WHERE app = ?1"""
 _READY_QUEUES: Final = _QUEUES_IN_STATE.format(state=READY)
 _SUSPECT_QUEUES: Final = _QUEUES_IN_STATE.format(state=SUSPECT)
+# Those two need a temporary table even if they find nothing.
+_OVERVIEW: Final = f"""SELECT (SELECT min(at) FROM tenure_jobs WHERE state = {SCHEDULED} AND app = ?),
+    EXISTS (SELECT 1 FROM tenure_jobs WHERE {IS_ACTIVE} AND state = {READY}),
+    EXISTS (SELECT 1 FROM tenure_jobs WHERE {IS_ACTIVE} AND state = {SUSPECT})"""
 
 # With OR FAIL, SQLite does not copy each page to a statement journal. An error rolls the whole call back anyway.
 _SUCCEED: Final = f"UPDATE OR FAIL tenure_jobs SET state = {SUCCEEDED}, at = ?, owner = NULL"
@@ -62,11 +66,11 @@ class Findings(NamedTuple):
 def look(tx: JobTransaction, with_presences: bool) -> Findings:
     """Read what a survey needs."""
     execute, app = tx.connection.execute, tx.app
-    (due,) = execute(f"SELECT min(at) FROM tenure_jobs WHERE state = {SCHEDULED} AND app = ?", (app,)).fetchone()
+    due, any_ready, any_suspect = execute(_OVERVIEW, (app,)).fetchone()
     presences = execute("SELECT presence FROM tenure_job_workers WHERE app = ?", (app,)) if with_presences else ()
     return Findings(
-        [name for (name,) in execute(_READY_QUEUES, (app,))],
-        [name for (name,) in execute(_SUSPECT_QUEUES, (app,))],
+        [name for (name,) in execute(_READY_QUEUES, (app,))] if any_ready else [],
+        [name for (name,) in execute(_SUSPECT_QUEUES, (app,))] if any_suspect else [],
         inf if due is None else due - tx.now,
         [presence for (presence,) in presences],
     )
