@@ -312,7 +312,9 @@ async def test_a_scan_that_takes_longer_than_the_timeout_gets_more_time(table, o
 # ---------------------------------------------------------------- hints
 
 
-async def test_a_producer_opens_a_window_with_its_second_job_and_a_worker_looks_again_at_its_end(table, other, mock_clock):
+async def test_a_producer_opens_a_window_with_its_second_job_and_a_worker_looks_again_at_its_end(
+    table, other, mock_clock
+):
     producer, blog = await table.other_client(), await table.other_client("blog")
     worker, hints = await table.worker(("payroll", "last")), []
     await producer.declare([QueueDeclaration(queue, LARGE, None, False) for queue in ("payroll", "last")])
