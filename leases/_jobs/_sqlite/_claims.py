@@ -37,6 +37,10 @@ _QUEUES_IN_STATE: Final = f"""
     SELECT name FROM found CROSS JOIN tenure_job_queues USING (id) WHERE app = ?1"""
 _READY_QUEUES: Final = _QUEUES_IN_STATE.format(state=READY)
 _SUSPECT_QUEUES: Final = _QUEUES_IN_STATE.format(state=SUSPECT)
+# Those two need a temporary table even if they find nothing.
+_OVERVIEW: Final = f"""SELECT (SELECT min(at) FROM tenure_jobs WHERE state = {SCHEDULED} AND app = ?),
+    EXISTS (SELECT 1 FROM tenure_jobs WHERE {IS_ACTIVE} AND state = {READY}),
+    EXISTS (SELECT 1 FROM tenure_jobs WHERE {IS_ACTIVE} AND state = {SUSPECT})"""
 
 # With OR FAIL, SQLite does not copy each page to a statement journal. An error rolls the whole call back anyway.
 _SUCCEED: Final = f"UPDATE OR FAIL tenure_jobs SET state = {SUCCEEDED}, at = ?, owner = NULL"
@@ -62,11 +66,11 @@ class Findings(NamedTuple):
 def look(tx: JobTransaction, with_presences: bool) -> Findings:
     """Read what a survey needs."""
     execute, app = tx.connection.execute, tx.app
-    (due,) = execute(f"SELECT min(at) FROM tenure_jobs WHERE state = {SCHEDULED} AND app = ?", (app,)).fetchone()
+    due, any_ready, any_suspect = execute(_OVERVIEW, (app,)).fetchone()
     presences = execute("SELECT presence FROM tenure_job_workers WHERE app = ?", (app,)) if with_presences else ()
     return Findings(
-        [name for (name,) in execute(_READY_QUEUES, (app,))],
-        [name for (name,) in execute(_SUSPECT_QUEUES, (app,))],
+        [name for (name,) in execute(_READY_QUEUES, (app,))] if any_ready else [],
+        [name for (name,) in execute(_SUSPECT_QUEUES, (app,))] if any_suspect else [],
         inf if due is None else due - tx.now,
         [presence for (presence,) in presences],
     )
@@ -111,12 +115,27 @@ def exchange(
             _settle(tx, worker, settlement)
     if sample := [(app, id) for _, app, id, _, _ in successes if crc32(id.encode()) % _MERGE_EVERY == 0]:
         tx.connection.executemany(_MERGE_PAGES, sample)
+    if len(wanted) > 2:  # One statement then saves one for each empty queue.
+        ready = {name for (name,) in tx.connection.execute(_READY_QUEUES, (tx.app,))}
+        wanted = [(queue, count) for queue, count in wanted if queue in ready]
     claimed = [job for queue, count in wanted for job in _claim(tx, worker, queue, READY, count)]
     if suspect is not None:
         claimed += _claim(tx, worker, suspect, SUSPECT, 1)
     if limited and limited != _at_limit(tx):  # Workers whose claims the limit has refused are waiting for this.
         tx.hint()
     return claimed
+
+
+def exchange_and_look(
+    tx: JobTransaction,
+    worker: WorkerDeclaration,
+    epoch: int,
+    settlements: Sequence[Settlement],
+    wanted: Sequence[tuple[str, int]],
+    suspect: str | None,
+) -> tuple[list[ClaimedJob] | None, Findings]:
+    """Return the result of `exchange`, and the work that it has left."""
+    return exchange(tx, worker, epoch, settlements, wanted, suspect), look(tx, with_presences=False)
 
 
 def _at_limit(tx: JobTransaction) -> list[tuple[int]]:
