@@ -33,8 +33,8 @@ DESCRIPTIONS: Final = {
     "latency": "time from enqueue to start in an idle process",
 }
 TARGETS: Final = {
-    "huey": {"1": 0.65, "16": 3, "processes": 0.3, "sync": 1, "backlog": 3.5, "paced": 0.35, "latency": 0.2},
-    "pgqueuer": {"1": 1.8, "16": 6, "processes": 1.8, "sync": 2, "backlog": 1.5, "paced": 0.9, "latency": 1},
+    "huey": {"1": 0.65, "16": 3, "processes": 0.3, "sync": 1, "backlog": 3.5, "paced": 0.4, "latency": 0.2},
+    "pgqueuer": {"1": 1.8, "16": 6, "processes": 1.8, "sync": 2, "backlog": 1.5, "paced": 1.2, "latency": 1},
     "baseline": dict.fromkeys(DESCRIPTIONS.keys() - {"latency"}, 1),
 }
 STORES: Final = ("sqlite", "postgres")

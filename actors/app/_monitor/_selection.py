@@ -304,8 +304,9 @@ class JobSelection:
         if state == "failed" and rows and _is_later(rows[-1].job.at, began, rows[-1].now):
             last = Position(rows[-1].now + 1, rows[-1].now + 1, "")  # Jobs can fail faster than they are read.
         self._advance(row=last and last.text())
-        changed_at = _enqueued_at if self._state is None else _changed_at
-        return [each for each in rows if not _is_later(changed_at(each), began, each.now)]
+        if self._state is None:  # An earlier phase has flagged a job that was starting.
+            return [row for row in rows if not (row.is_cancelled or _is_later(row.job.enqueued_at, began, row.now))]
+        return [row for row in rows if not _is_later(_changed_at(row), began, row.now)]
 
     async def _matching(self, rows: Sequence[JobDetails]) -> Sequence[JobDetails]:
         self.searched += len(rows)
@@ -324,10 +325,6 @@ class JobSelection:
 def _is_later(time: float, began: float, now: float) -> bool:
     """A time in the future is from another clock, and so also from before the action."""
     return began < time <= now + 1
-
-
-def _enqueued_at(details: JobDetails) -> float:
-    return details.job.enqueued_at
 
 
 def _changed_at(details: JobDetails) -> float:

@@ -13,6 +13,7 @@ from actors.cli._help import UsageError
 from actors.page import GetAddress, LivePage, PageSettings, PageSources
 from lifecycle import ServiceLifecycle
 from lifecycle._util._address import is_ip_address, resolve_localhost, split_host_port
+from lifecycle._util._parse import unquoted
 from transport.link import TcpAddress
 
 if TYPE_CHECKING:
@@ -45,7 +46,8 @@ async def start_dashboard(system: System, settings: PageSettings, admin: AdminAp
     service = ServiceLifecycle()
     await service.start(system.service)
     sources = PageSources(service=service)
-    pages, default_file = sources.metrics_routes_(system), os.environ.get("TENURE_ADMIN_TOKEN_FILE", "").strip() or None
+    pages = sources.metrics_routes_(system)
+    default_file = unquoted(os.environ.get("TENURE_ADMIN_TOKEN_FILE", "")) or None
     if admin is None:
         settings = attrs.evolve(settings, admin_token_file=settings.admin_token_file or default_file)
         dashboard = Child(LivePage, settings, sources, pages, name=NAME)
