@@ -8,7 +8,6 @@ import signal
 import pytest
 
 from tests._ports import free_port
-from tests.actors.cli._worker_page import client_of, wait_until_ready
 from tests.project.tutorial_runner import marked_blocks
 
 pytestmark = pytest.mark.system
@@ -48,6 +47,9 @@ REVOKE = """
 
 
 def test_only_active_staff_with_a_current_session_have_access(project):
+    # The smoke tests collect this file without the HTTP client.
+    from tests.actors.cli._worker_page import client_of, wait_until_ready
+
     (recipe,) = marked_blocks("test_only_active_staff_with_a_current_session_have_access")
     (project.folder / "shop/jobs.py").write_text(recipe + JOB)
     (project.folder / "shop/tasks.py").write_text("")
