@@ -65,11 +65,7 @@ class ChangeCommand(JobsCommand):
         for selection in selections:  # A job that fails again must not be retried as part of a later state.
             await selection.begin()
         counts, lines, problems, errors = Counter[str](), list[str](), list[str](), list[str]()
-        for state, selection in zip(states, selections, strict=True):
-            await self._change_all(selection, action, self.select(monitor, only, state))
-            counts.update({state or "waiting": selection.count - selection.running, "running": selection.running})
-            problems += selection.problems
-        for id in ids:
+        for id in ids:  # These come first, because a selection skips the jobs that have changed since it began.
             try:
                 changed = await self._change_one(monitor, only, action, id)
             except NotChanged as error:
@@ -79,6 +75,10 @@ class ChangeCommand(JobsCommand):
             if changed.state == "schedule":
                 run = "the missed run" if changed.is_missed_tick else "an extra run"
                 lines.append(f"Enqueued {run} of {id}. Show it with: {self.command('--show', changed.id)}")
+        for state, selection in zip(states, selections, strict=True):
+            await self._change_all(selection, action, self.select(monitor, only, state))
+            counts.update({state or "waiting": selection.count - selection.running, "running": selection.running})
+            problems += selection.problems
         total, done = counts.total(), _DONE[action]
         if action == "cancel":
             lines.append(f"Cancelled {counted(total)}.{_INTERRUPTION if counts['running'] else ''}")

@@ -163,6 +163,15 @@ async def test_a_repeated_action_applies_to_each_value(run, url, other_app):
     assert await run("--pause", "mail", "--pause", "sms", "--json") == {"paused": ["mail", "sms"]}
 
 
+async def test_a_job_that_an_id_and_a_state_both_select_is_changed_once(run, url, other_app):
+    @other_app.job
+    async def mail() -> None: ...
+
+    later, _ = [await mail.options(delay=3600).enqueue() for _ in range(2)]
+    assert await run("--retry", "scheduled", "--retry", later, "--json") == {"retried": 2}
+    assert await run("--cancel", "waiting", "--cancel", later) == "Cancelled 2 jobs.\n"
+
+
 async def test_retrying_and_scheduled_jobs_run_now(run, store, other_app):
     runs = []
 
