@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import sys
 from typing import TYPE_CHECKING
 
@@ -13,7 +12,7 @@ from actors.cli._help import UsageError
 from actors.page import GetAddress, LivePage, PageSettings, PageSources
 from lifecycle import ServiceLifecycle
 from lifecycle._util._address import is_ip_address, resolve_localhost, split_host_port
-from lifecycle._util._parse import unquoted
+from lifecycle._util._parse import environment_variable
 from transport.link import TcpAddress
 
 if TYPE_CHECKING:
@@ -47,7 +46,7 @@ async def start_dashboard(system: System, settings: PageSettings, admin: AdminAp
     await service.start(system.service)
     sources = PageSources(service=service)
     pages = sources.metrics_routes_(system)
-    default_file = unquoted(os.environ.get("TENURE_ADMIN_TOKEN_FILE", "")) or None
+    default_file = environment_variable("TENURE_ADMIN_TOKEN_FILE")
     if admin is None:
         settings = attrs.evolve(settings, admin_token_file=settings.admin_token_file or default_file)
         dashboard = Child(LivePage, settings, sources, pages, name=NAME)
