@@ -1,7 +1,7 @@
 """`EndedCell`: the form of a cell after its actor has terminated, which reference counting can free.
 
 A live cell is in a reference cycle with its ref, its mailbox, its context and most of its optional parts. Those still
-refer to the terminated cell, so whoever holds one can use it. The cell no longer owns them, and creates a ref, with a
+refer to the terminated cell, so they remain usable. The cell no longer owns them, and creates a ref, with a
 closed mailbox, or a context on demand.
 
 Rejected: Making the references to the cell weak. The hot paths read them for each message, and a proxy that has escaped

@@ -56,7 +56,7 @@ M = TypeVar("M")
 R = TypeVar("R")
 
 PENDING: Final = object()
-"""Stands for the result of a call whose reply, if any, takes another way."""
+"""Returned instead of a reply if the message was stashed, deferred or failed."""
 
 
 def run_inline(

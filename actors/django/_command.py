@@ -33,8 +33,8 @@ class AppCommand(BaseCommand):
         parser.add_argument("--backend", metavar="ALIAS", help="The entry of TASKS, if they name different apps.")
         for action in self._actions:
             shape: dict[str, Any] = {"nargs": action.nargs, "const": action.const, "metavar": action.metavar}
-            # Each value is passed on, and the subcommand decides what a repeated option means.
             shape = {"action": "store_true"} if action.nargs == 0 else shape
+            # Each value is passed on, and the subcommand decides what a repeated option means.
             shape |= {"action": "append"} if action.option_strings and action.nargs != 0 else {}
             parser.add_argument(*action.option_strings, dest=action.dest, help=action.help, **shape)
 

@@ -45,7 +45,7 @@ _STRATEGY: Final = one_for_one(max_restarts=5, within=60.0, backoff=Backoff(0.05
 
 @attrs.frozen(eq=False)
 class ShownStore:
-    """What the dashboard needs to inspect the entities of an open store."""
+    """An open entity store, as the dashboard inspects it."""
 
     url: str | None = attrs.field(repr=False)
     """None if the store is in memory."""

@@ -1,4 +1,4 @@
-"""What the routes that use a store share: their timeout, their errors and the decoding of a body."""
+"""The timeout, error responses and body decoding of the routes that use a store."""
 
 from __future__ import annotations
 

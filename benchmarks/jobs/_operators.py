@@ -1,4 +1,4 @@
-"""What look-ups, pages, searches, actions, an open dashboard and scrapes cost in a large store."""
+"""The cost of look-ups, pages, searches, actions, an open dashboard and scrapes in a large store."""
 
 from __future__ import annotations
 

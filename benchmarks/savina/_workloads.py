@@ -33,7 +33,7 @@ class Latch:
 
 
 Workload: TypeAlias = Callable[[AnySystem, Latch, int], Awaitable[int]]
-"""It takes a size, and returns its number of operations."""
+"""A function that takes a size and returns the number of operations."""
 
 WORKLOADS: Final[dict[str, tuple[Workload, int]]] = {}
 """By name, with their default sizes."""

@@ -51,7 +51,7 @@ _ALL_UNFINISHED: Final[tuple[JobState, ...]] = ("scheduled", "retrying", "waitin
 
 
 class Cursor(Struct, frozen=True, array_like=True):
-    """Where an action or a count has begun, and where it continues."""
+    """The start time and the current position of an action or a count."""
 
     began: float
     """By the job table's clock."""
@@ -104,9 +104,9 @@ class JobSelection:
         self.running = 0
         """The cancelled jobs that were running."""
         self.problems: list[str] = []
-        """Why the action has left jobs of some queues."""
+        """One message for each queue in which the action has skipped jobs."""
         self.on_step: Callable[[], None] = lambda: None
-        """It is called after each step, to show progress."""
+        """A progress callback, called once per step."""
         self._browser, self._monitor = browser, browser.monitor
         self._job = job
         self._state: JobState | None = state

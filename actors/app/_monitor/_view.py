@@ -38,7 +38,7 @@ _LENGTH_BYTES: Final = {0xC4: 1, 0xC5: 2, 0xC6: 4, 0xD9: 1, 0xDA: 2}
 
 
 class Reason(NamedTuple):
-    """Why a job does not start or end. `text` has no application data, and `detail` may."""
+    """The reason that a job is waiting or stuck. `text` has no application data, and `detail` may."""
 
     code: Literal["paused", "not_served", "lock", "newer_code", "limit", "isolation", "queued", "no_worker"]
     text: str
@@ -56,7 +56,7 @@ class Omitted:
 
 
 class Call(NamedTuple):
-    """What a job calls. `task` is the path of a Django task, and a positional argument has an empty name."""
+    """A job's displayed call. `task` is the path of a Django task, and an unnamed argument has an empty name."""
 
     task: str | None
     arguments: Sequence[tuple[str, object]]
@@ -163,7 +163,7 @@ class JobView:
 
     @property
     def entity(self) -> tuple[str, str] | None:
-        """The type and key of the entity that is told of its end."""
+        """The type and key of the entity that receives its `JobEnded`."""
         if isinstance(self.source, JobDetails) and self.source.job.entity:
             with suppress(ValueError):
                 _, kind, key = Recipient.decode(self.source.job.entity)

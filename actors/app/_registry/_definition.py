@@ -139,7 +139,7 @@ class JobDefinition:
 
     @cached_property
     def secret(self) -> str:
-        """What each call stores as `NewJob.secret`, so that a version with other types still masks it."""
+        """The value of `NewJob.secret`, which lets a version with other types mask the same secrets."""
         has_secret_result = self.result is not None and self.result.codec.has_secrets
         return ",".join(filter(None, (self.arguments.secret, SECRET_RESULT * has_secret_result)))
 

@@ -1,4 +1,4 @@
-"""What the forms of `tenure jobs` share: its arguments, finding and selecting jobs, and showing progress."""
+"""The base class of the `tenure jobs` commands: arguments, job lookup and selection, and progress output."""
 
 from __future__ import annotations
 

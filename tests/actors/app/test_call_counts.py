@@ -1,4 +1,4 @@
-"""What a job costs in calls when jobs come one at a time, and that a worker still finds each one without polling.
+"""Store calls per job when jobs arrive one at a time. A worker must still find each one without polling.
 
 Trio's clock moves only where a test moves it, and never as far as the next poll.
 """

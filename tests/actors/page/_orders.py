@@ -30,7 +30,7 @@ class Note:
 
 
 class Orders:
-    """Every `Note` fails until `is_fixed`. `charge` fails for good, `pack` retries, and no process serves `ship`."""
+    """Every `Note` fails until `is_fixed`. `charge` fails permanently, `pack` retries, and `ship` is not served."""
 
     def __init__(self, url: str, admin: AdminApp | None = None, max_attempts: int = 20) -> None:
         settings = EntitySettings(max_attempts=max_attempts, timeout=100)
