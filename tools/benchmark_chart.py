@@ -32,7 +32,7 @@ class Row:
 
 
 SECTIONS = {
-    "actors": "Actors",
+    "savina": "Actors",
     "links": "Remote actors",
     "entities": "Durable entities",
     "tubes": "Job server",
@@ -41,11 +41,12 @@ SECTIONS = {
 }
 
 ROWS = (
-    Row("actors", "ask_timeout_vs_beam", "ask with timeout, def handler", "Erlang gen_server:call"),
-    Row("actors", "ask_async_timeout_vs_beam", "ask with timeout, async def handler", "Erlang gen_server:call"),
-    Row("actors", "ask_fail_after_vs_beam", "ask under trio.fail_after, def handler", "Erlang gen_server:call"),
-    Row("actors", "tell_vs_batched_channel", "tell", "Trio channel, batched reads"),
-    Row("actors", "tell_vs_beam", "tell", "Erlang gen_server:cast"),
+    Row("savina", "messaging_vs_asyncio", "mean of 11 messaging workloads", "asyncio queues"),
+    Row("savina", "messaging_vs_trio", "mean of 11 messaging workloads", "Trio channels"),
+    Row("savina", "messaging_vs_pykka", "mean of 11 messaging workloads", "Pykka"),
+    Row("savina", "ping_pong_vs_erlang", "ping-pong", "Erlang processes"),
+    Row("savina", "ask_async_vs_asyncio", "ask to an async def handler", "asyncio queues"),
+    Row("savina", "spawning_vs_asyncio", "mean of 3 spawn workloads", "asyncio tasks"),
     Row("links", "ask_1_vs_tcp", "one ask in flight", "raw Trio TCP"),
     Row("entities", "sqlite_256_vs_casty", "256 keys on SQLite", "casty"),
     Row("entities", "postgres_256_vs_casty", "256 keys on PostgreSQL", "casty"),
@@ -58,9 +59,11 @@ ROWS = (
     Row("jobs", "sqlite_1_vs_huey", "one producer on SQLite", "huey"),
     Row("jobs", "sqlite_16_vs_huey", "16 producers on SQLite", "huey"),
     Row("jobs", "sqlite_processes_vs_huey", "8 producer processes on SQLite", "huey"),
+    Row("jobs", "sqlite_paced_vs_huey", "50 jobs a second on SQLite", "huey"),
     Row("jobs", "postgres_1_vs_pgqueuer", "one producer on PostgreSQL", "PgQueuer"),
     Row("jobs", "postgres_16_vs_pgqueuer", "16 producers on PostgreSQL", "PgQueuer"),
     Row("jobs", "postgres_processes_vs_pgqueuer", "8 producer processes on PostgreSQL", "PgQueuer"),
+    Row("jobs", "postgres_paced_vs_pgqueuer", "50 jobs a second on PostgreSQL", "PgQueuer"),
 )
 
 # The layout, in pixels.

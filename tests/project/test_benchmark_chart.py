@@ -19,15 +19,15 @@ def draw(folder, **figures):
 
 
 def test_wins_and_losses_share_a_log_scale(tmp_path):
-    bars = draw(tmp_path, synced_16=10, tell_vs_beam=0.01, bytes_after_restart=10)
+    bars = draw(tmp_path, synced_16=10, ping_pong_vs_erlang=0.01, bytes_after_restart=10)
     style, decade = bars["synced_16"]
     assert style == "win"
-    assert bars["tell_vs_beam"] == ("loss", 2 * decade)
+    assert bars["ping_pong_vs_erlang"] == ("loss", 2 * decade)
     assert bars["bytes_after_restart"] == ("loss", decade)
 
 
 def test_skipped_figure_is_an_error(tmp_path, capsys):
     with pytest.raises(SystemExit):
-        draw(tmp_path, tell_vs_beam=None)
-    assert "actors.json: tell_vs_beam must be a positive number" in capsys.readouterr().err
+        draw(tmp_path, ping_pong_vs_erlang=None)
+    assert "savina.json: ping_pong_vs_erlang must be a positive number" in capsys.readouterr().err
     assert not (tmp_path / "chart.svg").exists()
