@@ -142,7 +142,10 @@ class ActorContext(Spawner, Generic[M_contra]):
         self.cell_.end("stop", explicit=False)
 
     def drain(self) -> None:
-        """Close the mailbox and stop this actor after the queued messages. Returns immediately."""
+        """Close the mailbox and stop this actor after the queued messages. Returns immediately.
+
+        A crash before then is an ordinary crash.
+        """
         self.cell_.check_thread()
         self.cell_.end("drain", explicit=False)
 

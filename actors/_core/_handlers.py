@@ -69,6 +69,9 @@ def handles(message_type: object, /) -> object:
     and the next message waits until it returns. A handler for a `Request[R]` returns an `R` or `context.later(msg)`.
     Dispatch ignores the arguments of a generic class. Raises `TypeError` if `message_type` is not a class.
 
+    Other decorators can be above or below this one. A `def` handler that returns a coroutine must be annotated to
+    return `Awaitable` or `Coroutine`.
+
     Example::
 
         class Fetch(Request[str]): ...

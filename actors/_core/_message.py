@@ -122,6 +122,8 @@ class DeadLetter:
     recipient: str
     """The path of the intended recipient."""
     reason: DeadReason
+    """Why it was not processed. *disconnected*: it was still queued when the link to its node ended. *undecodable*: it
+    came from another node and could not be deserialized, so `message` is the error."""
 
 
 @attrs.frozen(eq=False)

@@ -35,6 +35,7 @@ class Entity(Generic[M_contra, S]):
 
     Stored data that has a field which its class lacks is refused and kept, unless the field has its default. To discard
     such fields, set the class variable `removed_fields` of the message, reply or state class to a tuple of their names.
+    In a Pydantic model, annotate it as a `ClassVar`.
 
     Example::
 

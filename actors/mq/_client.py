@@ -77,7 +77,8 @@ class ChannelClient:
     or garbage collected, or the client closes.
 
     If an `App` has the cluster's name, its job queues appear as channels. They can be inspected and administered, but
-    not consumed.
+    not consumed; a consumer that was opened before its queue existed fails within 30 seconds, unless the app is named
+    `default`. A queue's snapshot lists no producers or sub-channels, and estimates `size` beyond 1,000 jobs.
 
     Example::
 

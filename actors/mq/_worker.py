@@ -57,7 +57,8 @@ class ChannelWorker(QueueWorkerBase[Message]):
     a standby.
 
     `settings` are those of `ChannelSettings`. On an existing channel, `max_deliveries`, `ttl` and the dead-letter
-    limits apply to this worker alone, and a different capacity is only logged.
+    limits are not stored, but the worker applies its limits to all of the channel's dead letters. A different capacity
+    is only logged. If the worker creates the channel without a capacity, the first member that passes one sets it.
 
     Raises SettingRefused for invalid arguments. The actor fails with ChannelDiffers if the channel has another `kind`
     or `scope`, with ChannelNotFound if `channel` is an unknown id, and with SettingRefused if it is a queue of an app's

@@ -260,7 +260,8 @@ class Node:
 
         Example: `Child(node.remote(Encoder, at="b"), name="encoder")`. The requirements of `spawn_on` apply. The actor
         fails if its node is lost, and a restart waits for the node to reconnect. `ahead` limits the messages in flight,
-        as in `in_process`. Raises `NotABody` if `body` is not importable.
+        as in `in_process`. The actor's own `context.ref` is a plain remote ref, which ends with that instance. Raises
+        `NotABody` if `body` is not importable.
         """
         return RemoteFactory(self, at, body, ahead)
 

@@ -52,7 +52,8 @@ class TubeSettings:
     fence: Fence | None = None
     """The write fence for a directory on shared storage. Set by `claim_slots`."""
     max_memory: int | None = None
-    """Bytes that all jobs may use, counting 400 per job plus its body. A put beyond it gets `OUT_OF_MEMORY`."""
+    """Bytes that all jobs may use, counting 400 per job plus its body. A put beyond it gets `OUT_OF_MEMORY`.
+    With several processes, simultaneous puts can exceed it by one job per slot."""
     max_reserves: int | None = None
     """Bury a job that comes back (release, timeout or disconnect) after this many reserves."""
     verbosity: int = 0

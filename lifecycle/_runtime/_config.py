@@ -101,7 +101,8 @@ class RuntimeConfig:
     drain_delay: float = attrs.field(default=0.0, converter=to_seconds)
     """Seconds between the first signal (or `POST /drainz`) and the start of the drain. Readiness is false during the
     delay, but everything keeps running, so that load balancers can deregister the process before its listeners close.
-    The delay counts toward `shutdown_within`."""
+    The delay counts toward `shutdown_within`; if `ServiceSettings.shutdown_within` is too short for it, half of that is
+    used. Any further shutdown request ends the delay, except for the first signal after `/drainz`."""
 
     @staticmethod
     def for_parallelism(name: str, parallelism: int) -> RuntimeConfig:

@@ -4,6 +4,9 @@ A copy has no `Meta` and no name until it is published, so nobody can list or jo
 which every later write compares. With that, the next run can fence and delete an unfinished copy, or recognize a
 finished one.
 
+If its id is taken in the target, a named channel gets a new one, and an unnamed channel fails the copy. A TTL below the
+target's minimum is raised.
+
 `ContentReader` reads records and payloads in chunks of bounded size, and summarizes them for the verification.
 """
 

@@ -39,7 +39,8 @@ def in_process(
 
     Pass the result to `spawn`, `Child`, `pool` or `Supervisor`: `await system.pool(in_process(Square), 3, size=4)`. The
     ref, mailbox, supervision and watches stay in the parent and survive the child. Arguments, messages and replies are
-    copied, so they must be serializable.
+    copied, so they must be serializable. The child's `context.ref` arrives elsewhere as the ref that `spawn` returned.
+    After a kill, the managers from its `context.enter` have one second to exit.
 
     Example::
 
@@ -69,7 +70,8 @@ def in_process(
             trio.run(main)
 
     Args:
-        body: An actor class or function that the child can import.
+        body: An actor class or function that the child can import by name, so its decorators need `functools.wraps`.
+            The arguments of a partial are serialized, and cannot be keyword-only.
         ahead: The maximum number of messages in flight, including the one being handled. With 1, queued messages
             survive a crash. Larger values hide latency, but all messages in flight are lost if the child dies.
         overrun: Seconds that the child may keep handling a canceled request. After that it is killed, and the
