@@ -2,6 +2,8 @@
 
 They call the blocking functions of `tenure entities` in a thread, and import them late, because a dashboard without
 entities does not import that package.
+
+If a listed key is escaped or truncated, its row has the key's bytes in `hex`, which the other routes accept.
 """
 
 from __future__ import annotations

@@ -31,4 +31,4 @@ class PageSettings:
     """Allowed `Host` header names, in addition to `localhost` and IP addresses."""
 
     viewers: int = 16
-    """Maximum concurrent viewers. Further browsers show an error and retry."""
+    """Maximum concurrent viewers. Further browsers show an error and retry. Those that poll count separately."""

@@ -1,4 +1,8 @@
-"""The servers that libpq would try for a set of parameters, and the order in which to try them."""
+"""The servers that libpq would try for a set of parameters, and the order in which to try them.
+
+The server that worked most recently comes first, and failed ones come last. With `load_balance_hosts=random`, the order
+is random, except that servers that failed within five minutes come last.
+"""
 
 from __future__ import annotations
 

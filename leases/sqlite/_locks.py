@@ -4,6 +4,9 @@ They are open file description (OFD) locks, mostly on the bytes that SQLite lock
 that know nothing of them. Those bytes and the layout of the `-shm` file are part of SQLite's file format.
 Releases share a file during an upgrade, so the other offsets must not change either. A conflict raises
 `BlockingIOError` instead of waiting.
+
+After a process has lost its POSIX locks, two kinds of program are not locked out: one that creates the file at the same
+moment, and one that opens the file and writes to it within a single commit of one entity state.
 """
 
 from __future__ import annotations

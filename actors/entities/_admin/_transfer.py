@@ -1,6 +1,13 @@
 """Export a store to a file, import one, and create or upgrade its tables.
 
-The record classes define the JSON Lines export format, which docs/operations/entities.md specifies.
+The record classes define the JSON Lines export format, of which docs/operations/entities.md has a sample.
+- The header is limited to 64 KiB, and any other line to 32 MiB. The header's optional `jobs` has the number and a
+  checksum of the unfinished and failed jobs that entities wait for.
+- Messages are in insertion order. Their `reminder`, `every`, `attempts`, `error`, `unfinished` and `scheduled` are
+  optional. The version is 2 if the last two occur, and otherwise 1.
+- `data` is base64, `id` is hexadecimal, and an infinite time is `"inf"`. Generated request IDs and text with surrogates
+  are written as `{"base64": "..."}`.
+- An import recomputes partitions, and does not copy hosts, owners, epochs or the store's ID.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Convert Pydantic models to plain data and back."""
+"""Convert Pydantic models to plain data and back.
+
+A model is a map of field names. `__root__` holds a root value, and `__unset__` lists the unset fields by path.
+"""
 
 from __future__ import annotations
 
