@@ -31,6 +31,7 @@ import msgspec
 from actors._errors import ActorError
 from actors.app._framework import Framework
 from actors.app._info import stored_id
+from actors.app._queues import HOLD_TIME
 from leases import LeasesError
 from leases._jobs._control import Release, run_blocking
 from lifecycle._util._environment import id_random, wall_time
@@ -49,8 +50,6 @@ if TYPE_CHECKING:
     from ._base import Caller
     from ._route import Route
 
-HOLD_TIME: Final = 20.0
-"""Seconds. It is below `ENQUEUE_TIMEOUT`, so that a queue that is full of held jobs fails no enqueue."""
 _STEP: Final = 1000
 _ERRORS: Final = ActorError, LeasesError, RuntimeError  # The last means that an app in memory has stopped.
 

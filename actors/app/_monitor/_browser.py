@@ -9,7 +9,7 @@ import attrs
 
 from actors.app._cron._ticks import missed_tick, read_record, tick_id
 from actors.app._info import stored_id
-from actors.app._queues import JobRequest, needs_table
+from actors.app._queues import HOLD_TIME, JobRequest, is_held, needs_table
 from actors.app._registry._definition import DEFAULT_CAPACITY
 from actors.mq import ConsumerPresent
 from leases._jobs._control import UNFINISHED_STATES, WHOLE
@@ -137,6 +137,8 @@ class JobBrowser:
             raise NotChanged(None, "it is unknown")
         if action == "cancel" and row.state in UNFINISHED_STATES and await table.control.cancel(job.channel, [id]):
             return Changed(id, row.state)
+        if action == "retry" and is_held(row):
+            raise NotChanged("failed", f"job {id} is waiting for its transaction, and is due within {HOLD_TIME:g} s")
         if action == "retry" and row.is_delayed and await table.control.change(action, job.channel, [row]):
             return Changed(id, row.state)
         state = (await self._row(id, 0) or row).state

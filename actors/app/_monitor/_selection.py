@@ -18,6 +18,7 @@ import msgspec
 import trio
 
 from actors.app._channels._adapter import FIRST_LETTER
+from actors.app._queues import is_held
 from actors.mq import ConsumerPresent, FailedMessage
 from leases._jobs._control import OLDEST, START, UNFINISHED_STATES, WHOLE, JobDetails, Position
 from lifecycle._util._struct import Struct, replace
@@ -273,6 +274,8 @@ class JobSelection:
                 if cursor.row is not None:
                     size, read = (STEP, WHOLE) if self._search else (min(STEP, limit), prefix)
                     rows = await self._rows(job, state, Position.parse(cursor.row), cursor.began, size, read)
+                    if action == "retry":  # A held job must not start before its transaction has committed.
+                        rows = [row for row in rows if not is_held(row)]
                     return _Page(job, await self._matching(rows))
         return None
 

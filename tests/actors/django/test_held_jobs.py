@@ -167,6 +167,32 @@ def test_programs_that_wait_for_their_jobs_keep_working(apart):
     run(apart, WITH_A_WORKER, with_worker=True)
 
 
+def test_an_operator_cannot_start_a_held_job_before_the_commit(apart):
+    code = """
+        import io
+        from contextlib import redirect_stderr, redirect_stdout
+        from django.core.management import execute_from_command_line
+
+        def command(*arguments):
+            with redirect_stdout(output := io.StringIO()), redirect_stderr(output), suppress(SystemExit):
+                execute_from_command_line(["manage.py", "tenure_jobs", *arguments])
+            return output.getvalue()
+
+        retry = lambda target: elsewhere(command, "--retry", target)  # A command closes its thread's connections.
+        state = lambda task: elsewhere(jobs.app.route_.find_blocking, "get", task.id).state
+        after = lambda seconds: tasks.echo.using(run_after=datetime.now(UTC) + timedelta(seconds=seconds)).enqueue()
+        ordinary = [after(20), after(3600)]
+        with atomic():
+            held = [tasks.echo.enqueue(), after(19)]
+            assert "Made 2 jobs due now" in (text := retry("scheduled")), text
+            assert "is waiting for its transaction" in (text := retry(held[0].id)), text
+            assert (states := [*map(state, ordinary + held)]) == ["waiting", "waiting", "scheduled", "scheduled"], states
+        assert state(held[0]) == "waiting"
+        assert "Made 1 job due now" in (text := retry("scheduled")), text
+    """
+    run(apart, dedent(code))
+
+
 @pytest.mark.system
 def test_a_job_waits_for_the_blocks_of_every_alias(project, request):
     other = {"ENGINE": "django.db.backends.sqlite3", "NAME": "other.sqlite3"}
