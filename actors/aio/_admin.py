@@ -60,6 +60,10 @@ class AdminApp:
     the request carries the admin token or `authorize` accepts it. Actor, class, job and worker names, job ids,
     counters, probes and metrics are open to every client.
 
+    HTTP middleware does not see WebSockets, so a mounted dashboard polls `live.json` every second. With several server
+    processes it stays with one, and switches after 20 consecutive responses from others. `tenure tree` and `tenure top`
+    send no cookies or proxy credentials, so point them at the application's own port.
+
     Args:
         admin_token_file: A file with the bearer token that reveals everything and permits the POST routes.
         authorize: A `def` or `async def` function that receives the ASGI scope of a request for dashboard data, and

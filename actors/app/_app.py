@@ -196,9 +196,11 @@ class App:
             capacity: The most unfinished jobs. Beyond it, `enqueue` waits, but an entity's turn does not.
             loop: The event loop of an `async def`. Defaults to the app's.
             process: Run a `def` in a child process that imports the app. At `timeout` it gets a `TimeoutError`, and 5 s
-                later it is killed. If the child dies, only that attempt fails.
+                later it is killed. The timeout starts when the child is ready. If the child dies, only that attempt
+                fails. A child is also killed at the shutdown deadline. A simulation uses a thread instead.
             global_concurrency: The most attempts that all processes together run at a time. A worker also obeys that
-                of the live worker that started last. It needs PostgreSQL, SQLite or `embedded:`.
+                of the live worker that started last, until 5 s after that one has stopped, or 30 s after it was killed.
+                It needs PostgreSQL, SQLite or `embedded:`.
             keep_result: Seconds for which a job that has succeeded keeps its return value, for `Job.result`, and its
                 arguments. A value that does not match the return annotation, or has over 1 MB, fails the job without
                 a retry. It needs one of those stores too. By default the value is discarded.
@@ -228,7 +230,8 @@ class App:
         """Register a function to run once per tick of a cron schedule, in one of the app's processes.
 
         Each tick is a job, so a crash can repeat it with the same id but cannot lose it. A first deploy runs no past
-        tick. This needs the `cron` extra.
+        tick. If a process crashes just after one with a faster clock has started, the ticks within that skew count as
+        missed. This needs the `cron` extra.
 
         Args:
             expression, zone: As for `lifecycle.Cron`, such as `"0 3 * * *"` and `"Europe/Berlin"`.
@@ -330,7 +333,8 @@ class App:
         context variables that it sets. The first hook that was registered is the outermost. Direct calls skip hooks.
 
         What leaves the hooks is the attempt's result: they can suppress an error, or raise another, such as `Retry`.
-        They see a timeout as `TimeoutError`. They cannot suppress or replace the cancellation of a shutdown.
+        They see a timeout as `TimeoutError`, and an argument that cannot be decoded as `TypeError`. They cannot
+        suppress or replace the cancellation of a shutdown. If a `def` returns a coroutine, they run around both.
         After the death of a job's process, they run once more to see the error, and cannot change the result.
 
         Raises `InvalidSetting` if `hook` is async or takes other arguments.
@@ -460,6 +464,8 @@ class App:
         Args:
             eager: Whether an enqueue, or a request to an entity, runs the due jobs and their follow-ups before it
                 returns. It then raises the first exception among them. Delays and retries wait for `JobTester.run`.
+                A follow-up starts inside its enqueue, unless a lock key or `concurrency` forbids that, or ten jobs are
+                nested. A `def` job runs in its caller's thread, or in another one after `await enqueue`.
 
         Raises `InvalidSetting`.
         """

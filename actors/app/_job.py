@@ -205,7 +205,8 @@ class Job(Generic[P, R_co]):
     async def result(self, id: str, timeout: float | timedelta | None = 30.0) -> Any:  # noqa: ASYNC109
         """Wait until a call has succeeded, also through retries and outages, and return its value.
 
-        `timeout` is in seconds, or None for no limit. Neither it nor a cancellation affects the job.
+        `timeout` is in seconds, or None for no limit. Neither it nor a cancellation affects the job. If the store does
+        not respond, the call can last about a second longer.
 
         Raises:
             JobFailed: It has failed for good, or was cancelled.
@@ -256,7 +257,10 @@ class Job(Generic[P, R_co]):
         return self._route.run_blocking(f"{self.name}.cancel", partial(_commands.cancel, self._definition, id))
 
     async def retry(self, id: str) -> bool:
-        """Return a failed call to its queue, with all its attempts and priority 0. Return whether there was one."""
+        """Return a failed call to its queue, with all its attempts and priority 0. Return whether there was one.
+
+        This works even if the queue is full.
+        """
         return await self._route.run(f"{self.name}.retry", partial(_commands.retry, self._definition, id))
 
     def retry_sync(self, id: str) -> bool:

@@ -33,6 +33,10 @@ class TaskBackend(BaseTaskBackend):
 
     * `app`: the dotted path of the `App` that gets these jobs. The default is one named `django`, on Django's database.
     * `queues`: for each queue, options of `App.job`. By default a task is not retried, and its result stays for a week.
+
+    A store URL that leads to the `default` database joins its transactions, as an app without a URL does. A task that
+    has joined one cannot be looked up until the commit. An error in a receiver of `task_started` or `task_finished` is
+    only logged.
     """
 
     supports_defer: bool = True

@@ -67,8 +67,9 @@ def python():
 def documented_settings(url):
     """Return what the manual appends to the settings, for the PostgreSQL database at `url`, or else for SQLite."""
     files = [each for each in steps(ROOT / "docs/howto/django.md") if isinstance(each, File)]
-    common, for_sqlite = next(each.text for each in files if each.name == "shop/settings.py").split("# Only on SQLite")
-    return common + (f"DATABASES['default'] = {database_settings(url)!r}\n" if url else for_sqlite)
+    first, *later = (each.text for each in files if each.name == "shop/settings.py")
+    common, for_sqlite = first.split("# Only on SQLite")
+    return common + (f"DATABASES['default'] = {database_settings(url)!r}\n" if url else for_sqlite) + "".join(later)
 
 
 class Site:

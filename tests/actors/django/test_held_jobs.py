@@ -186,7 +186,7 @@ def test_an_operator_cannot_start_a_held_job_before_the_commit(apart):
             held = [tasks.echo.enqueue(), after(19)]
             assert "Made 2 jobs due now" in (text := retry("scheduled")), text
             assert "is waiting for its transaction" in (text := retry(held[0].id)), text
-            assert (states := [*map(state, ordinary + held)]) == ["waiting", "waiting", "scheduled", "scheduled"], states
+            assert [*map(state, ordinary + held)] == ["waiting", "waiting", "scheduled", "scheduled"]
         assert state(held[0]) == "waiting"
         assert "Made 1 job due now" in (text := retry("scheduled")), text
     """
