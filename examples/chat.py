@@ -39,7 +39,7 @@ class History(Request[list[Line]]): ...
 app = App("chat", store="sqlite:chat.db")
 rooms = app.topic("rooms", Line)
 api = FastAPI(lifespan=app.lifespan)
-api.get("/{room}")(lambda: responses.HTMLResponse(PAGE))
+api.get("/{room:path}")(lambda room: responses.HTMLResponse(PAGE) if room else responses.RedirectResponse("/lobby"))
 
 
 @app.entity
@@ -65,7 +65,7 @@ async def push(socket: WebSocket, room: str) -> None:
         await socket.close()  # It would have missed a line, so the page connects again.
 
 
-@api.websocket("/{room}")
+@api.websocket("/{room:path}")
 async def chat(socket: WebSocket, room: str = Path(max_length=100)) -> None:
     await socket.accept()
     async with asyncio.TaskGroup() as tasks:

@@ -23,9 +23,9 @@ import trio
 
 from actors import Child, Inbox, one_for_one, open_system
 from actors.mq import ChannelClient, ChannelNotFound, ChannelWorker, open_channels
-from examples._etcd import NoEtcd, etcd_server
-from examples._redis import NoRedis, redis_server
-from leases import StoreLimits
+from examples._etcd import NoEtcd, etcd_program, etcd_server
+from examples._redis import NoRedis, redis_program, redis_server
+from leases import StoreLimits, StoreUrlInvalid
 from lifecycle import Runtime, RuntimeConfig
 
 if TYPE_CHECKING:
@@ -90,9 +90,8 @@ class Frames:
 
     def record(self, line: str) -> None:
         what, _, frame = line.partition(" ")
-        if what == "put":
-            self.put.add(frame)
-        elif what == "done":
+        self.put.add(frame)  # also when it is done: a producer may be killed before it reports a stored frame
+        if what == "done":
             self.twice += frame in self.done
             self.done.add(frame)
 
@@ -158,16 +157,19 @@ async def run_scenario(urls: tuple[str, str], count: int) -> bool:
         open_channels(urls[0], payload=urls[1], instance="table", limits=LIMITS) as client,
         trio.open_nursery() as nursery,
     ):
+        print("Two processes will be killed. The others then log warnings, and may process a frame twice.")
+        print(f"A killed process stays in the table for up to {TTL} s, until its lease expires.")
         nursery.start_soon(table, client, frames)
-        names = iter(f"{letter}{number}" for number in range(1, 100) for letter in "pc")
         workers = [
-            await Worker.start(nursery, next(names), role, urls, frames) for role in ("producer", "consumer") * 2
+            await Worker.start(nursery, f"{role[0]}{number}", role, urls, frames)
+            for number in (1, 2)
+            for role in ("producer", "consumer")
         ]
         for index in (1, 0):  # a consumer, then a producer
             await frames.wait_for_more(count // 3)
             killed = workers[index]
             killed.process.kill()
-            name = next(name for name in names if name[0] == killed.name[0])
+            name = f"{killed.role[0]}3"
             print(f"{killed.role} {killed.name} is killed, and replaced by {name}", flush=True)
             workers.append(await Worker.start(nursery, name, killed.role, urls, frames))
         await frames.wait_for_more(count // 3)
@@ -183,16 +185,30 @@ async def run_scenario(urls: tuple[str, str], count: int) -> bool:
     return not lost
 
 
-async def run(options: argparse.Namespace) -> bool:
-    """Run the scenario, starting any server whose URL was not given."""
-    store = options.store or ""
-    payload = options.payload or (store if store.startswith(("sqlite:", "postgres")) else None)
+def missing_requirements(store: str | None, payload: str | None) -> list[str]:
+    """Return each server and package that these URLs need and that is not installed, with its install command."""
+    missing: list[str] = []
+    try:
+        if store is None:
+            etcd_program()
+    except NoEtcd:
+        missing.append("etcd (apt install etcd-server)")
+    try:
+        if payload is None:
+            redis_program()
+    except NoRedis:
+        missing.append("Redis (apt install redis-server)")
     if (payload is None or payload.startswith("redis")) and find_spec("coredis") is None:
-        raise NoRedis("The Redis client is missing. Run `pip install '.[redis]'`, or pass --store sqlite:PATH.")
+        missing.append("the Redis client (pip install '.[redis]')")
+    return missing
+
+
+async def run(store: str | None, payload: str | None, count: int) -> bool:
+    """Run the scenario, starting any server whose URL was not given."""
     async with AsyncExitStack() as stack:
         store = store or (await stack.enter_async_context(etcd_server())).url
         payload = payload or (await stack.enter_async_context(redis_server())).url
-        return await run_scenario((store, payload), options.frames)
+        return await run_scenario((store, payload), count)
 
 
 def main() -> None:
@@ -206,9 +222,14 @@ def main() -> None:
     if options.role:
         Runtime.plan(RuntimeConfig(name=options.name)).build().run(work, options)
         return
+    store, payload = options.store, options.payload
+    if payload is None and store is not None and store.startswith(("sqlite:", "postgres")):
+        payload = store
+    if missing := missing_requirements(store, payload):
+        sys.exit(f"examples.cluster needs {', '.join(missing)}. To run without servers, add --store sqlite:cluster.db")
     try:
-        good = trio.run(run, options)
-    except (NoEtcd, NoRedis) as error:
+        good = trio.run(run, store, payload, options.frames)
+    except (NoEtcd, NoRedis, StoreUrlInvalid) as error:
         sys.exit(f"examples.cluster: {error}")
     sys.exit(0 if good else 1)
 

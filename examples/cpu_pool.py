@@ -5,10 +5,10 @@
 
 from __future__ import annotations
 
+import argparse
 import logging
 import os
 import signal
-import sys
 import time
 
 import attrs
@@ -90,5 +90,10 @@ async def kill_soon(pid: int) -> None:
 
 
 if __name__ == "__main__":
+    parser = argparse.ArgumentParser(prog="python -m examples.cpu_pool", description="Count primes in a process pool.")
+    parser.add_argument("processes", type=int, nargs="?", default=max(2, os.cpu_count() or 1), help="at least 2")
+    processes = parser.parse_args().processes
+    if processes < 2:
+        parser.error(f"processes must be at least 2 (got {processes})")
     logging.getLogger("tenure.actors").setLevel(logging.CRITICAL)  # hide the traceback of the deliberate crash
-    trio.run(main, int(sys.argv[1]) if len(sys.argv) > 1 else max(2, os.cpu_count() or 1))
+    trio.run(main, processes)

@@ -11,6 +11,7 @@ Every write checks the leader's fencing token, and the store rejects writes from
 from __future__ import annotations
 
 import argparse
+import logging
 import signal
 import sys
 from contextlib import AsyncExitStack, asynccontextmanager
@@ -22,7 +23,7 @@ import trio
 
 from actors import Child, Inbox, one_for_one, open_system
 from examples._etcd import NoEtcd, etcd_server
-from leases import NO_LEASE, Leases, MemoryClient, MemoryStore, Put, StoreLimits, open_leases
+from leases import NO_LEASE, Leases, MemoryClient, MemoryStore, Put, StoreLimits, StoreUrlInvalid, open_leases
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable
@@ -222,10 +223,14 @@ def main() -> None:
     if options.candidate:
         trio.run(candidate, options.store, options.candidate)
         return
+    if options.embedded:
+        logging.disable(logging.WARNING)  # hide the warning of the client that is cut off from the store
     try:
         good = trio.run(compete, options)
     except NoEtcd as error:
         sys.exit(f"examples.leader: {error}; or run it with --embedded")
+    except StoreUrlInvalid as error:
+        sys.exit(f"examples.leader: {error}")
     sys.exit(0 if good else 1)
 
 

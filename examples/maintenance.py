@@ -35,6 +35,7 @@ from lifecycle import (
     Schedule,
     ScheduleSnapshot,
     ServiceContext,
+    ShutdownReport,
     bounded_catch_up,
 )
 
@@ -170,6 +171,11 @@ def show(what: object) -> None:
     print(what, flush=True)
 
 
+def show_if_healthy(report: ShutdownReport) -> None:
+    if report.is_healthy():  # The runtime itself writes an unhealthy report to stderr.
+        show(report)
+
+
 async def serve(context: ServiceContext, options: argparse.Namespace, folder: Path) -> None:
     schedules = plan_compaction(context)
     disk, requests = Disk(options.stuck), RequestQueue(context.budget)
@@ -182,6 +188,8 @@ async def serve(context: ServiceContext, options: argparse.Namespace, folder: Pa
     state.group.spawn_service(ledger.keep, state)
 
     show(f"working in {folder}; press Ctrl-C to stop")
+    if options.stuck:
+        show("one disk read will hang, so the shutdown will miss its deadline and report where the read is blocked")
     with trio.move_on_after(options.seconds):
         while not context.stopping.is_set():
             with trio.move_on_after(0.5):
@@ -213,7 +221,7 @@ def main() -> int:
     parser.add_argument("--seconds", type=float, default=float("inf"), help="run time (default: until Ctrl-C)")
     options = parser.parse_args()
 
-    config = RuntimeConfig(name="maintenance", shutdown_within=3, lanes=LANES, report_sink=show)
+    config = RuntimeConfig(name="maintenance", shutdown_within=3, lanes=LANES, report_sink=show_if_healthy)
     with tempfile.TemporaryDirectory(prefix="tenure-") as folder:
         report = Runtime.plan(config).build().run(serve, options, Path(folder))
     return 0 if report.is_healthy() else 1

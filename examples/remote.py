@@ -120,6 +120,7 @@ async def main() -> None:
 
                 notified = trio.Event()
                 await system.spawn(watcher, account, notified, name="watcher")
+                print("killing the bank's process, which logs a warning here", flush=True)
                 process.send_signal(signal.SIGKILL)
                 await notified.wait()
 

@@ -122,6 +122,7 @@ async def main() -> None:
         print("The top supervisor has no parent, so open_system raises its failure with all the causes:")
         for cause in error.exceptions:
             log(f"{cause!r}")
+        print("That failure makes the shutdown report unhealthy, as intended:")
         print(error.report)
 
 

@@ -28,8 +28,12 @@ INTRODUCTION: Final = """\
 
 <!-- Generated from the docstrings by `python -m tools.api_index`. Do not edit. -->
 
-This page lists every public name, with the [everyday modules and names](docs/reference/index.md) first. Each name links
+This page lists every public name, with each module's [everyday names](docs/reference/index.md) first. Each name links
 to its source file, where the full docstring gives the arguments and errors. Python's `help()` shows the same text.
+
+The [six components](docs/reference/actors.components.md) are the [lease keepalive](#actorskeepalive), the
+[metadata writer](#actorsmetadata_io), the [tube owner](#actorstubes), the [producer and the consumer](#actorsmq), and
+the [scheduled task](#actorsscheduled).
 """
 
 
@@ -135,9 +139,17 @@ def _section(package: str) -> Iterator[str]:
             yield "\n".join([f"| {title} | Summary |", "|---|---|", *rows, ""])
 
 
+def _documented_modules() -> Iterator[str]:
+    """Yield the modules that the reference's pages name, in the order of its table of contents."""
+    folder = ROOT / "docs/reference"
+    contents = (folder / "index.md").read_text(encoding="utf-8").partition("{toctree}")[2]
+    for name in re.findall(r"^[\w.]+$", contents, re.MULTILINE):
+        yield from re.findall(r"\[Names in `([\w.]+)`\]", (folder / f"{name}.md").read_text(encoding="utf-8"))
+
+
 def page() -> str:
     """Render API.md."""
-    modules = dict.fromkeys([*(name.rpartition(".")[0] for name in everyday_names()), *sorted(public_modules())])
+    modules = dict.fromkeys([*_documented_modules(), *sorted(public_modules())])
     contents = "".join(f"* [`{name}`](#{name.replace('.', '')})\n" for name in modules)
     return "\n".join([INTRODUCTION, contents, *(part for name in modules for part in _section(name))])
 

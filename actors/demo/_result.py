@@ -131,7 +131,10 @@ class Result:
         yield ""
         yield f"worker crashes: {repairs.crashes} (seed {settings.seed}, {settings.fault_rate:.0%} of attempts)"
         if repairs.crashes:
-            yield "restarts: " + ", ".join(f"{path} {n}x" for path, n in repairs.restarts.items() if n)
+            restarts = [f"{path} {n}x" for path, n in repairs.restarts.items() if n]
+            if (pending := repairs.crashes - sum(repairs.restarts.values())) > 0:
+                restarts.append(f"{pending} not needed because the run had ended")
+            yield "restarts: " + ", ".join(restarts)
         yield f"dead letters: {repairs.dead_letters}"
         yield from self._failures()
         yield self._checkpoint_status()

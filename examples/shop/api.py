@@ -1,4 +1,4 @@
-"""The shop's HTTP endpoints. `uvicorn shop.api:api` also runs the app in each worker process."""
+"""The shop's HTTP endpoints. `uvicorn examples.shop.api:api` also runs the app in each worker process."""
 
 from __future__ import annotations
 

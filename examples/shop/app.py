@@ -1,4 +1,4 @@
-"""The shop's job, cron schedule and entities. `tenure run shop.app:app` runs them without the HTTP endpoints."""
+"""The shop's job, cron schedule and entities. `tenure run examples.shop.app:app` runs them without HTTP."""
 
 from __future__ import annotations
 
@@ -31,6 +31,7 @@ async def fulfill(order: Order) -> None:
     attempt = current_job().attempt
     await asyncio.sleep(0.1)  # Simulate an asyncio payment client that fails a fifth of all first attempts.
     if attempt == 1 and random.Random(order.id.int).random() < 0.2:
+        print(f"Simulating a failed payment for order {order.id}: expect a traceback and a retry", flush=True)
         raise ConnectionError("Payment provider unavailable (simulated)")
     await app.ref(OrderStatus, str(order.id)).send(Receipt(order, attempt))
     print(f"Fulfilled order {order.id}", flush=True)

@@ -28,6 +28,7 @@ async def call_service(action: str, order: Order) -> str:
         return "skipped"
     await trio.sleep(3600 if order.item == f"hang {action}" else 0.1)
     if order.item == f"fail {action}":
+        print(f"Simulating a failure to {action} order {order.id}: expect a traceback", flush=True)
         raise DoNotRetry(f"Cannot {action} order {order.id} (simulated)")
     return f"{action}-{order.id}"
 

@@ -82,15 +82,16 @@ def test_remote_asks_watches_and_finds_again() -> None:
     # The first bank is killed, which warns. The second one shuts down gracefully, which must not.
     assert errors == "Disconnected from node 'bank' (the connection broke). Messages in flight may be lost.\n"
     lines = output.splitlines()
-    assert lines[:6] == [
+    assert lines[:7] == [
         "found //bank/alice",
         "the balance is 15",
         "the audit took too long: True",
         "audits that the bank has cancelled: 1",
         "the account is free again, and has 15",
+        "killing the bank's process, which logs a warning here",
         "//bank/alice terminated: lost (NodeLost)",
     ]
-    assert lines[6] == "in a new process the balance is 1"
+    assert lines[7] == "in a new process the balance is 1"
     assert REPORT.findall(output)[-1][:2] == ("shop", "healthy")
 
 
@@ -100,9 +101,10 @@ def test_pipeline_counts_a_directory_and_heals(tmp_path: Path) -> None:
     assert (status, errors) == (0, "")
     kinds, _ = plain_count(root)
     assert re.search(rf"^all +120 .* {sum(kind['words'] for kind in kinds.values()):,} +\d", output, re.MULTILINE)
-    crashes = int(re.findall(r"worker crashes: (\d+)", output)[0])  # workers that crash during shutdown may not restart
-    restarts = [int(n) for n in re.findall(r"/workers/\d (\d+)x", output)]
-    assert 0 < crashes - 4 <= sum(restarts) <= crashes  # at the end some are not started again
+    crashes = int(re.findall(r"worker crashes: (\d+)", output)[0])
+    restarts = sum(int(n) for n in re.findall(r"/workers/\d (\d+)x", output))
+    not_needed = sum(int(n) for n in re.findall(r"(\d+) not needed because the run had ended", output))
+    assert 0 < crashes - 4 <= restarts == crashes - not_needed
     assert REPORT.findall(output) == [("demo", "healthy", "completed")]
 
 
@@ -126,7 +128,7 @@ def test_leader_failover_increases_the_fencing_token(options: list[str]) -> None
     if not options:
         require_etcd("alternate")
     status, output, errors = python("-m", "examples.leader", *options)
-    assert status == 0, errors
+    assert (status, errors) == (0, "")
     tokens = [int(token) for token in re.findall(r"leads with token (\d+)", output)]
     assert len(tokens) == 3
     assert tokens == sorted(set(tokens))
@@ -148,22 +150,45 @@ def test_cluster_example_loses_no_frames_when_processes_are_killed() -> None:
     status, output, errors = python("-m", "examples.cluster", "--frames", "300")
     assert status == 0, errors
     assert "consumer c1 is killed, and replaced by c3\n" in output
-    assert "producer p1 is killed, and replaced by p" in output
+    assert "producer p1 is killed, and replaced by p3\n" in output
     put, done, lost = map(int, re.findall(r"^put (\d+), done (\d+), lost (\d+),", output, re.MULTILINE)[0])
-    assert done >= put >= 200
+    assert done == put >= 200
     assert lost == 0
 
 
 @pytest.mark.system
-def test_examples_with_servers_work_or_name_the_missing_extra(tmp_path: Path) -> None:
+def test_leader_runs_on_etcd_without_the_etcd_extra(tmp_path: Path) -> None:
     require_etcd("alternate")
-    (tmp_path / "sitecustomize.py").write_text("import sys; sys.modules.update(etcd3=None, coredis=None)")
+    (tmp_path / "sitecustomize.py").write_text("import sys; sys.modules.update(etcd3=None)")
     command = "env", f"PYTHONPATH={tmp_path}", sys.executable, "-m"
     status, output, errors = run(*command, "examples.leader")
     assert (status, output.count("leads with token")) == (0, 3), errors
-    status, _, errors = run(*command, "examples.cluster")
+
+
+@pytest.mark.system
+@pytest.mark.parametrize(
+    ("arguments", "needs"),
+    [
+        ("-m examples.cluster", ["etcd-server", "redis-server", "'.[redis]'", "--store sqlite:"]),
+        ("-m examples.cluster --store postgresql://127.0.0.1/example", ["pip install 'psycopg"]),
+        ("-m examples.leader", ["etcd-server", "--embedded"]),
+        ("-m examples.leader --store postgresql://127.0.0.1/example", ["pip install 'psycopg"]),
+        ("examples/django_shop/manage.py migrate", ["pip install '../..[django,cron]'"]),
+    ],
+)
+def test_example_names_all_that_it_lacks_in_one_line(tmp_path: Path, arguments: str, needs: list[str]) -> None:
+    (tmp_path / "sitecustomize.py").write_text(
+        "import sys; sys.modules.update(coredis=None, psycopg=None, django=None)"
+    )
+    status, _, errors = run("env", f"PATH={tmp_path}", f"PYTHONPATH={tmp_path}", sys.executable, *arguments.split())
     assert (status, errors.count("\n")) == (1, 1), errors
-    assert "pip install '.[redis]'" in errors
+    assert [need for need in needs if need not in errors] == []
+
+
+def test_cpu_pool_refuses_a_single_process() -> None:
+    status, _, errors = python("-m", "examples.cpu_pool", "1")
+    assert status == 2
+    assert errors.endswith("processes must be at least 2 (got 1)\n")
 
 
 @pytest.mark.system

@@ -64,11 +64,12 @@ async def test_missed_tick_policies_differ_in_skipped_and_pending_runs(autojump_
 def test_report_shows_the_stack_of_a_stuck_call() -> None:
     status, output, errors = until_busy("--stuck")
     assert status == RuntimeConfig().overrun_status
-    assert "shutdown of maintenance: NOT HEALTHY, overrun in 3." in output
-    assert "blocking calls that have not returned: 1" in output
+    assert "shutdown of maintenance: NOT HEALTHY, overrun in 3." in errors
+    assert "blocking calls that have not returned: 1" in errors
     where = r"read in lane storage_io: timed out still running, [\d.]+ s\n +.*maintenance\.py:\d+ in Disk\.read$"
-    assert re.search(where, output, re.MULTILINE)
-    assert "shutdown of maintenance: NOT HEALTHY" in errors  # the report is also logged
+    assert re.search(where, errors, re.MULTILINE)
+    assert "one disk read will hang" in output
+    assert (output + errors).count("shutdown of maintenance") == 1
 
 
 @pytest.mark.parametrize("option", ["--seconds=0.3"])

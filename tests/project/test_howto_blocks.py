@@ -117,9 +117,9 @@ def test_the_beanstalkd_guide_imports_and_serves_a_binlog(tmp_path):
 
 
 def test_the_readme_of_the_shop_prints_the_documented_output(tmp_path):
-    shutil.copytree(ROOT / "examples/shop", tmp_path / "shop")
+    shutil.copytree(ROOT / "examples/shop", tmp_path / "examples/shop")
     ports = {port: str(free_port()) for port in PORTS}
-    follow(tmp_path / "shop/README.md", tmp_path, ports, PROGRAMS, ends=False)
+    follow(tmp_path / "examples/shop/README.md", tmp_path, ports, PROGRAMS, ends=False)
 
 
 def test_the_celery_recipe_expires_calls_and_retries_only_some_errors() -> None:

@@ -18,6 +18,7 @@ from tools.conformance import ROOT
 
 README = (ROOT / "README.md").read_text()
 BLOCKS = re.findall(r"^```(\w*)\n(.*?)^```$", README, re.MULTILINE | re.DOTALL)
+INSTALLATION, HELLO, HELLO_OUTPUT = (block for _, block in BLOCKS[:3])
 COMMANDS = [line for language, block in BLOCKS if language == "sh" for line in block.splitlines() if "make" in line]
 
 
@@ -25,16 +26,26 @@ COMMANDS = [line for language, block in BLOCKS if language == "sh" for line in b
 def test_every_block_is_of_a_kind_that_a_test_runs() -> None:
     languages = [language for language, _ in BLOCKS]
     files = [step for step in steps(ROOT / "README.md") if isinstance(step, File)]
-    assert [each for each in languages if each != "console"] == ["python", "text", "sh", *["python"] * len(files)]
+    # The second `text` block, after the first file, is the drawing.
+    expected = ["sh", "python", "text", "python", "text", *["python"] * (len(files) - 1)]
+    assert [each for each in languages if each != "console"] == expected
+
+
+def test_drawing_shows_the_same_tree_as_that_of_the_examples() -> None:
+    def tree(text: str) -> list[str]:
+        drawing = re.search(r"^\[shop\]\n.*?^```", text, re.MULTILINE | re.DOTALL)[0]
+        return [line[:21].rstrip() if line.startswith(("├", "└")) else line for line in drawing.splitlines()]
+
+    assert tree(README) == tree((ROOT / "examples/README.md").read_text())
 
 
 def test_first_program_prints_the_documented_output(tmp_path) -> None:
-    (_, program), (_, output) = BLOCKS[:2]
-    (file := tmp_path / "program.py").write_text(program)
-    assert python(file, folder=tmp_path) == (0, output, "")
+    (file := tmp_path / "program.py").write_text(HELLO)
+    assert python(file, folder=tmp_path) == (0, HELLO_OUTPUT, "")
 
 
 def follow_with_free_ports(page, folder, programs, **options):
+    (folder / "examples").symlink_to(ROOT / "examples")  # the reader works in the checkout
     follow(page, folder, {port: str(free_port()) for port in PORTS}, programs, **options)
 
 
@@ -49,15 +60,14 @@ def test_examples_print_the_documented_output(tmp_path) -> None:
 def test_install_command_is_enough_for_the_examples(tmp_path, monkeypatch) -> None:
     monkeypatch.setenv("PIP_COMPILE", "false")
     monkeypatch.delenv("PYTHONPATH", raising=False)
-    commands = BLOCKS[2][1].replace("'.[", "'path/to/tenure[").splitlines()
+    commands = INSTALLATION.replace("'.[", "'path/to/tenure[").splitlines()
     install = "".join(f"$ {line}\n" for line in commands if line not in COMMANDS)
     (page := tmp_path / "page.md").write_text(f"```console\n{install}```\n\n{README}")
     follow_with_free_ports(page, tmp_path, tmp_path / "venv/bin", installs=True)
 
 
 def test_readme_actor_fits_in_ten_lines() -> None:
-    hello = next(block for language, block in BLOCKS if language == "python")
-    assert len([line for line in hello.splitlines() if line]) == 10
+    assert len([line for line in HELLO.splitlines() if line]) == 10
 
 
 @pytest.mark.skipif(shutil.which("make") is None, reason="there is no make")
