@@ -99,7 +99,7 @@ async def show(count: int) -> bool:
     for name in CONSUMERS:
         print(f"  {name} processed {tally.by[name]}")
     print(f"put {len(tally.put)}, done {len(tally.done)}, lost {lost}, done twice {more}")
-    print(f"{tally.redelivered} were marked as possible redeliveries, because {CONSUMERS[0]} may have had them")
+    print(f"{tally.redelivered} were marked as possible redeliveries: the store cannot tell which {CONSUMERS[0]} saw")
     return not lost
 
 
