@@ -39,7 +39,7 @@ class History(Request[list[Line]]): ...
 app = App("chat", store="sqlite:chat.db")
 rooms = app.topic("rooms", Line)
 api = FastAPI(lifespan=app.lifespan)
-api.get("/{room:path}")(lambda room: responses.HTMLResponse(PAGE) if room else responses.RedirectResponse("/lobby"))
+api.get("/{room:path}")(lambda room="": responses.HTMLResponse(PAGE) if room else responses.RedirectResponse("/lobby"))
 
 
 @app.entity
