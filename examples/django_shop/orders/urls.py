@@ -19,7 +19,7 @@ def place(request: HttpRequest, item: str) -> JsonResponse:
     order = Order.objects.create(item=item)
     if connection.vendor == "postgresql":
         ship.enqueue(order.pk)
-    else:
+    else:  # On SQLite the task is in another file, so a rollback would not remove it.
         transaction.on_commit(lambda: ship.enqueue(order.pk))
     if item not in IN_STOCK:
         transaction.set_rollback(True)  # This takes the task back too.
