@@ -31,7 +31,7 @@ LOCK_TTL: Final = 15
 STOP_TIMEOUT: Final = 5.0
 
 MAX_HANDOVER: Final = 3600.0
-"""Seconds of ticks that are enqueued late after a worker of release 89f4a21d has kept the schedule without doing so."""
+"""Seconds of ticks that are enqueued late after a worker of release 0.2.0 has kept the schedule without doing so."""
 
 MAX_UNFINISHED: Final = 10
 MAX_UNFINISHED_AGE: Final = 60.0
@@ -56,7 +56,7 @@ class Scheduler:
         self._queues, self._stores, self._leases = queues, channels.stores, leases
         self._channels, self._table, self._importer = channels, table, importer
         self._waited = 0.0
-        """Seconds that it has left the schedule to a worker of release 89f4a21d since it last advanced."""
+        """Seconds that it has left the schedule to a worker of release 0.2.0 since it last advanced."""
         self._key = record_key(self._stores.cluster, job.name)
         self._warnings = RateLimitedLog("tenure.app", job=job.name)
         self._since = self._stores.clock.now()

@@ -5,7 +5,7 @@ clock passes through, under a lock, so each tick is enqueued once by the first p
 
 The record also says since when its expression has applied without a break, and no earlier tick is caught up. A process
 that finds another expression there replaces it. While two expressions run side by side, they replace each other, so the
-record names the one that ran last. Release 89f4a21d drops that time, but only while it adds a span up to the present.
+record names the one that ran last. Release 0.2.0 drops that time, but only while it adds a span up to the present.
 
 A single high-water mark was rejected. A process whose clock is ahead would move it past ticks that others are still
 going to reach, and a clock that was once wrong by a year would stop the schedule for that year.

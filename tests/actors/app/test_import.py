@@ -47,7 +47,7 @@ class Shop:
 
 
 def message(number, **options):
-    """Return a job as release 89f4a21d stores it."""
+    """Return a job as release 0.2.0 stores it."""
     return Outgoing({"number": msgspec.msgpack.encode(number)}, {"id": f"job-{number}", "at": 1.9e9}, **options)
 
 
@@ -59,7 +59,7 @@ async def put(*batches, channel="ship", **settings):
 
 
 async def run_old_worker(ran, seconds, channel="ship"):
-    """Consume the channel as release 89f4a21d does, which knows nothing of the table."""
+    """Consume the channel as release 0.2.0 does, which knows nothing of the table."""
 
     async def allow(_):
         pass

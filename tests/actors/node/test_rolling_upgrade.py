@@ -74,7 +74,7 @@ def test_released_and_current_nodes_interoperate(sources, release, role):
     report = run_peers("_upgrade_peer.py", sources(client), sources(server))
     assert report == {
         "echo": "[Credit(amount=0), Refund(amount=1), Credit(amount=2)]",
-        # A client of 859bd7e sends this without a tag. It could be a Debit, so the server must not guess.
+        # 0.1.0 without entities sends this without a tag. It could be a Debit, so the server must not guess.
         "credit": "NotPortable" if client == "859bd7e" else "Credit(amount=100)",
         "debit": "Debit(amount=100)",
         "tenure message": "('somewhere',)",

@@ -1,4 +1,4 @@
-"""A worker process that runs on this version and on every release since 7741e77. It prints each job that it starts."""
+"""A worker process that runs on this version and on 0.1.0 with entities or later. It prints each job that it starts."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The way back: move an app's jobs from the table into the channels that release 89f4a21d reads."""
+"""The way back: move an app's jobs from the table into the channels that release 0.2.0 reads."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The actor that moves the jobs of release 89f4a21d from their channels into the table.
+"""The actor that moves the jobs of release 0.2.0 from their channels into the table.
 
 Invariants:
 

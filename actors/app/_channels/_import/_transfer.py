@@ -260,7 +260,7 @@ def _arguments(payload: Any) -> bytes:
 
 
 def message_of(job: StoredJob, skew: float) -> StoredMessage:
-    """Return the message that release 89f4a21d would have stored for a job. `skew` is as for `RowBuilder`."""
+    """Return the message that release 0.2.0 would have stored for a job. `skew` is as for `RowBuilder`."""
     return StoredMessage(
         id=job.message_id,
         parts=_parts(job),

@@ -1,4 +1,4 @@
-"""A process of a rolling deploy, which runs on this version and on release 89f4a21d.
+"""A process of a rolling deploy, which runs on this version and on release 0.2.0.
 
 Its arguments are the store's URL, the jobs to serve or "migrate", and optionally the call of the job table after or
 before which it kills itself. It prints each run as JSON. A line `FIRST END` on stdin enqueues those numbers, and EOF

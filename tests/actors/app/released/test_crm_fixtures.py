@@ -1,4 +1,4 @@
-"""The stores and exports that release 6c548342 wrote open whole. `_write_crm` describes them."""
+"""The stores and exports that release 0.3.0 wrote open whole. `_write_crm` describes them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The stores that an `App` of release 89f4a21d wrote open whole. Each test sets the clock, so no date matters."""
+"""The stores that an `App` of release 0.2.0 wrote open whole. Each test sets the clock, so no date matters."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Real processes of release 89f4a21d beside new ones, and the way back to that release."""
+"""Real processes of release 0.2.0 beside new ones, and the way back to that release."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Workflows in real processes of release 6c548342, whose entities put jobs into an outbox, and in new ones."""
+"""Workflows in real processes of release 0.3.0, whose entities put jobs into an outbox, and in new ones."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A channel member that `test_dead_consumers` kills. It also runs on releases since 7741e77, so it keeps to that API.
+"""A channel member that `test_dead_consumers` kills. It keeps to the API of 0.1.0 with entities, to run there too.
 
 Arguments: store URL, command. A consumer prints each payload, and acknowledges all except `hold`.
 """

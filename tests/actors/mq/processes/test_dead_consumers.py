@@ -162,7 +162,7 @@ async def test_released_processes_share_the_channel(request, release, url, store
             await eventually(lambda: len(old.lines + new.lines) == 22, TIMEOUT)
             assert {*old.lines} == {*new.lines} == {"up\n", "old\n", "new\n"}
 
-            kill(new)  # Beside 7741e77, only the producer can notice. A later release may be first, and logs it.
+            kill(new)  # Beside 0.1.0, only the producer can notice. A later release may be first, and logs it.
             await trio.sleep(SEVERAL_PROBES if store == "sqlite" else 8)
             del old.lines[:]
             await producer.put_many(numbers(10))
