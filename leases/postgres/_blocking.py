@@ -2,6 +2,8 @@
 
 Invariants:
 - Its coroutines never suspend. They wait only in calls that gevent patches, and look those up each time.
+- All code that they reach, from `PostgresJobs` down to `Connection`, waits and reads the clock only through `Waits`. It
+  holds no lock, and treats any exception during a write as an unknown outcome.
 
 Design: Callers stand in a line, and the first `MAX_CONNECTIONS` each use a connection. The line and the idle
 connections are lists that change in single operations, so there is no lock that a fork or a signal could find held.

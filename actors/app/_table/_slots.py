@@ -1,7 +1,7 @@
 """Decide how many jobs of each queue a process claims. Sans-I/O.
 
-A process claims only for free slots, so that any other process can take the rest. Priority applies within a queue, and
-queues take turns.
+A process claims only for free slots, so that any other process can take the rest. It claims ahead only for jobs that
+average under a millisecond. Priority applies within a queue, and queues take turns.
 """
 
 from __future__ import annotations

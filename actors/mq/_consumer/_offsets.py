@@ -85,7 +85,8 @@ MAX_WRITES: Final = 100
 """The approximate maximum of keys per transaction."""
 
 BUNDLES_PER_DELETE: Final = 16
-"""While messages are waiting, this many finished bundles share one call to the payload store."""
+"""While messages are waiting, this many finished bundles share one call to the payload store. After a crash,
+those that were not deleted stay until their producer has left."""
 
 TAKEN_OVER: Final = "its sub-channel has a new owner, or its lease has ended"
 

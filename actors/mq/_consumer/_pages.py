@@ -2,6 +2,9 @@
 
 A page has the position of its first message in the ready queue, so paging does not change the delivery order. Reaching
 a page also requests the one that directly follows it, so that the next read overlaps the deliveries.
+
+A sub-channel keeps `max(1024, 2 * (window + prefetch))` waiting messages, and two pages for each producer and priority.
+Each other page has a small index entry, or one for each message if delays or priorities differ widely.
 """
 
 from __future__ import annotations

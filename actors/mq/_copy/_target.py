@@ -5,6 +5,7 @@ which every later write compares. With that, the next run can fence and delete a
 finished one.
 
 `ContentReader` reads records and payloads in chunks of bounded size, and summarizes them for the verification.
+A corrupt batch or offsets record is copied as it is.
 """
 
 from __future__ import annotations

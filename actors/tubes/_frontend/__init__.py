@@ -5,4 +5,5 @@
 
 A session splits pipelined commands into requests for one owner (`CommandRouter`) and sends them one at a time
 (`OwnerClient`), which keeps replies in order. `ReserveCoordinator` handles reserves that block or span several owners.
+A client is not read while its earlier commands or replies are in flight.
 """

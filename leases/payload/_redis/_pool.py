@@ -1,6 +1,9 @@
 """A pool of connections to the Redis primary.
 
 A connection serves one call at a time and is closed if that call is canceled, so no caller gets another's reply.
+
+After `READONLY`, or a missing key on a replica, which may be behind, the pool closes its connections and resolves the
+address again. A call that still reaches a replica raises `StoreUnavailable`.
 """
 
 from __future__ import annotations

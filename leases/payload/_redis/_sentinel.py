@@ -1,4 +1,8 @@
-"""Finds and follows the Redis primary through Sentinel."""
+"""Finds and follows the Redis primary through Sentinel.
+
+A Sentinel that hangs delays writes once, by half of `timeout`, and is then ignored until it replies. A grant or
+revocation that is repeated after a failover succeeds if either attempt took effect.
+"""
 
 from __future__ import annotations
 
