@@ -8,6 +8,7 @@ If its id is taken in the target, a named channel gets a new one, and an unnamed
 target's minimum is raised.
 
 `ContentReader` reads records and payloads in chunks of bounded size, and summarizes them for the verification.
+A corrupt batch or offsets record is copied as it is.
 """
 
 from __future__ import annotations
