@@ -59,8 +59,9 @@ SYSTEM_PATHS = (
     "tests/soak",
     "tests/actors/core/test_tree.py::test_trees_may_be_4096_levels_deep",
     "tests/actors/core/test_tree.py::test_a_deep_tree_is_dumped_and_reported_on",
-    # These run Sphinx, make, the type checkers or the benchmark commands.
+    # These run Sphinx, pip, make, the type checkers or the benchmark commands.
     "tests/project/test_docs_build.py",
+    "tests/project/test_packaging.py",
     "tests/project/test_benchmarks.py",
     "tests/project/test_tooling.py",
     "tests/project/test_ci.py",

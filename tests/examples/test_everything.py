@@ -124,6 +124,7 @@ def test_sigint_during_the_crashes_ends_healthy(recoveries) -> None:
     assert "shutdown of shop: healthy" in output
 
 
+@pytest.mark.system
 def test_dashboard_shows_the_actors_until_sigint() -> None:
     with Child("-m", "examples.everything", "--dashboard") as process:
         assert "the shop is open" in process.read_line()

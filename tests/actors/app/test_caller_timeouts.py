@@ -69,6 +69,7 @@ def assert_times_out(call, bank, id="1"):
 
 
 @pytest.mark.parametrize("call", CALLERS.values(), ids=CALLERS)
+@pytest.mark.system
 def test_a_frozen_server_delays_no_caller_and_applies_nothing_afterward(server, call):
     with patient(url := server.create_database()) as bank:
         with pytest.raises(trio.TooSlowError):
@@ -154,6 +155,7 @@ async def test_a_thread_of_a_running_app_waits_for_a_result_only_until_its_timeo
                 await trio.to_thread.run_sync(partial(bank.pay.result_sync, "1", timeout=0.3))
 
 
+@pytest.mark.system
 def test_reads_in_flight_continue_after_the_app_in_their_process_has_stopped(url):
     def keep_reading():
         while not has_ended.is_set():

@@ -390,6 +390,7 @@ def test_a_process_exits_while_a_daemon_thread_enqueues_into_etcd():
 
 
 @pytest.mark.parametrize("patched", ["before the import", "after the import", "after a call"])
+@pytest.mark.system
 def test_greenlets_share_a_few_connections(url, patched):
     patch = "import warnings; from gevent import monkey; warnings.simplefilter('ignore'); monkey.patch_all()\n"
     body = {"before the import": "", "after the import": patch, "after a call": f"work.enqueue_sync(0); {patch}"}
@@ -432,6 +433,7 @@ INTERRUPT_EACH_LINE = """
 
 
 @pytest.mark.parametrize("path", ["statement", "transaction"])
+@pytest.mark.system
 def test_a_signal_handler_can_enqueue_at_any_point_of_a_call(url, path):
     # Without the single statement, each call on SQLite is a transaction.
     body = "from leases.sqlite._database import Database; Database.autocommit = lambda *_: 0\n" * (
@@ -455,6 +457,7 @@ def test_a_signal_handler_can_enqueue_while_a_call_opens_or_closes_the_file(tmp_
     assert stored(url) == 3 * int(lines) > 60
 
 
+@pytest.mark.system
 def test_a_keyboard_interrupt_at_any_point_of_a_call_does_not_affect_the_next(url):
     body = "def handler(*_): raise KeyboardInterrupt" + textwrap.dedent(INTERRUPT_EACH_LINE)
     status, lines, errors = run_script(body, url)
@@ -561,6 +564,7 @@ def test_threads_enqueue_through_pgbouncer(postgres):
     assert stored(url) == 200
 
 
+@pytest.mark.system
 def test_a_script_waits_for_a_store_that_is_restarting(tmp_path):
     with PostgresServer() as server:
         url = server.create_database()

@@ -242,6 +242,7 @@ def test_blocking_calls_need_no_app_and_no_thread(url):
     assert len(price.get_sync(bad).attempts) == 2
 
 
+@pytest.mark.system
 def test_blocking_calls_work_under_gevent_and_in_a_child_of_a_running_app(url):
     program = f"""
 import os, sys, trio
@@ -321,6 +322,7 @@ async def test_a_thread_that_ignores_the_flag_frees_its_place_and_decides_the_re
     assert len(runs) == 1
 
 
+@pytest.mark.system
 async def test_a_cancellation_reaches_each_kind_of_job_in_another_process(url, monkeypatch):
     monkeypatch.setenv("TENURE_STORE", url)
     errors = {

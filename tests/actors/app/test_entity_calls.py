@@ -162,6 +162,7 @@ async def start_cluster(simulation, count):
 
 
 @pytest.mark.parametrize("skew", [-3600, 0, 3600])
+@pytest.mark.system
 def test_a_forwarded_request_does_not_start_after_its_timeout(skew):
     async def scenario(simulation):
         hosts, banks = await start_cluster(simulation, 2)
@@ -204,6 +205,7 @@ def test_a_caller_with_a_wrong_clock_gets_its_whole_timeout(skew):
 
 
 @pytest.mark.parametrize("patience", [0.001, 0.1, 0.25])
+@pytest.mark.system
 def test_a_cancellation_rolls_back_a_short_handler(patience):
     async def scenario(simulation):
         async def keep_busy():  # An idle host looks for cancellations after every change.

@@ -177,6 +177,7 @@ async def test_no_job_starts_while_a_result_cannot_be_written(simulation):
 
 @pytest.mark.parametrize("store", [SIMULATED, "etcd://store:2379"])
 @pytest.mark.parametrize("retries", [0, 4])
+@pytest.mark.system
 async def test_only_the_job_that_kills_its_process_fails(simulation, store, retries):
     app, runs, done, poisoned = App("shop", store=store), Counter(), set(), []
 
@@ -205,6 +206,7 @@ async def test_only_the_job_that_kills_its_process_fails(simulation, store, retr
     assert await failed_jobs(store, "second") == ()
 
 
+@pytest.mark.system
 async def test_a_crash_does_not_reduce_concurrency_and_two_isolate_only_their_jobs(simulation):
     shop = Shop()
     await shop.enqueue(*[100] * 4)
@@ -253,6 +255,7 @@ async def test_results_are_written_until_the_shutdown_deadline(simulation):
     assert await shop.is_empty()
 
 
+@pytest.mark.system
 async def test_a_job_that_runs_until_the_deadline_is_not_taken_over_before(simulation):
     shop = Shop()
     shop.app.shutdown_within_ = 100

@@ -298,6 +298,7 @@ async def test_a_deploy_can_rename_a_job_and_add_a_parameter_with_a_default(simu
 
 
 @pytest.mark.tenure_simulation(seeds=scaled(1, 6), check_replay=False)
+@pytest.mark.system
 async def test_a_worker_leaves_a_job_whose_arguments_it_lacks_for_one_that_has_them(simulation, store):
     calls = []
     for name in ("old-1", "old-2", "old-3"):
@@ -388,6 +389,7 @@ async def test_no_accepted_job_is_lost_under_random_faults(simulation, store):
 
 @pytest.mark.tenure_simulation(seeds=8)
 @pytest.mark.parametrize("event", ["pause", "store outage"])
+@pytest.mark.system
 async def test_jobs_that_are_enqueued_with_an_overdue_lease_run_once(simulation, store, event):
     app, ran = App("shop", store=store), []
 

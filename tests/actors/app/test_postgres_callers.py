@@ -266,6 +266,7 @@ def test_a_child_that_is_forked_during_a_call_does_not_cancel_the_statement_of_i
     assert run_script(body, f"{url}?timeout=60") == (0, "waiting\n", "")
 
 
+@pytest.mark.system
 def test_threads_can_switch_at_any_line_while_they_wait_for_a_connection(url):
     body = """
         import time

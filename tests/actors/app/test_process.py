@@ -105,6 +105,7 @@ async def test_retry_keeps_its_meaning(store):
 
 
 @pytest.mark.parametrize(("how", "text"), [("sleep", "timeout=0.5 s"), ("gil", "was killed 0.2 s later")])
+@pytest.mark.system
 async def test_a_timeout_ends_the_child_and_its_programs(how, text, monkeypatch):
     if how == "gil":
         monkeypatch.setattr(_handler, "KILL_AFTER", 0.2)

@@ -420,6 +420,8 @@ async def test_a_job_that_outlasts_the_entities_at_shutdown_has_not_failed(simul
     assert await failed_jobs(SIMULATED, "slow") == ()
 
 
+@pytest.mark.system
+@pytest.mark.smoke
 async def test_processes_with_an_address_and_a_token_form_a_cluster(simulation):
     app, cart = shop(SIMULATED, shipped := [])
     for name in ("east", "west"):

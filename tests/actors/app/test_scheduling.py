@@ -105,6 +105,7 @@ async def test_job_types_take_turns(simulation):
         (5, 8, 4, " 30 ", 30),
     ],
 )
+@pytest.mark.system
 async def test_threads_limits_the_def_jobs_of_a_process(
     simulation, monkeypatch, types, concurrency, threads, variable, peak
 ):

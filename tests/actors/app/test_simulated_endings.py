@@ -43,6 +43,7 @@ async def test_a_second_signal_is_no_crash(simulation, url, kind):
 @pytest.mark.tenure_simulation(seeds=1, time_limit=86_400)
 @pytest.mark.parametrize("url", [SIMULATED, "etcd://store:2379"], ids=["table", "channels"])
 @pytest.mark.parametrize("is_deadly", [False, True], ids=["harmless hook", "deadly hook"])
+@pytest.mark.system
 async def test_the_death_of_workers_is_announced_once_on_each_engine(simulation, url, is_deadly):
     """A real server takes half a minute to notice each death."""
     app, starts, seen = App("shop", url), [], []

@@ -182,6 +182,7 @@ def test_a_follow_up_that_must_not_overlap_runs_after_its_parent(app, limit):
     assert events == [0, 1, 2]
 
 
+@pytest.mark.system
 def test_a_long_chain_needs_no_stack_and_an_endless_one_ends(app, monkeypatch):
     monkeypatch.setattr(_tester, "MAX_ATTEMPTS", 600)
     seen = []

@@ -228,6 +228,7 @@ async def test_postgres(jobs, postgres_schema, monkeypatch):
     await check_retry_and_discard(jobs)
 
 
+@pytest.mark.system
 async def test_etcd(jobs, monkeypatch):
     with EtcdServer("default", name="jobs") as server:
         monkeypatch.setenv("TENURE_STORE", server.url("shop"))
@@ -349,6 +350,7 @@ async def test_store_precedence_and_errors(jobs, tmp_path, monkeypatch, other_ap
     assert "is not a usable store" in await jobs("--store", f"sqlite:{tmp_path}/notes", status=1)
 
 
+@pytest.mark.system
 def test_json_is_valid_without_the_cli_extra_and_with_a_module_that_prints(tmp_path, url):
     (tmp_path / "noisy.py").write_text("from actors.app import App\nprint('loading')\napp = App('shop')\n")
     assert python("-m", "actors.cli", "migrate", url)[0] == 0

@@ -58,6 +58,7 @@ def test_sigterm_shuts_down_and_writes_report(tmp_path: Path) -> None:
     assert (report.reason, report.is_healthy()) == ("signal", True)
 
 
+@pytest.mark.system
 def test_page_option_serves_dashboard_and_metrics(capsys: pytest.CaptureFixture[str]) -> None:
     process = start("-m", "actors.cli", "run", f"{SHOP}:serve", "--page", "0")
     assert process.stderr is not None

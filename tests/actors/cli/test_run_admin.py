@@ -51,6 +51,7 @@ def test_authorize_decides_who_reads_and_controls_jobs(tmp_path, function):
         assert (status, "authorize callback" in errors) == (0, False), errors
 
 
+@pytest.mark.system
 def test_without_admin_a_local_client_reads_everything_and_needs_the_token_to_act(tmp_path):
     token_files(tmp_path, "a")
     with worker(tmp_path, None, TENURE_ADMIN_TOKEN_FILE="a") as (_, client):
@@ -70,6 +71,7 @@ def test_without_admin_a_local_client_reads_everything_and_needs_the_token_to_ac
         (None, ["--admin-token-file", "a"], "a"),
     ],
 )
+@pytest.mark.system
 def test_the_token_is_that_of_the_option_then_of_admin_then_of_the_variable(tmp_path, admin, options, valid):
     token_files(tmp_path, *"abc")
     with worker(tmp_path, admin, *options, TENURE_ADMIN_TOKEN_FILE="c") as (_, client):
@@ -79,6 +81,7 @@ def test_the_token_is_that_of_the_option_then_of_admin_then_of_the_variable(tmp_
                 assert (SECRET in client.get("/jobs/list.json", headers=headers).text) is (name == valid or not admin)
 
 
+@pytest.mark.system
 def test_hosts_and_viewers_apply_and_probes_need_neither(tmp_path):
     with worker(tmp_path, "AdminApp(hosts=['Ops.test'], viewers=1, authorize=lambda s: s['session'])") as (
         child,
@@ -100,6 +103,7 @@ def test_hosts_and_viewers_apply_and_probes_need_neither(tmp_path):
         wait_for(lambda: "KeyError: 'session'\n" in child.errors)
 
 
+@pytest.mark.system
 def test_authorize_gets_an_asgi_scope_with_the_client_behind_a_local_proxy(tmp_path):
     with worker(tmp_path, "AdminApp(authorize=prints)") as (child, client):
         client.get("/tree.json?limit=1", headers=STAFF)
@@ -128,6 +132,7 @@ def test_an_authorize_that_hangs_denies_and_leaves_connections_for_the_probes(tm
         wait_for(lambda: any("did not return within 5 s" in line for line in child.errors))
 
 
+@pytest.mark.system
 def test_tree_reports_redaction_and_takes_the_token(tmp_path, capsys):
     token_files(tmp_path, "a")
     with worker(tmp_path, "AdminApp(admin_token_file='a')") as (_, client):

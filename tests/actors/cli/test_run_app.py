@@ -78,6 +78,7 @@ def test_sigterm_lets_a_running_job_finish():
         ("none", ["--jobs", "gr*"], {"greet"}),
     ],
 )
+@pytest.mark.system
 def test_process_becomes_ready_and_serves_the_selected_jobs(monkeypatch, variable, options, served):
     monkeypatch.setenv("TENURE_JOBS", variable)
     enqueue("greet.enqueue_sync('Ada')")

@@ -37,6 +37,7 @@ def test_run_names_the_module(tmp_path, name):
     assert errors.count(f"{name!r} at {tmp_path / name}.py shadows") == 1
 
 
+@pytest.mark.system
 def test_package_that_is_not_needed_can_be_shadowed(tmp_path):
     (tmp_path / "leases.py").write_text("async def main(system): pass\n")
     status, _, errors = python("-P", "-c", SCRIPT, "run", "leases:main", "--page", "0", folder=tmp_path)

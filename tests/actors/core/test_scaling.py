@@ -59,6 +59,7 @@ async def supervised(actor):
 
 @pytest.mark.parametrize("link", [plain, supervised])
 @pytest.mark.parametrize("how", ["stop", "drain", "kill", "own stop", "kill while busy", "escalate", "shutdown"])
+@pytest.mark.system
 async def test_chain_stops_in_linear_time(autojump_clock, link, how):
     async def scenario(system, size, counting):
         refs = await chain(system, size, link)

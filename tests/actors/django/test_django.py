@@ -89,6 +89,8 @@ def test_tasks_and_jobs_join_the_transaction(project, postgres, setup):
     assert queues == [("django.default",), ("query",), ("query_async",)]
 
 
+@pytest.mark.system
+@pytest.mark.smoke
 def test_another_store_commits_at_once(project, request):
     if project.url:
         project.variables["TENURE_STORE"] = request.getfixturevalue("postgres").create_database()
@@ -97,13 +99,9 @@ def test_another_store_commits_at_once(project, request):
 
 @on_postgres
 @pytest.mark.parametrize(
-    "database",
-    [
-        {"CONN_MAX_AGE": None},
-        pytest.param({}, marks=pytest.mark.system),
-        pytest.param({"OPTIONS": {"pool": True}}, marks=pytest.mark.system),
-    ],
+    "database", [pytest.param({"CONN_MAX_AGE": None}, marks=pytest.mark.smoke), {}, {"OPTIONS": {"pool": True}}]
 )
+@pytest.mark.system
 def test_no_job_fails_for_a_connection_that_was_lost_or_that_another_job_has_spoiled(project, database):
     project.database |= database
     project.manage("migrate")
@@ -142,8 +140,9 @@ def test_long_tasks_do_not_exhaust_a_pool_and_a_blocked_thread_delays_no_timeout
 
 @on_sqlite
 @pytest.mark.parametrize(
-    "selection", [("--queues", "heavy"), pytest.param(("--jobs", "django.h*"), marks=pytest.mark.system)]
+    "selection", [pytest.param(("--queues", "heavy"), marks=pytest.mark.smoke), ("--jobs", "django.h*")]
 )
+@pytest.mark.system
 def test_a_worker_serves_the_selected_queues_of_the_default_app_also_in_a_child_process(project, selection):
     queues = {"QUEUES": ["default", "heavy"], "OPTIONS": {"queues": {"heavy": {"process": True}}}}
     project.settings["TASKS"] = {"default": {"BACKEND": "actors.django.TaskBackend", **queues}}
@@ -198,6 +197,8 @@ def test_an_oversized_task_argument_is_refused_without_a_copy(project):
     assert int(output) < 25_000_000
 
 
+@pytest.mark.system
+@pytest.mark.smoke
 def test_tasks_are_listed_and_selected_by_their_path_and_arguments(project):
     project.manage("migrate")
     code = (

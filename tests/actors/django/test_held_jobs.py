@@ -163,10 +163,14 @@ def test_a_job_waits_for_the_end_of_its_block(apart):
     run(apart, WITHOUT_A_WORKER)
 
 
+@pytest.mark.system
+@pytest.mark.smoke
 def test_programs_that_wait_for_their_jobs_keep_working(apart):
     run(apart, WITH_A_WORKER, with_worker=True)
 
 
+@pytest.mark.system
+@pytest.mark.smoke
 def test_an_operator_cannot_start_a_held_job_before_the_commit(apart):
     code = """
         import io

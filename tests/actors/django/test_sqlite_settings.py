@@ -21,6 +21,8 @@ def warnings_of_a_worker(project, *arguments):
     return [line.partition(" WARNING tenure.app: ")[2] for line in errors.splitlines() if "is locked" in line]
 
 
+@pytest.mark.system
+@pytest.mark.smoke
 def test_the_default_settings_get_a_warning_only_on_sqlite(project):
     expected = (
         'On SQLite, requests and tasks can fail with "database is locked". In DATABASES["default"]["OPTIONS"], set '

@@ -117,6 +117,7 @@ async def test_retried_tick_does_not_shift_the_schedule(autojump_clock, serve):
 
 
 @pytest.mark.parametrize("seconds", [25, 0.2], ids=["slow", "backlog"])
+@pytest.mark.system
 async def test_one_type_does_not_delay_another(autojump_clock, serve, seconds):
     async with serve(partial(Worker, []), Journal, partitions=4) as entities:
         work = Send(tuple(Work(str(number), seconds) for number in range(1 if seconds > 1 else 100)), after=1)

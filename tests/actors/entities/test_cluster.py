@@ -189,6 +189,7 @@ async def test_cancelled_burst_beyond_the_link_window_leaves_nothing(simulation)
 
 @pytest.mark.tenure_simulation(seeds=1)
 @pytest.mark.parametrize("change", ["leave", "join"])
+@pytest.mark.system
 async def test_handover_does_not_stall_turns_that_ask_other_entities(simulation, change):
     async def ask_nested(entities):
         requests = (

@@ -104,6 +104,7 @@ def check_failed(result):
 
 
 @pytest.mark.parametrize(("fault", "position"), sample([("kills", 0), ("kills", 2), ("blocks", 0), ("blocks", 2)], 2))
+@pytest.mark.system
 async def test_faulty_request_fails_alone_after_two_owners(simulation, fault, position, log):
     starts = []
     servers = await start_servers(simulation, "abcd", starts)
@@ -134,6 +135,7 @@ async def test_request_that_blocks_its_own_process_fails(simulation, links, key)
     assert (await ask(servers["b"], key, Work("next"))).unwrap() == 1
 
 
+@pytest.mark.system
 async def test_handovers_and_shutdown_deadlines_do_not_count(simulation):
     starts = []
     servers = await start_servers(simulation, "abc", starts)
@@ -150,6 +152,7 @@ async def test_handovers_and_shutdown_deadlines_do_not_count(simulation):
     assert [host for _, host in starts] == ["a", "b", "c"]
 
 
+@pytest.mark.system
 async def test_isolation_delays_the_recovery_from_a_crash_only_briefly(simulation):
     starts = []
     servers = await start_servers(simulation, "abc", starts)

@@ -74,6 +74,7 @@ async def test_delete_removes_the_row_and_keeps_later_changes(autojump_clock, se
         assert (await read(entities, "a"), await read(entities, "b")) == (["x"], [])
 
 
+@pytest.mark.system
 async def test_reminder_flood_is_read_in_pages(autojump_clock, serve, faults):
     async with serve() as entities:
         await in_order(*(entities.ref(Journal, str(n)).ask(Script(remind="r", after=5)) for n in range(1000)))

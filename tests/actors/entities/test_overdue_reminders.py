@@ -64,6 +64,7 @@ class Ticker(Entity[Start | Tick | Count, int]):
         return await self.entities.ref(Ticker, msg.then_ask).ask(Count()) if msg.then_ask else self.state
 
 
+@pytest.mark.system
 async def test_a_request_after_downtime_follows_the_reminder_behind_any_backlog(autojump_clock, serve):
     async with serve(Ticker) as entities:
         await in_order(*(entities.ref(Ticker, str(n)).ask(Start(after=5, takes=20)) for n in range(1500)))
@@ -205,6 +206,7 @@ async def test_an_ask_during_a_shutdown_waits_only_for_the_reminder(autojump_clo
     assert replies == [1]
 
 
+@pytest.mark.system
 async def test_reminders_that_ask_an_entity_with_a_later_one_do_not_deadlock(autojump_clock, serve):
     async with serve(Ticker) as entities:
         await in_order(*(entities.ref(Ticker, str(n)).ask(Start(after=5, asks="total")) for n in range(1200)))

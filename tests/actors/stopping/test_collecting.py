@@ -252,6 +252,7 @@ class Squarer(Actor[Square]):
         msg.reply_to.tell(Squared(msg.value**2))
 
 
+@pytest.mark.system
 async def test_parent_gets_the_results_of_a_child_process():
     class Collector(Actor[Squared]):
         async def started(self):

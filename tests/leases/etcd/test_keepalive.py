@@ -325,6 +325,7 @@ async def test_leases_are_kept_alive_by_a_server_that_is_full() -> None:
             assert await keep(calls, ids) == dict.fromkeys(ids, 60.0)
 
 
+@pytest.mark.system
 async def test_partitioned_member_renews_nothing(slow_clock: trio.testing.MockClock) -> None:
     with EtcdCluster(3) as cluster:
         ids = await granted(cluster.members[0], 60, 2)

@@ -258,6 +258,7 @@ async def test_failed_commit_returns_its_reads_in_the_same_response(
         assert calls == [("/v3/kv/txn", "commit")]
 
 
+@pytest.mark.system
 async def test_full_store_renews_leases_and_rejects_writes() -> None:
     with EtcdServer("default", "--quota-backend-bytes", str(16 << 20), name="full") as server:
         async with open_etcd(server.url("p", rpc="gateway")) as store:

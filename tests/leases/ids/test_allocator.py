@@ -59,6 +59,7 @@ async def ended(store: CoordinationStore, lease: int) -> bool:
 
 
 @pytest.mark.row("channels:A85")
+@pytest.mark.system
 async def test_permanent_counter_survives_lease_expiry(
     backend: Backend, store: CoordinationStore, store_factory: Factory
 ) -> None:
@@ -398,6 +399,7 @@ class AllocatorSimulation:
 
 @settings(max_examples=scaled(4, 15))
 @given(st.integers(0, 2**32))
+@pytest.mark.system
 def test_ids_are_unique_under_random_faults(seed: int) -> None:
     async def main() -> None:
         world = AllocatorSimulation(seed)

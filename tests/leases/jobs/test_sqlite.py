@@ -36,6 +36,7 @@ def table_url(path):
 
 
 @pytest.mark.parametrize("batch", [2, 60])
+@pytest.mark.system
 async def test_succeeded_jobs_free_the_space_of_their_arguments(table, batch):
     async def size():
         query = "SELECT page_count * page_size FROM pragma_page_count, pragma_page_size"

@@ -59,6 +59,7 @@ async def test_batched_deletes_keep_their_order_and_individual_results(url):
             assert [change.key for change in (await stream.receive()).changes] == list("cab")
 
 
+@pytest.mark.system
 async def test_history_is_bounded_by_revisions(url, path):
     async def churn(key):
         for _ in range(60):

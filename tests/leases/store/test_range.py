@@ -64,6 +64,7 @@ async def test_page_items_match_get(store: CoordinationStore) -> None:
     assert page.revision >= page.items[0].mod_revision
 
 
+@pytest.mark.system
 async def test_keys_are_in_the_order_of_their_utf8(store: CoordinationStore) -> None:
     keys = ["\U00010000", "\uffff", "é", "z", "a/", "a", "a\0", "A", "a0", HIGHEST, "中"]
     await fill(store, *keys)

@@ -60,6 +60,7 @@ trio.run(main, *sys.argv[1:])
 """
 
 
+@pytest.mark.system
 async def test_processes_start_at_once_and_their_commits_survive_a_kill(url):
     async with AsyncExitStack() as stack:
         workers = [await stack.enter_async_context(running([sys.executable, "-c", WORKER, url, n])) for n in "ABC"]

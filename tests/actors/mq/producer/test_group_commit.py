@@ -56,6 +56,7 @@ async def test_producers_of_one_client_share_transactions(shared: SharedStores, 
 
 @remote
 @pytest.mark.row("channels:A46")
+@pytest.mark.system
 async def test_capacity_is_exact_with_contention_and_crashes(shared: SharedStores, a: Process) -> None:
     taken: list[bytes] = []
     async with trio.open_nursery() as nursery:
@@ -131,6 +132,7 @@ def etcd() -> Iterator[EtcdServer]:
 
 @pytest.mark.row("channels:A46")
 @pytest.mark.parametrize("capacity", scaled([10], [10, 2000]))
+@pytest.mark.system
 async def test_backpressure_on_etcd(etcd: EtcdServer, capacity: int) -> None:
     """Four clients with ten producers each overfill the channel before a consumer joins."""
     taken: list[bytes] = []

@@ -90,6 +90,7 @@ async def test_garbage_collected_producer_keeps_its_counts(autojump_clock: trio.
     assert found["members", "jobs", "producer", "client"] == 0
 
 
+@pytest.mark.system
 async def test_channel_label_cardinality_is_bounded(autojump_clock: trio.testing.MockClock) -> None:
     store, payloads = MemoryStore(), MemoryPayloads()
     more = 5

@@ -15,6 +15,7 @@ def url(request, tmp_path):
     return f"sqlite:{tmp_path}/state.db" if request.param == "sqlite" else request.getfixturevalue("postgres_schema")
 
 
+@pytest.mark.system
 async def test_nodes_discover_each_other_and_drop_a_killed_member(url):
     settings = {"store": url, "ttl": 5, "listen": ["tcp://127.0.0.1:0"]}
     async with peer("a", **settings) as a, peer("b", **settings) as b:

@@ -107,6 +107,7 @@ async def next_after(killed: int) -> int:
     return children_of(os.getpid())["worker"]
 
 
+@pytest.mark.system
 async def test_child_killed_during_startup_is_restarted(tmp_path: Path) -> None:
     log = tmp_path / "log"
     async with open_long() as system:
@@ -141,6 +142,7 @@ async def test_a_crash_keeps_the_ref_and_the_mailbox_and_brings_a_fresh_process(
         assert system.dead_letters.by_reason == {"crashed": 1}
 
 
+@pytest.mark.system
 async def test_killed_child_loses_only_message_in_flight(tmp_path: Path) -> None:
     log = tmp_path / "log"
     async with open_long() as system, trio.open_nursery() as nursery:
@@ -176,6 +178,7 @@ async def test_an_actor_that_stops_itself_ends_its_process_healthily() -> None:
         assert has_ended(pid)
 
 
+@pytest.mark.system
 async def test_child_is_killed_after_overrun(tmp_path: Path) -> None:
     log = tmp_path / "log"
     async with open_long() as system:
@@ -262,6 +265,7 @@ async def test_ahead_allows_several_messages_in_flight() -> None:
         assert 0 in answers
 
 
+@pytest.mark.system
 async def test_forwarded_messages_are_requeued_after_crash(tmp_path: Path) -> None:
     log = tmp_path / "log"
     async with open_long() as system:
@@ -273,6 +277,7 @@ async def test_forwarded_messages_are_requeued_after_crash(tmp_path: Path) -> No
         assert [line for line in lines(log) if line.isdigit()] == [*map(str, range(100))]
 
 
+@pytest.mark.system
 async def test_a_pool_of_processes_shares_the_work() -> None:
     async with open_long() as system, trio.open_nursery() as nursery:
         pool = await system.pool(in_process(Worker), "/dev/null", size=2, name="workers")
@@ -298,6 +303,7 @@ async def test_unserializable_message_does_not_stop_child() -> None:
         assert system.dead_letters.by_reason["refused"] >= 1
 
 
+@pytest.mark.system
 async def test_kill_includes_subprocesses_of_child(tmp_path: Path) -> None:
     log = tmp_path / "log"
     async with open_long() as system:

@@ -313,6 +313,7 @@ async def test_a_ref_that_returns_to_a_node_is_the_one_that_it_sent(autojump_clo
             assert await net.pass_on(ref, ring) is ref
 
 
+@pytest.mark.system
 async def test_a_circulating_ref_uses_bounded_memory(autojump_clock):
     async with open_network(*map("".join, combinations("abcd", 2))) as net:
         _, local, ref = await net.recorder("a")

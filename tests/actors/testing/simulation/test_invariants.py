@@ -42,6 +42,7 @@ async def test_guarantees_hold_with_postgresql_as_the_only_store(simulation, nam
     await SCENARIOS[name](simulation)
 
 
+@pytest.mark.system
 def test_a_seed_replays_in_another_process_with_another_hash_seed():
     names = scaled(["claim", "metadata"], OTHERS)
     command = [sys.executable, "-m", __package__, "--first=3", "--seeds=1", "--digests", *names]

@@ -59,6 +59,7 @@ def place(tmp_path: Path) -> Path:
 
 @pytest.mark.row("tubes:C3")
 @pytest.mark.row("tubes:C4")
+@pytest.mark.system
 async def test_another_process_has_every_tube_in_the_same_slot(place: Path) -> None:
     names = [f"tube-{number:02}" for number in range(20)]
     async with serving(place) as client:
@@ -80,6 +81,7 @@ async def test_another_process_has_every_tube_in_the_same_slot(place: Path) -> N
 
 
 @pytest.mark.row("tubes:H1")
+@pytest.mark.system
 async def test_ids_continue_after_restart_even_without_jobs(place: Path) -> None:
     last = 0
     most = 0  # IDs that may be skipped
@@ -97,6 +99,7 @@ async def test_ids_continue_after_restart_even_without_jobs(place: Path) -> None
 
 @pytest.mark.row("tubes:C5")
 @pytest.mark.row("tubes:C6")
+@pytest.mark.system
 async def test_server_with_an_invalid_directory_does_not_listen(place: Path) -> None:
     async with serving(place) as client:
         await client.put(b"x")

@@ -57,6 +57,7 @@ async def fill(server: Beanstalkd) -> None:
         await client.delete(7)
 
 
+@pytest.mark.system
 def test_jobs_go_from_a_real_server_through_a_damaged_directory_into_a_new_one(
     capsys: pytest.CaptureFixture[str], tmp_path: Path
 ) -> None:

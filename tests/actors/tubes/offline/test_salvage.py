@@ -170,6 +170,7 @@ def damaged(path: Path, changes: dict[int, int], *, cut: int | None = None) -> N
 
 
 @pytest.mark.row("tubes:C6")
+@pytest.mark.system
 def test_a_changed_byte_stops_the_server_and_costs_at_most_one_job(imported: Path) -> None:
     before = check_directory(FILES, imported).slots[0].jobs
     log = imported / "slots" / "0" / "log.1"

@@ -104,6 +104,7 @@ print(*[numbers.job() for _ in range(3000)])
 """
 
 
+@pytest.mark.system
 def test_ids_are_unique_and_consecutive_across_processes(board: SharedCounters, tmp_path: Path) -> None:
     command = [sys.executable, "-c", TAKE, str(tmp_path)]
     takers = [subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE, text=True) for _ in range(3)]

@@ -97,6 +97,7 @@ async def test_start_errors_are_public_and_explain_how_to_change_the_slot_count(
     assert "tubes import jobs.jsonl -b NEW --slots 2" in str(failed.value.cause)
 
 
+@pytest.mark.system
 async def test_idle_clients_and_a_large_backlog_leave_descriptors_for_the_log(tmp_path):
     async with running("-b", tmp_path, "-s", 65536, max_files=80) as program, await program.connect() as producer:
         with ExitStack() as idle:

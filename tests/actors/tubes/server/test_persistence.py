@@ -202,6 +202,7 @@ async def test_acknowledged_jobs_survive_sigkill(tmp_path: Path, slots: int, pol
         assert max(put) < await client.put(b"") <= max(put) + 1001
 
 
+@pytest.mark.system
 async def test_unusable_directory_gives_a_one_line_error(tmp_path: Path) -> None:
     """The server exits with status 2 without listening or changing anything."""
     jobs, foreign = tmp_path / "jobs", tmp_path / "foreign"
