@@ -39,6 +39,7 @@ if TYPE_CHECKING:
 
     from actors._core._cell import Cell
     from actors._core._message import Asked
+    from actors._telemetry._tracing import Tracer
 
     from ._entity import Entity
     from ._entity_type import EntityType, MessageType
@@ -333,10 +334,12 @@ class EntityRef(Generic[M_contra]):
         finally:
             turn.partition.asking -= 1
 
-    async def _route(self, call: Call, asker: Cell | None) -> bytes:
-        tracer, request = self._context.system.tracer, self._router.request(call)
-        if tracer is None:
-            return await request
+    def _route(self, call: Call, asker: Cell | None) -> Awaitable[bytes]:
+        tracer = self._context.system.tracer
+        return self._router.request(call) if tracer is None else self._route_traced(call, asker, tracer)
+
+    async def _route_traced(self, call: Call, asker: Cell | None, tracer: Tracer) -> bytes:
+        request = self._router.request(call)
         call.trace = TracedMessage(None if asker is None else asker.path, call.entity[0], call.message)
         try:
             return await tracer.traced(call.trace, request)
@@ -347,7 +350,7 @@ class EntityRef(Generic[M_contra]):
         settings = self._context.settings
         seconds = settings.timeout if timeout is None else check_timeout(timeout)
         # An automatic retry after the window could apply the request twice.
-        return trio.current_time() + min(seconds, settings.request_window)
+        return self._context.trio_clock.current_time() + min(seconds, settings.request_window)
 
     async def _prepare_nested(self, call: Call, turn: Activation) -> None:
         """Check an ask from a handler for deadlock, and hold it until the state that it may reveal is committed."""

@@ -17,16 +17,17 @@ from ._custom import nearest
 from ._pydantic import is_model
 from ._type_check import class_of, sent_fields
 
-_NUMBERS: Final = frozenset({int, float, bool, type(None)})
+NUMBERS: Final = frozenset({int, float, bool, type(None)})
 _STRINGS: Final = (str, bytes, bytearray, memoryview)
 
 
 def check_size(value: Any, limit: int) -> None:
     """Raise `ValueError` if the text, bytes and items of `value` alone take more than `limit` bytes."""
-    if (cls := type_of(value)) in _NUMBERS or (cls is str and len(value) <= limit):
+    if (cls := type_of(value)) is str and len(value) <= limit:
         return
     try:
-        left = _subtract((value,), limit)
+        parts_of = _parts_getter(cls)
+        left = _subtract((value,) if parts_of is None or cls is list or cls is dict else parts_of(value), limit)
     except Exception:  # The serializer explains it, as for a value that contains itself.
         return
     if left < 0:
@@ -39,7 +40,7 @@ def _subtract(values: Iterable[Any], left: int) -> int:
         cls = type_of(value)
         if cls is str or cls is bytes:
             left -= len(value)
-        elif cls not in _NUMBERS:
+        elif cls not in NUMBERS:
             if left < 0:
                 break
             if cls is list:
@@ -55,12 +56,14 @@ def _subtract(values: Iterable[Any], left: int) -> int:
 
 @lru_cache(maxsize=1024)
 def _parts_getter(cls: Any) -> Callable[[Any], Iterable[Any]] | None:
-    """Return a function that lists what is serialized of an instance, or None if that is unknown."""
+    """Return a function that lists what is serialized of an instance, or None if that is nothing or unknown."""
     if nearest(cls) is not None or (is_model(cls) and _has_serializer(cls.__pydantic_core_schema__)):
         return None
     if class_of(cls):
-        names = sent_fields(cls)
-        return attrgetter(*names) if len(names) > 1 else lambda value: [getattr(value, name) for name in names]
+        if not (names := sent_fields(cls)):
+            return None
+        get = attrgetter(*names)
+        return get if len(names) > 1 else lambda value: (get(value),)
     if issubclass(cls, Mapping):
         return lambda value: chain(value, value.values())
     return iter if issubclass(cls, SEQUENCES) else None

@@ -18,7 +18,7 @@ from ._invalid import InvalidValue, explain
 from ._masking import MASK, mask_secrets
 from ._pydantic import UNSET, is_model
 from ._schema import SCHEMA_KEY, UNKNOWN, Schema, StoredSchema, detach_schema, has_secrets
-from ._size import check_size
+from ._size import NUMBERS, check_size
 from ._type_check import UnsupportedType, class_of, is_typed_dict, nested_kinds, omitted_fields
 from ._union_tags import UntaggedResolver
 
@@ -97,7 +97,7 @@ class ValueCodec:
 
         The size limit, which applies if `is_limited`, does not count the schema.
         """
-        if is_limited:
+        if is_limited and type(value) not in NUMBERS:
             check_size(value, self._max_bytes)
         try:
             data = self._codec.write(value)[0]

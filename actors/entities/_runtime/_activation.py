@@ -163,29 +163,31 @@ class Activation:
     def submit(self, call: Call) -> None:
         self.partition.calls += 1
         self.queued.append(call)
-        if call.stored is None:
-            call.arrived = self._table.context.clock.now()
-        elif self._due is not None and self._due.changed is not None:
-            self._due.changed.set()
         if call.request_id is not None:
             self.replies.acquire(call.request_id)
         if call.may_run_inline and self._can_run_inline(call):
             call.run_inline = self._run_inline
-        elif self.cell is not None:
+            return
+        if call.stored is None:
+            call.arrived = self._table.context.clock.now()
+        elif self._due is not None and self._due.changed is not None:
+            self._due.changed.set()
+        if self.cell is not None:
             self.cell.mailbox.post(call)  # The call's source enforces the limit.
 
     def _can_run_inline(self, call: Call) -> bool:
         """Return whether the actor is idle and the turn needs no wait. Running it inline saves a task switch."""
+        context = self._table.context
         return (
             self._is_loaded
-            and (self._due is None or call.arrived < self._due.first)
+            and (self._due is None or context.clock.now() < self._due.first)
             and (call.request_id is None or self.replies[call.request_id].found_nothing)
             and self.cell is not None
             and self.cell.mailbox.waiter is not None
             and not self._type.messages[call.message_type].is_async
             and not self._table.committer.is_full
-            and not (call.blame or self._table.context.backpressure.holds(call))
-            and trio.current_time() < self._table.partitions.valid_until
+            and not (call.blame or context.backpressure.holds(call))
+            and context.trio_clock.current_time() < self._table.partitions.valid_until
         )
 
     @property

@@ -106,6 +106,8 @@ class EntityContext:
         """The kind of each partition that this process can serve."""
         tester = None if app is None else app.tester
         self.clock: Clock = tester or WallClock.of_run()
+        self.trio_clock: trio.abc.Clock = trio.lowlevel.current_clock()
+        """For the path of every request, because it is cheaper than `trio.current_time`."""
         self.log: RateLimitedLog = RateLimitedLog(LOGGER, store=store.uid)
         self.counters: StoreCounters = StoreCounters()
         self.type_counters: dict[str, TypeCounters] = {kind: TypeCounters() for kind in self.kinds}
