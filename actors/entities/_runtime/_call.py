@@ -52,7 +52,7 @@ class Call(Struct, eq=False):
     stored: StoredMessage | None = None
     """The reminder or outbox message that this call delivers, with this attempt counted."""
     arrived: float = -inf
-    """The owner's wall-clock time at which a request was queued at the entity, or at which a stored message was sent."""
+    """The owner's wall-clock time at which a request was queued here, or at which a stored message was sent."""
     has_started: bool = False
     may_run_inline: bool = False
     """Whether the caller is on the stack, and offers to call `run_inline` as soon as the call is accepted."""
