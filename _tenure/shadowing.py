@@ -47,10 +47,18 @@ def describe_shadowing(*, trust_imported: bool = False) -> str:
         for spec in (imported, None if imported and trust_imported else PathFinder.find_spec(name)):
             if spec is None or spec.origin is None:
                 continue
-            if os.path.realpath(os.path.dirname(spec.origin)) != os.path.realpath(os.path.join(root, name)):
+            if not _is_tenures(name, os.path.realpath(os.path.dirname(spec.origin)), root):
                 messages.append(
                     f"The module {name!r} at {spec.origin} shadows Tenure's package of the same name. "
                     "Rename it, or move it into a package of your own."
                 )
                 break
     return " ".join(messages)
+
+
+def _is_tenures(name: str, folder: str, root: str) -> bool:
+    """Return whether `folder` is the package `name` of this installation, or of a checkout that a program runs in."""
+    if folder == os.path.realpath(os.path.join(root, name)):
+        return True
+    parent, base = os.path.split(folder)
+    return base == name and os.path.isfile(os.path.join(parent, "_tenure", "shadowing.py"))

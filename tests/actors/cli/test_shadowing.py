@@ -37,6 +37,17 @@ def test_run_names_the_module(tmp_path, name):
     assert errors.count(f"{name!r} at {tmp_path / name}.py shadows") == 1
 
 
+def test_a_checkout_beside_an_installation_is_not_reported(tmp_path):
+    for file in "_tenure/shadowing.py", "transport/__init__.py":
+        (tmp_path / file).parent.mkdir()
+        (tmp_path / file).touch()
+    (tmp_path / "service.py").write_text("async def main(): pass\n")
+    status, _, errors = python("-P", "-c", SCRIPT, "run", "service:main", folder=tmp_path)
+    assert status == 2
+    assert "invalid signature" in errors
+    assert "shadows" not in errors
+
+
 @pytest.mark.system
 def test_package_that_is_not_needed_can_be_shadowed(tmp_path):
     (tmp_path / "leases.py").write_text("async def main(system): pass\n")
