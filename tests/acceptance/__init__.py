@@ -16,7 +16,8 @@ worker and a producer of release 0.3.0, which excuse only this:
 
 * An enqueue may wait for an uncommitted call with its unique key if either comes from 0.3.0, and so may that process's
   other calls outside transactions.
-* A deadlock may involve a survey of 0.3.0, or an enqueue and a transaction of 0.3.0. It may abort its own victim.
+* A deadlock may involve a survey of 0.3.0, or an enqueue and a transaction of 0.3.0. It may abort its own victim,
+  which can be a job that updates a row.
 * A 0.3.0 producer may miss the extra job of a unique key, and store another.
 * The `at` of a 0.3.0 producer moves by the duration of the enqueue.
 * A cancel in 0.3.0 may time out while a transaction holds its job.

@@ -22,7 +22,7 @@ from tests.acceptance._excuses import (
 )
 from tests.acceptance._job_options import options
 from tests.acceptance._safety import safety
-from tests.acceptance._transactions import transactions
+from tests.acceptance._transactions import is_excused_victim, transactions
 
 ISOLATED_ATTEMPT = 3
 """A message runs alone after two crashes, and only then can a crash make it a dead letter."""
@@ -46,6 +46,8 @@ def once(history):
             if each.outcome == "Retry" or (each.outcome == "ok" and excuses.was_enqueued_again(work)):
                 continue
             if each.outcome == "Cancelled" and any(c.since < each.end for c in history.cancels_of.get(each.job_id, ())):
+                continue
+            if is_excused_victim(history, each.outcome, each.process.name, each.end):
                 continue
             if not (_has_failed(each) or excuses.is_interrupted(each) or excuses.is_taken_over(each)):
                 what = "ran again after it succeeded" if each.outcome == "ok" else f"was aborted ({each.outcome})"
@@ -91,6 +93,8 @@ def isolation(history):
     """A healthy message never fails or becomes a dead letter."""
     excuses = Excuses(history)
     for each in history.executions:
+        if is_excused_victim(history, each.outcome, each.process.name, each.end):
+            continue
         if each.work.is_healthy and each.outcome not in ("ok", "interrupted", "Cancelled"):
             yield f"{each.work.id} is healthy, but failed with {each.outcome}"
     for letter in history.all(DeadLetter):

@@ -13,13 +13,12 @@ _LOG_ERROR = 1.0
 
 def transactions(history):
     """No enqueue aborts or stalls a transaction, each run sees its callers' rows, and the server logs no deadlock."""
-    excused = [each for each in history.all(Deadlock) if _is_known_in_old_release(history, each)]
     for each in history.all(Deadlock):
-        if each not in excused:
+        if not _is_known_in_old_release(history, each):
             sessions = "; ".join(f"{name} in {statement[:60]}" for name, statement in each.sessions)
             yield f"PostgreSQL logged a deadlock at {history.at(each.time)}: {sessions}"
     for each in history.all(Completed):
-        if each.error and not _is_victim(history, each, excused):
+        if each.error and not is_excused_victim(history, each.error, each.process, each.time):
             yield f"{each.id} was aborted in {each.process} at {history.at(each.time)}: {each.error}"
     yield from _stalls(history)
     yield from _unseen_rows(history)
@@ -43,11 +42,13 @@ def _is_enqueue(statement):
     return "tenure_job_enqueue" in statement or "tenure_job_insert" in statement
 
 
-def _is_victim(history, request, deadlocks):
-    return request.error.startswith("DeadlockDetected") and any(
-        abs(request.time - each.time) < _LOG_ERROR + history.slack(each.time, request.time)
-        and request.process + SESSION_SUFFIX in dict(each.sessions)
-        for each in deadlocks
+def is_excused_victim(history, error, process, time):
+    """Return whether a request or a job failed in a deadlock of 0.3.0. A job can be part of one through its row."""
+    return error.startswith("DeadlockDetected") and any(
+        abs(time - each.time) < _LOG_ERROR + history.slack(each.time, time)
+        and process + SESSION_SUFFIX in dict(each.sessions)
+        and _is_known_in_old_release(history, each)
+        for each in history.all(Deadlock)
     )
 
 

@@ -193,6 +193,18 @@ def test_only_an_excused_deadlock_may_abort_a_transaction(app, process, time):
     judge(app, (process, time) != ("a", 5.01), "transactions", "request was aborted")
 
 
+@pytest.mark.parametrize(
+    ("other", "start", "checkers"),
+    [("old", 4.9, set()), ("b", 4.9, {"once", "isolation", "transactions"}), ("old", 9, {"once", "isolation"})],
+)
+def test_only_an_excused_deadlock_may_abort_a_job(app, other, start, checkers):
+    app.add(5, "", Deadlock, [("a/application", "UPDATE counters"), (f"{other}/application", ENQUEUE)])
+    app.call(JOB, start - 0.1, reply=JOB.id)
+    app.run(JOB, start, outcome="DeadlockDetected")
+    app.run(JOB, start + 1.2)
+    assert {each.checker for each in app.violations()} == checkers
+
+
 def test_a_deadlock_in_the_log_names_its_processes():
     log = (
         "1.000 [11] LOG:  connection authorized: user=tenure database=postgres application_name=web-1/application\n"
