@@ -122,7 +122,7 @@ class DeadLetter:
     recipient: str
     """The path of the intended recipient."""
     reason: DeadReason
-    """Why it was not processed. *disconnected*: it was still queued when the link to its node ended. *undecodable*: it
+    """Why it was not processed. *disconnected*: it was still queued when the link to its node closed. *undecodable*: it
     came from another node and could not be deserialized, so `message` is the error."""
 
 

@@ -33,7 +33,7 @@ class JobAttempt:
     """The time of the cron tick, or that of `enqueue` plus the delay, in UTC."""
 
     is_last: bool = attrs.field(default=False, kw_only=True, eq=False)
-    """Whether the job has no retries left, so that it fails for good if this attempt fails. Comparisons ignore it."""
+    """Whether the job has no retries left, so that a failure of this attempt is permanent. Comparisons ignore it."""
 
     is_cancelled: bool = attrs.field(default=False, init=False, eq=False, repr=False)
     """Becomes true when a `def` job should end early: at its `timeout`, after `Job.cancel`, at the shutdown deadline,

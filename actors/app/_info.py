@@ -69,7 +69,7 @@ class JobInfo:
     scheduled_at: datetime
     """As in `JobAttempt`."""
     finished_at: datetime | None
-    """When it succeeded, failed for good or was cancelled."""
+    """When it succeeded, failed permanently or was cancelled."""
     attempts: tuple[AttemptInfo, ...]
     """The last ten that failed, oldest first, and then the one that is running or has succeeded."""
     position_: ClassVar[Position | None] = None
@@ -79,7 +79,7 @@ class JobInfo:
 @exported_from("actors.app")
 @attrs.define(eq=False)
 class JobFailed(ActorError):
-    """The job that `Job.result` waits for has failed for good or was cancelled. `info` has its state and attempts."""
+    """The job that `Job.result` awaits has failed permanently or was cancelled. `info` has its state and attempts."""
 
     info: JobInfo
 

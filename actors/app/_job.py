@@ -209,7 +209,7 @@ class Job(Generic[P, R_co]):
         not respond, the call can last about a second longer.
 
         Raises:
-            JobFailed: It has failed for good, or was cancelled.
+            JobFailed: It has failed permanently, or was cancelled.
             LookupError: The id is unknown or has expired.
             trio.TooSlowError: The timeout has passed.
             InvalidSetting: The job has neither `keep_result` nor the annotation `-> None`.
