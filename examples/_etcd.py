@@ -81,14 +81,20 @@ async def etcd_server() -> AsyncGenerator[Etcd, None]:
 
 
 async def _wait_until_ready(process: trio.Process, port: int) -> None:
-    """Wait until a store can be opened on the server."""
-    from leases import EtcdStore, LeasesError
-
     with trio.move_on_after(STARTUP_TIMEOUT):
         while process.poll() is None:
-            try:
-                async with EtcdStore(f"etcd://127.0.0.1:{port}/ready?rpc=gateway"):
-                    return
-            except LeasesError:
-                await trio.sleep(0.05)
+            if await _is_healthy(port):
+                return
+            await trio.sleep(0.05)
     raise NoEtcd(f"etcd exited or was not ready on port {port} within {STARTUP_TIMEOUT:.0f} s")
+
+
+async def _is_healthy(port: int) -> bool:
+    """Ask etcd's health check. Opening a store instead would log a warning for each attempt that comes too early."""
+    try:
+        async with await trio.open_tcp_stream("127.0.0.1", port) as stream:
+            await stream.send_all(b"GET /health HTTP/1.0\r\n\r\n")
+            response = b"".join([bytes(data) async for data in stream])
+    except (OSError, trio.BrokenResourceError):
+        return False
+    return b'"health":"true"' in response

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import os
 import re
+import shlex
 import signal
 import sys
 from itertools import pairwise
@@ -134,6 +136,16 @@ def test_leader_failover_increases_the_fencing_token(options: list[str]) -> None
     assert tokens == sorted(set(tokens))
     assert "a late write of ada, with token " in output
     assert "is refused\n" in output
+
+
+@pytest.mark.system
+def test_an_example_logs_nothing_while_its_etcd_starts_slowly(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    slow = tmp_path / "etcd"
+    slow.write_text(f'#!/bin/sh\nsleep 2\nexec {shlex.quote(str(require_etcd("alternate")))} "$@"\n')
+    slow.chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
+    status, _, errors = python("-m", "examples.leader")
+    assert (status, errors) == (0, "")
 
 
 def test_a_channel_loses_nothing_when_a_consumer_crashes() -> None:
