@@ -81,6 +81,16 @@ def test_other_enqueues_share_one_extra_job_while_a_transaction_has_their_key(jo
     assert add(job, key) == (own[-1] if ending == "commit" else extra)
 
 
+@pytest.mark.parametrize("count", [1, 100])
+def test_a_batch_does_not_wait_for_a_transaction_that_has_one_of_its_keys(job, begin, count):
+    own = add_many(job, range(count), connection := begin())
+    extra = add_many(job, keys := ["new", 0])
+    assert add_many(job, keys) == extra
+    connection.commit()
+    assert waiting(job).keys() == {*own, *extra}
+    assert len(waiting(job)) == count + 2
+
+
 @pytest.mark.parametrize(("level", "other_level"), [*product(LEVELS, LEVELS)])
 def test_a_large_transaction_holds_few_locks_and_its_keys_are_found(job, begin, url, level, other_level):
     connection = begin(level)

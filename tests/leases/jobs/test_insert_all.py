@@ -72,6 +72,22 @@ async def test_nothing_is_stored_if_a_queue_lacks_room(table, insert_all, exists
     assert await insert_all(new("c", "r", 2 + exists)) == Inserted([], "r")
 
 
+@pytest.mark.parametrize("lock_key", ["", "k"])
+async def test_a_batch_of_new_unique_keys_keeps_its_order_and_respects_the_capacity(table, insert_all, lock_key):
+    jobs = [new(name, capacity=3, unique_key=name, lock_key=lock_key) for name in "cabd"]
+    assert await insert_all(*jobs) == Inserted([], "q")
+    for _ in range(2):
+        assert await insert_all(*jobs[:3]) == Inserted(["c", "a", "b"])
+    worker, started = await table.worker(), []
+    for _ in range(3):
+        await worker.session.survey()
+        started += ids(claimed := await worker.claim(1))
+        await worker.settle(claimed, "succeeded")
+    assert started == ["c", "a", "b"]
+    assert (await insert_all(*jobs[:2])).ids == ["c", "a"]  # A repeated call, after the claims have freed the keys.
+    assert await table.listed(State.READY) == []
+
+
 async def test_a_duplicate_changes_nothing_and_needs_no_room(table, insert_all):
     jobs = [new("a", capacity=1, unique_key="u", delay=HOUR), new("b", capacity=1, unique_key="u")]
     assert await insert_all(*jobs) == Inserted(["a", "a"])

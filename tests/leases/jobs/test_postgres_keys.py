@@ -182,6 +182,15 @@ async def test_batches_with_keys_in_opposite_orders_do_not_deadlock(table, other
     assert calls.results == [(["a1", "a2"], ""), (["a2", "a1"], "")]
 
 
+async def test_a_batch_of_new_keys_that_loses_one_to_another_call_stores_each_other_job_once(table, other):
+    await table.jobs.declare([QueueDeclaration("q", 3, None, True)])
+    async with gate(other, "INSERT") as calls:
+        await calls.start(table.jobs.insert_all, [new("a2", capacity=3, unique_key="2")])
+        await calls.start(table.jobs.insert_all, [new(f"b{key}", capacity=3, unique_key=key) for key in "321"])
+    assert calls.results == [(["a2"], ""), (["b3", "a2", "b1"], "")]
+    assert await table.listed(State.READY) == ["a2", "b3", "b1"]
+
+
 async def test_an_atomic_insert_counts_the_jobs_of_one_that_has_not_committed(table, other):
     await table.jobs.declare([QueueDeclaration("q", 1, None, True)])
     async with gate(other, "INSERT") as calls:
