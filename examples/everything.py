@@ -67,7 +67,7 @@ PATIENCE = 30
 COMPONENTS = {
     "lease keepalive": "LeaseKeepalive",
     "metadata writer": "MetadataIo",
-    "tube server with its owner": "TubeServer",
+    "tube owner": "TubeServer",
     "producer": "ProducerActor",
     "consumer": "ConsumerActor",
     "scheduled task": "ScheduledTask",
