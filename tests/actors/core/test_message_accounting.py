@@ -104,22 +104,23 @@ async def test_shutdown_reports_and_logs_dropped_messages(autojump_clock, caplog
     assert [note in record.getMessage() for record in caplog.records if record.levelname == "WARNING"] == [True]
 
 
-@pytest.mark.parametrize("options", [{}, {"shutdown": 28}])
-async def test_the_advice_for_a_slow_supervised_sender_prevents_the_loss(autojump_clock, options):
+@pytest.mark.parametrize(("options", "within"), [({}, 30), ({"shutdown": 28}, 30), ({}, 40)])
+async def test_the_advice_for_a_slow_supervised_sender_prevents_the_loss(autojump_clock, options, within):
     async def forward(inbox, target):
         async for msg in inbox:
             await trio.sleep(2)
             target.tell(msg)
 
     log = []
-    async with open_system() as system:
+    async with open_system(shutdown_within=within) as system:
         supervision = await system.supervise(one_for_one())
         last = await supervision.start(Child(Recorder, log))
         first = await supervision.start(Child(forward, last, **options))
         for n in range(13):
             first.tell(Note(n))
-    assert (len(log) == 13) == bool(options)
-    assert ["Child(shutdown=)" in note for note in system.report.annotations] == ([] if options else [True])
+    is_advised = bool(options) or within > 30
+    assert (len(log) == 13) == is_advised
+    assert ["Child(shutdown=)" in note for note in system.report.annotations] == ([] if is_advised else [True])
 
 
 @pytest.mark.parametrize("kind", ["topic", "group"])
