@@ -5,7 +5,7 @@ a coordination store, and is safe to repeat after `OutcomeUnknown`. A store sees
 
 Lock keys: Of an app's jobs with one key, at most one *holds* it, and only that one can be claimed. The due job with the
 lowest `at` gets a free key, whatever its queue and priority; the other due ones are `BLOCKED`. A job holds its key from
-then until it succeeds, fails for good or is deleted: through retries, returns and rescues. A delayed job that has not
+then until it has succeeded, failed or been deleted: through retries, returns and rescues. A delayed job that has not
 been due holds nothing, and a failed job that is retried goes to the end. No key stays free while a job waits for it,
 whatever overlaps or is interrupted. The cost of a call does not grow with the number of blocked jobs. Blocked jobs
 count as waiting, and toward the capacity. A holder that becomes `HELD` keeps its key until it is dropped.

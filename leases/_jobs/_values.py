@@ -73,7 +73,7 @@ class State(IntEnum):
     HELD = 6
     """On its way from or to a channel. Only the calls for transfers see it."""
     FAILED = 7
-    """Failed for good at `at`."""
+    """Failed permanently at `at`."""
     SUCCEEDED = 8
     """Succeeded at `at`. Its arguments are gone, unless it keeps its result."""
     CANCELLED = 9
@@ -298,7 +298,7 @@ class QueueRecord(Struct, frozen=True, kw_only=True):
     oldest_failed: float | None
     """Seconds since the oldest failed job failed."""
     finished: int
-    """The jobs that have succeeded, failed for good or been discarded while unfinished, as reported by heartbeats."""
+    """The jobs that have succeeded, failed permanently or been discarded while unfinished, from heartbeats."""
     dropped: int
     """The failed jobs that `max_failed` has deleted."""
     workers: tuple[WorkerRecord, ...]
@@ -344,7 +344,7 @@ class StoredJob(Struct, frozen=True, kw_only=True):
 
     @property
     def failure_reason(self) -> str:
-        """Why it has failed for good, in the words of release 0.2.0, for a job whose last attempt has no error."""
+        """Why it has failed, in the words of release 0.2.0, for a job whose last attempt has no error."""
         count, crashed = self.failed_deliveries, CRASH_SUFFIX if self.attempts and self.attempts[-1].crashed else ""
         return ("1 delivery has failed" if count == 1 else f"{count} deliveries have failed") + crashed
 

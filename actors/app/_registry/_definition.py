@@ -98,7 +98,7 @@ class JobDefinition:
     is_async: bool = attrs.field(init=False)
     on_failure: Callable[..., object] | None = attrs.field(init=False)
     """The attribute `on_failure_` of a web framework's function. It is called with the arguments of a call that has
-    failed for good, while the error is being handled."""
+    failed permanently, while the error is being handled."""
 
     def __attrs_post_init__(self) -> None:
         if not self.is_request:

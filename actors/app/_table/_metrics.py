@@ -76,7 +76,7 @@ class Counters:
         self._figures.follow(_Endpoint(lambda: self._consumer(counts)))
 
     def finished(self, counts: QueueCounts, *, has_succeeded: bool) -> None:
-        """Count a job that has succeeded or failed for good."""
+        """Count a job that has succeeded or failed permanently."""
         counts.succeeded += has_succeeded
         counts.dead += not has_succeeded
         if not self._unreported:

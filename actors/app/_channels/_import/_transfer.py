@@ -2,7 +2,7 @@
 
 Invariants:
 
-- A job is never both deliverable in the channel and claimable in the table, and never in neither for good.
+- A job is never both deliverable in the channel and claimable in the table, and never stays in neither.
 - Only the holder of the channel's `TransferLock` moves jobs, and it calls `recover` first, and again after any error.
 
 Design: No transaction covers both stores, so each page takes three steps.
