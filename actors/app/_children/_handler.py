@@ -192,8 +192,7 @@ class _Timer:
 
     async def wait_for_logs(self) -> None:
         """Wait until the attempt's log records have been handled, as those of a thread are, but keep the time limit."""
-        with trio.move_on_at(min(self._deadline, self._expired_at) + KILL_AFTER):
-            await self._child.logs.drain()
+        await self._child.logs.drain(min(self._deadline, self._expired_at) + KILL_AFTER)
 
     async def _enforce(self) -> None:
         worker = self._child.worker

@@ -13,6 +13,7 @@ from base64 import b64decode
 from collections import deque
 from contextlib import suppress
 from contextvars import Context
+from math import inf
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast, final
 
 import trio
@@ -68,10 +69,15 @@ class RecordReceiver:
                 await trio.lowlevel.wait_readable(self._socket)
                 await self.drain()
 
-    async def drain(self) -> None:
-        """Handle the records that have been sent so far. After a cancellation, a thread that has started continues."""
+    async def drain(self, deadline: float = inf) -> None:
+        """Handle the records that have been sent so far, or stop waiting at `deadline`.
+
+        After that or a cancellation, a thread that has started continues.
+        """
         self._receive()
-        if self._lines or self._handling.locked():
+        if not self._lines and not self._handling.locked():
+            return
+        with trio.move_on_at(deadline):
             async with self._handling:
                 while self._lines:
                     try:
