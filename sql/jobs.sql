@@ -101,7 +101,7 @@ DECLARE
     missing name[]; command text; path text := current_setting('search_path');
     timeout text := current_setting('lock_timeout');
 BEGIN IF ARRAY(SELECT format FROM tenure_job_meta) = '{1}' THEN
-missing := ARRAY(SELECT name FROM unnest('{tenure_job_meta_pkey,tenure_job_queues_pkey,tenure_job_queues_by_id,tenure_job_counts_pkey,tenure_job_workers_pkey,tenure_jobs_pkey,tenure_jobs_by_queue,tenure_jobs_by_time,tenure_jobs_failed,tenure_jobs_delayed,tenure_jobs_kept,tenure_jobs_by_message,tenure_jobs_by_unique_key,tenure_jobs_by_lock_key,tenure_job_lock_timeout,tenure_job_next_holder_42b87a33,tenure_job_note_skipped_13446965,tenure_job_place_0d39f01e,tenure_job_insert_65016408,tenure_job_all_or_none_d1d58dc0,tenure_job_release_d9cd779c,tenure_job_admit_889ddf3d,tenure_job_first_full_56df1b84,tenure_job_declare_e274f893,tenure_job_configure_526ee15a,tenure_job_apps_9843af38,tenure_job_now_3372911f,tenure_job_queue_ids_3a6a0a96,tenure_job_queues_4b56224f,tenure_job_delete_queue_cc4b20cd,tenure_job_get_b135b3b2,tenure_job_queue_of_failed_6f2fe738,tenure_job_page_274d2bcb,tenure_job_retry_6f7bb907,tenure_job_discard_b57261a8,tenure_job_clean_up_cdff9c5a,tenure_job_copy_327a9014,tenure_job_copy_finished_826b19ad,tenure_job_hold_stored_64a92340,tenure_job_held_7d9bd0fb,tenure_job_release_held_2e0c62b3,tenure_job_drop_held_f24841d5,tenure_job_find_7e120151,tenure_job_newest_497e203e,tenure_job_oldest_failed_7ed0c537,tenure_job_change_9f33d0c0,tenure_job_cancel_9f6e7ae0,tenure_job_cancelled_a5433afc,tenure_job_has_room_08563e1c,tenure_job_pause_4efcb6b6,tenure_job_overview_00063dbe,tenure_job_reserve_0e17e4f8,tenure_job_enqueue_lines_1c0a842f,tenure_job_enqueue_dcdab883,tenure_job_count_running_48b3b9b2,tenure_job_join_d28881e4,tenure_job_exchange_ae175177,tenure_job_survey_0a871b8e,tenure_job_beat_b91fab1f,tenure_job_leave_14f5280c}'::name[]) name, (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_job_meta')) store (schema)
+missing := ARRAY(SELECT name FROM unnest('{tenure_job_meta_pkey,tenure_job_queues_pkey,tenure_job_queues_by_id,tenure_job_counts_pkey,tenure_job_workers_pkey,tenure_jobs_pkey,tenure_jobs_by_queue,tenure_jobs_by_time,tenure_jobs_failed,tenure_jobs_delayed,tenure_jobs_kept,tenure_jobs_by_message,tenure_jobs_by_unique_key,tenure_jobs_by_lock_key,tenure_job_lock_timeout,tenure_job_next_holder_6817b8e7,tenure_job_note_skipped_13446965,tenure_job_place_0d39f01e,tenure_job_insert_65016408,tenure_job_all_or_none_d1d58dc0,tenure_job_release_d9cd779c,tenure_job_admit_889ddf3d,tenure_job_first_full_56df1b84,tenure_job_declare_e274f893,tenure_job_configure_526ee15a,tenure_job_apps_9843af38,tenure_job_now_3372911f,tenure_job_queue_ids_3a6a0a96,tenure_job_queues_4b56224f,tenure_job_delete_queue_8c32726c,tenure_job_get_b135b3b2,tenure_job_queue_of_failed_6f2fe738,tenure_job_page_274d2bcb,tenure_job_retry_6f7bb907,tenure_job_discard_b32b86f3,tenure_job_clean_up_cdff9c5a,tenure_job_copy_65116c72,tenure_job_copy_finished_826b19ad,tenure_job_hold_stored_68bfe022,tenure_job_held_7d9bd0fb,tenure_job_release_held_2e0c62b3,tenure_job_drop_held_c77b025c,tenure_job_find_7e120151,tenure_job_newest_497e203e,tenure_job_oldest_failed_7ed0c537,tenure_job_change_9f33d0c0,tenure_job_cancel_51b69a8f,tenure_job_cancelled_a5433afc,tenure_job_has_room_08563e1c,tenure_job_pause_4efcb6b6,tenure_job_overview_00063dbe,tenure_job_reserve_0e17e4f8,tenure_job_enqueue_lines_1c0a842f,tenure_job_enqueue_dcdab883,tenure_job_count_running_89ceb8b3,tenure_job_join_19813bd0,tenure_job_exchange_936bcc00,tenure_job_survey_b678afe2,tenure_job_beat_33c135e4,tenure_job_leave_76c59f57}'::name[]) name, (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_job_meta')) store (schema)
     WHERE coalesce((SELECT indisvalid FROM pg_index JOIN pg_class c ON c.oid = indexrelid
             WHERE relname = name AND relnamespace = schema),
         EXISTS (SELECT FROM pg_proc WHERE proname = name AND pronamespace = schema LIMIT 1 OFFSET 0)
@@ -175,16 +175,14 @@ END IF;
 IF 'tenure_job_lock_timeout' = ANY (missing) THEN
 CREATE DOMAIN tenure_job_lock_timeout bigint CHECK (set_config('statement_timeout', '0', true) = '0');
 END IF;
-IF 'tenure_job_next_holder_42b87a33' = ANY (missing) THEN
-CREATE FUNCTION tenure_job_next_holder_42b87a33(app_ text, key text) RETURNS tid LANGUAGE plpgsql
+IF 'tenure_job_next_holder_6817b8e7' = ANY (missing) THEN
+CREATE FUNCTION tenure_job_next_holder_6817b8e7(app_ text, key text) RETURNS tid LANGUAGE plpgsql
     STABLE AS $$
-DECLARE clock float8 := date_part('epoch', clock_timestamp()); held float8; first record; due record; floor_ float8 := '-infinity'; lowest float8; line text; slot text; entry jsonb; visited bigint;
+DECLARE clock float8 := date_part('epoch', clock_timestamp()); first record; due record; floor_ float8 := '-infinity'; lowest float8; entry jsonb; visited bigint;
 BEGIN
-    line := concat_ws(' ', 'tenure_jobs_by_lock_key'::regclass::oid, app_, chr(9), key);
-    slot := 'tenure.floor_' || (hashtext(line) & 255);
-    entry := nullif(current_setting(slot, true), '')::jsonb;
+    entry := nullif(current_setting('tenure.floor_' || (hashtext(concat_ws(' ', 'tenure_jobs_by_lock_key'::regclass::oid, app_, chr(9), key)) & 255), true), '')::jsonb;
     IF entry IS NOT NULL THEN
-        IF entry ->> 'line' = concat_ws(' ', line, (SELECT confirmations FROM tenure_job_meta WHERE id > '')) AND clock * 1e6 BETWEEN (entry -> 'time')::bigint AND (entry -> 'end')::bigint
+        IF entry ->> 'line' = concat_ws(' ', concat_ws(' ', 'tenure_jobs_by_lock_key'::regclass::oid, app_, chr(9), key), (SELECT confirmations FROM tenure_job_meta WHERE id > '')) AND clock * 1e6 BETWEEN (entry -> 'time')::bigint AND (entry -> 'end')::bigint
         THEN
             SELECT least((entry -> 'floor')::bigint, min(since::bigint)) / 1e6 INTO floor_
             FROM jsonb_each(entry -> 'open') other (id, since)
@@ -194,13 +192,20 @@ BEGIN
         END IF;
     END IF;
     visited := pg_stat_get_xact_tuples_returned('tenure_jobs_by_lock_key'::regclass);
-    SELECT at INTO held FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) AND holds = true AND at >= floor_ ORDER BY holds DESC, at, id LIMIT 1;
-    SELECT ctid, at, state INTO first FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) AND holds = false AND at >= floor_ ORDER BY holds DESC, at, id LIMIT 1;
+    IF entry IS NULL THEN
+        SELECT ctid, at, state, holds INTO first FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds)
+        ORDER BY holds DESC, at, id LIMIT 1;
+    ELSE
+        SELECT * INTO first FROM (SELECT ctid, at, state, holds FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) AND holds = true AND at >= floor_ ORDER BY holds DESC, at, id LIMIT 1) holder;
+        IF NOT FOUND THEN
+            SELECT * INTO first FROM (SELECT ctid, at, state, holds FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) AND holds = false AND at >= floor_ ORDER BY holds DESC, at, id LIMIT 1) waiting;
+        END IF;
+    END IF;
     visited := pg_stat_get_xact_tuples_returned('tenure_jobs_by_lock_key'::regclass) - visited;
     IF visited > 200 + coalesce((entry -> 'unavoidable')::bigint, 0) THEN
-        lowest := least(held, first.at);
+        lowest := least((SELECT at FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) AND holds = true AND at >= floor_ ORDER BY holds DESC, at, id LIMIT 1), (SELECT at FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) AND holds = false AND at >= floor_ ORDER BY holds DESC, at, id LIMIT 1));
         lowest := least(lowest, date_part('epoch', now()) - 1.0);
-        PERFORM set_config(slot, jsonb_build_object('line', concat_ws(' ', line, (SELECT confirmations FROM tenure_job_meta WHERE id > '')), 'floor', ((lowest) * 1e6)::bigint - 1,
+        PERFORM set_config('tenure.floor_' || (hashtext(concat_ws(' ', 'tenure_jobs_by_lock_key'::regclass::oid, app_, chr(9), key)) & 255), jsonb_build_object('line', concat_ws(' ', concat_ws(' ', 'tenure_jobs_by_lock_key'::regclass::oid, app_, chr(9), key), (SELECT confirmations FROM tenure_job_meta WHERE id > '')), 'floor', ((lowest) * 1e6)::bigint - 1,
             'time', ((date_part('epoch', now())) * 1e6)::bigint - 1,
             'end', coalesce((entry -> 'end')::bigint, ((clock + 30.0) * 1e6)::bigint - 1),
             'unavoidable', CASE WHEN lowest < floor_ + 1e-5 THEN visited ELSE 0 END,
@@ -211,7 +216,7 @@ BEGIN
             SELECT generate_series(pg_snapshot_xmax(pg_current_snapshot())::text::bigint,
                 pg_current_xact_id()::text::bigint - 1)::text) others (id);
     END IF;
-    IF held IS NOT NULL THEN
+    IF first.holds THEN
         RETURN NULL;
     ELSIF first.state = 0 THEN
         SELECT ctid, at INTO due FROM (SELECT ctid, at, state FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) AND holds = false AND at >= first.at ORDER BY holds DESC, at, id LIMIT 100
@@ -716,8 +721,8 @@ BEGIN
         FROM tenure_job_workers WHERE app = app_ AND abs(clock - beat_at) < ttl ORDER BY joined_at, id))::text);
 END $$;
 END IF;
-IF 'tenure_job_delete_queue_cc4b20cd' = ANY (missing) THEN
-CREATE PROCEDURE tenure_job_delete_queue_cc4b20cd(INOUT reply bytea, app_ text, queue_ text, ttl float8, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+IF 'tenure_job_delete_queue_8c32726c' = ANY (missing) THEN
+CREATE PROCEDURE tenure_job_delete_queue_8c32726c(INOUT reply bytea, app_ text, queue_ text, ttl float8, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); jobs tid[]; n bigint; most bigint; reported text[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];
 BEGIN
@@ -754,7 +759,7 @@ BEGIN
         SELECT count(*), array_agg(DISTINCT lock_key) INTO n, keys FROM deleted;
         WITH holders AS (
             UPDATE tenure_jobs SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
-                SELECT tenure_job_next_holder_42b87a33(app_, key) FROM unnest(keys) key WHERE key IS NOT NULL))
+                SELECT tenure_job_next_holder_6817b8e7(app_, key) FROM unnest(keys) key WHERE key IS NOT NULL))
             RETURNING id, queue, state, at)
         SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
         INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;
@@ -885,8 +890,8 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_discard_b57261a8' = ANY (missing) THEN
-CREATE PROCEDURE tenure_job_discard_b57261a8(INOUT reply bytea, app_ text, queue_ text, is_failed boolean, id_ text, started float8, most bigint, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+IF 'tenure_job_discard_b32b86f3' = ANY (missing) THEN
+CREATE PROCEDURE tenure_job_discard_b32b86f3(INOUT reply bytea, app_ text, queue_ text, is_failed boolean, id_ text, started float8, most bigint, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); jobs tid[]; n bigint; reported text[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];
 BEGIN
@@ -952,7 +957,7 @@ BEGIN
         SELECT count(*), array_agg(DISTINCT lock_key) INTO n, keys FROM deleted;
         WITH holders AS (
             UPDATE tenure_jobs SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
-                SELECT tenure_job_next_holder_42b87a33(app_, key) FROM unnest(keys) key WHERE key IS NOT NULL))
+                SELECT tenure_job_next_holder_6817b8e7(app_, key) FROM unnest(keys) key WHERE key IS NOT NULL))
             RETURNING id, queue, state, at)
         SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
         INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;
@@ -1024,8 +1029,8 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_copy_327a9014' = ANY (missing) THEN
-CREATE PROCEDURE tenure_job_copy_327a9014(INOUT reply bytea, app_ text, ids text[], queues text[], states bigint[], times float8[], enqueue_times float8[], scheduled_times float8[],
+IF 'tenure_job_copy_65116c72' = ANY (missing) THEN
+CREATE PROCEDURE tenure_job_copy_65116c72(INOUT reply bytea, app_ text, ids text[], queues text[], states bigint[], times float8[], enqueue_times float8[], scheduled_times float8[],
     ranks bigint[], failure_counts bigint[], crash_counts bigint[], secrets text[], message_ids text[], records text[],
     data bytea[], modules text[], header_texts text[], lock_keys text[], unique_keys text[], holders bigint[],
     entities bytea[], capacity_ bigint, source_ text, token_ bigint, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
@@ -1093,7 +1098,7 @@ BEGIN
     UPDATE tenure_job_meta SET confirmations = confirmations + 1 WHERE id > '';
     WITH holders AS (
             UPDATE tenure_jobs SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
-                SELECT tenure_job_next_holder_42b87a33(app_, key) FROM unnest(keys) key WHERE key IS NOT NULL))
+                SELECT tenure_job_next_holder_6817b8e7(app_, key) FROM unnest(keys) key WHERE key IS NOT NULL))
             RETURNING id, queue, state, at)
         SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
         INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;
@@ -1132,8 +1137,8 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_hold_stored_64a92340' = ANY (missing) THEN
-CREATE PROCEDURE tenure_job_hold_stored_64a92340(INOUT reply bytea, app_ text, queue_ text, most bigint, source_ text, token_ bigint, ttl float8, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+IF 'tenure_job_hold_stored_68bfe022' = ANY (missing) THEN
+CREATE PROCEDURE tenure_job_hold_stored_68bfe022(INOUT reply bytea, app_ text, queue_ text, most bigint, source_ text, token_ bigint, ttl float8, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); job tid; jobs tid[]; j tenure_jobs; parts bytea[] := '{}'; size bigint := 0; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];
 BEGIN
@@ -1179,7 +1184,7 @@ BEGIN
     END LOOP;
     WITH holders AS (
             UPDATE tenure_jobs SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
-                SELECT tenure_job_next_holder_42b87a33(app_, key) FROM unnest(keys) key WHERE key IS NOT NULL))
+                SELECT tenure_job_next_holder_6817b8e7(app_, key) FROM unnest(keys) key WHERE key IS NOT NULL))
             RETURNING id, queue, state, at)
         SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
         INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;
@@ -1228,8 +1233,8 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_drop_held_f24841d5' = ANY (missing) THEN
-CREATE PROCEDURE tenure_job_drop_held_f24841d5(INOUT reply bytea, app_ text, source_ text, below bigint, ids text[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+IF 'tenure_job_drop_held_c77b025c' = ANY (missing) THEN
+CREATE PROCEDURE tenure_job_drop_held_c77b025c(INOUT reply bytea, app_ text, source_ text, below bigint, ids text[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); jobs tid[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];
 BEGIN
@@ -1255,7 +1260,7 @@ BEGIN
     WHERE ctid = ANY (jobs);
     WITH holders AS (
             UPDATE tenure_jobs SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
-                SELECT tenure_job_next_holder_42b87a33(app_, key) FROM unnest(keys) key WHERE key IS NOT NULL))
+                SELECT tenure_job_next_holder_6817b8e7(app_, key) FROM unnest(keys) key WHERE key IS NOT NULL))
             RETURNING id, queue, state, at)
         SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
         INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;
@@ -1445,8 +1450,8 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_cancel_9f6e7ae0' = ANY (missing) THEN
-CREATE PROCEDURE tenure_job_cancel_9f6e7ae0(INOUT reply bytea, app_ text, queue_ text, ids text[], seen_ text, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+IF 'tenure_job_cancel_51b69a8f' = ANY (missing) THEN
+CREATE PROCEDURE tenure_job_cancel_51b69a8f(INOUT reply bytea, app_ text, queue_ text, ids text[], seen_ text, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); id_ text; next record; ended text[]; rest text[]; n bigint := 0; has_passed boolean := false;
     seen jsonb := seen_; reported text[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];
@@ -1489,7 +1494,7 @@ BEGIN
         END IF;
         WITH holders AS (
             UPDATE tenure_jobs SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
-                SELECT tenure_job_next_holder_42b87a33(app_, key) FROM unnest(keys) key WHERE key IS NOT NULL))
+                SELECT tenure_job_next_holder_6817b8e7(app_, key) FROM unnest(keys) key WHERE key IS NOT NULL))
             RETURNING id, queue, state, at)
         SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
         INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;
@@ -1843,16 +1848,14 @@ BEGIN
     RETURN reply;
 END $$;
 END IF;
-IF 'tenure_job_count_running_48b3b9b2' = ANY (missing) THEN
-CREATE FUNCTION tenure_job_count_running_48b3b9b2(app_ text, queue_ text, lows bigint[]) RETURNS bigint LANGUAGE plpgsql
+IF 'tenure_job_count_running_89ceb8b3' = ANY (missing) THEN
+CREATE FUNCTION tenure_job_count_running_89ceb8b3(app_ text, queue_ text, lows bigint[]) RETURNS bigint LANGUAGE plpgsql
     STABLE AS $$
-DECLARE clock float8 := date_part('epoch', clock_timestamp()); n bigint; one integer := 3; rank_ integer; first record; floor_ float8 := '-infinity'; lowest float8; line text; slot text; entry jsonb; visited bigint;
+DECLARE clock float8 := date_part('epoch', clock_timestamp()); n bigint; one integer := 3; rank_ integer; first record; floor_ float8 := '-infinity'; lowest float8; entry jsonb; visited bigint;
 BEGIN
-    line := concat_ws(' ', 'tenure_jobs_by_queue'::regclass::oid, app_, chr(9), queue_);
-    slot := 'tenure.floor_' || (hashtext(line) & 255);
-    entry := nullif(current_setting(slot, true), '')::jsonb;
+    entry := nullif(current_setting('tenure.floor_' || (hashtext(concat_ws(' ', 'tenure_jobs_by_queue'::regclass::oid, app_, chr(9), queue_)) & 255), true), '')::jsonb;
     IF entry IS NOT NULL THEN
-        IF entry ->> 'line' = concat_ws(' ', line, (SELECT confirmations FROM tenure_job_meta WHERE id > '')) AND clock * 1e6 BETWEEN (entry -> 'time')::bigint AND (entry -> 'end')::bigint
+        IF entry ->> 'line' = concat_ws(' ', concat_ws(' ', 'tenure_jobs_by_queue'::regclass::oid, app_, chr(9), queue_), (SELECT confirmations FROM tenure_job_meta WHERE id > '')) AND clock * 1e6 BETWEEN (entry -> 'time')::bigint AND (entry -> 'end')::bigint
         THEN
             SELECT least((entry -> 'floor')::bigint, min(since::bigint)) / 1e6 INTO floor_
             FROM jsonb_each(entry -> 'open') other (id, since)
@@ -1879,7 +1882,7 @@ BEGIN
             END LOOP;
         END LOOP;
         lowest := least(lowest, date_part('epoch', now()) - 1.0);
-        PERFORM set_config(slot, jsonb_build_object('line', concat_ws(' ', line, (SELECT confirmations FROM tenure_job_meta WHERE id > '')), 'floor', ((lowest) * 1e6)::bigint - 1,
+        PERFORM set_config('tenure.floor_' || (hashtext(concat_ws(' ', 'tenure_jobs_by_queue'::regclass::oid, app_, chr(9), queue_)) & 255), jsonb_build_object('line', concat_ws(' ', concat_ws(' ', 'tenure_jobs_by_queue'::regclass::oid, app_, chr(9), queue_), (SELECT confirmations FROM tenure_job_meta WHERE id > '')), 'floor', ((lowest) * 1e6)::bigint - 1,
             'time', ((date_part('epoch', now())) * 1e6)::bigint - 1,
             'end', coalesce((entry -> 'end')::bigint, ((clock + 30.0) * 1e6)::bigint - 1),
             'unavoidable', CASE WHEN lowest < floor_ + 1e-5 THEN visited ELSE 0 END,
@@ -1893,8 +1896,8 @@ BEGIN
     RETURN n;
 END $$;
 END IF;
-IF 'tenure_job_join_d28881e4' = ANY (missing) THEN
-CREATE PROCEDURE tenure_job_join_d28881e4(INOUT reply bytea, app_ text, me bigint, epoch_ bigint, name_ text, queues_ text[], threads_ bigint, ids text[], tokens bigint[],
+IF 'tenure_job_join_19813bd0' = ANY (missing) THEN
+CREATE PROCEDURE tenure_job_join_19813bd0(INOUT reply bytea, app_ text, me bigint, epoch_ bigint, name_ text, queues_ text[], threads_ bigint, ids text[], tokens bigint[],
     ttl float8, own_connections bigint, limits text, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); returned bigint := 0; lost bytea; i integer; queue_ text; most bigint; room bigint; reported text[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];
@@ -1950,7 +1953,7 @@ BEGIN
             PERFORM pg_advisory_xact_lock('tenure_job_workers'::regclass::oid::integer, hashtext(app_));
             WITH holders AS (
             UPDATE tenure_jobs SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
-                SELECT tenure_job_next_holder_42b87a33(app_, key) FROM unnest(keys) key WHERE key IS NOT NULL))
+                SELECT tenure_job_next_holder_6817b8e7(app_, key) FROM unnest(keys) key WHERE key IS NOT NULL))
             RETURNING id, queue, state, at)
         SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
         INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;
@@ -1964,7 +1967,7 @@ BEGIN
             IF most IS NOT NULL THEN
                 room := 1;
                 PERFORM pg_advisory_xact_lock('tenure_jobs'::regclass::oid::integer, hashtext(app_));
-                room := least(room, most - tenure_job_count_running_48b3b9b2(app_, queue_, NULL));
+                room := least(room, most - tenure_job_count_running_89ceb8b3(app_, queue_, NULL));
                 CONTINUE WHEN room < 1;
             END IF;
             UPDATE tenure_jobs SET state = 3, crashes = crashes - 1,
@@ -1981,8 +1984,8 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_exchange_ae175177' = ANY (missing) THEN
-CREATE PROCEDURE tenure_job_exchange_ae175177(INOUT reply bytea, app_ text, me bigint, epoch_ bigint, ids text[], tokens bigint[], successes text[],
+IF 'tenure_job_exchange_936bcc00' = ANY (missing) THEN
+CREATE PROCEDURE tenure_job_exchange_936bcc00(INOUT reply bytea, app_ text, me bigint, epoch_ bigint, ids text[], tokens bigint[], successes text[],
     other_ids text[], other_tokens bigint[], other_delays float8[], other_failures text[], other_results bytea[],
     other_keeps float8[], other_keys text[],
     queues text[], states bigint[], rooms bigint[], limits bigint[],
@@ -2081,7 +2084,7 @@ BEGIN
         clock := date_part('epoch', clock_timestamp());
         WITH holders AS (
             UPDATE tenure_jobs SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
-                SELECT tenure_job_next_holder_42b87a33(app_, key) FROM unnest(keys) key WHERE key IS NOT NULL))
+                SELECT tenure_job_next_holder_6817b8e7(app_, key) FROM unnest(keys) key WHERE key IS NOT NULL))
             RETURNING id, queue, state, at)
         SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
         INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;
@@ -2100,7 +2103,7 @@ BEGIN
             most := least(most, nullif(limits[i], 0));
             IF most IS NOT NULL THEN
                 PERFORM pg_advisory_xact_lock('tenure_jobs'::regclass::oid::integer, hashtext(app_));
-                room := least(room, most - tenure_job_count_running_48b3b9b2(app_, queues[i], lows));
+                room := least(room, most - tenure_job_count_running_89ceb8b3(app_, queues[i], lows));
             END IF;
         END IF;
         budget := 67108864 - octet_length(reply);
@@ -2140,8 +2143,8 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_survey_0a871b8e' = ANY (missing) THEN
-CREATE PROCEDURE tenure_job_survey_0a871b8e(INOUT reply bytea, app_ text, looked float8, since float8, queues text[], lows bigint[], highs bigint[], floors float8[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+IF 'tenure_job_survey_b678afe2' = ANY (missing) THEN
+CREATE PROCEDURE tenure_job_survey_b678afe2(INOUT reply bytea, app_ text, looked float8, since float8, queues text[], lows bigint[], highs bigint[], floors float8[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); due float8; promoted bigint := 0; visited bigint; head record; last text := ''; heads bytea[] := '{}';
     incoming float8; is_urgent boolean := false; is_due boolean; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[]; jobs tid[]; reached float8; seen bigint := 0;
@@ -2205,7 +2208,7 @@ BEGIN
         END IF;
         WITH holders AS (
             UPDATE tenure_jobs SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
-                SELECT tenure_job_next_holder_42b87a33(app_, key) FROM unnest(keys) key WHERE key IS NOT NULL))
+                SELECT tenure_job_next_holder_6817b8e7(app_, key) FROM unnest(keys) key WHERE key IS NOT NULL))
             RETURNING id, queue, state, at)
         SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
         INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;
@@ -2244,8 +2247,8 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_beat_b91fab1f' = ANY (missing) THEN
-CREATE PROCEDURE tenure_job_beat_b91fab1f(INOUT reply bytea, app_ text, me bigint, had_error boolean, max_gap float8, ttl float8, elapsed float8, limits text,
+IF 'tenure_job_beat_33c135e4' = ANY (missing) THEN
+CREATE PROCEDURE tenure_job_beat_33c135e4(INOUT reply bytea, app_ text, me bigint, had_error boolean, max_gap float8, ttl float8, elapsed float8, limits text,
     finished_queues text[], amounts bigint[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); since float8; is_member boolean; dead record; n bigint; rescued bigint := 0; step float8; joined float8;
@@ -2316,7 +2319,7 @@ BEGIN
             PERFORM pg_advisory_xact_lock('tenure_job_workers'::regclass::oid::integer, hashtext(app_));
             WITH holders AS (
             UPDATE tenure_jobs SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
-                SELECT tenure_job_next_holder_42b87a33(app_, key) FROM unnest(keys) key WHERE key IS NOT NULL))
+                SELECT tenure_job_next_holder_6817b8e7(app_, key) FROM unnest(keys) key WHERE key IS NOT NULL))
             RETURNING id, queue, state, at)
         SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
         INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;
@@ -2340,8 +2343,8 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_leave_14f5280c' = ANY (missing) THEN
-CREATE PROCEDURE tenure_job_leave_14f5280c(INOUT reply bytea, app_ text, me bigint, finished_queues text[], amounts bigint[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+IF 'tenure_job_leave_76c59f57' = ANY (missing) THEN
+CREATE PROCEDURE tenure_job_leave_76c59f57(INOUT reply bytea, app_ text, me bigint, finished_queues text[], amounts bigint[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); returned bigint; reported text[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];
 BEGIN
@@ -2389,7 +2392,7 @@ BEGIN
             PERFORM pg_advisory_xact_lock('tenure_job_workers'::regclass::oid::integer, hashtext(app_));
             WITH holders AS (
             UPDATE tenure_jobs SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
-                SELECT tenure_job_next_holder_42b87a33(app_, key) FROM unnest(keys) key WHERE key IS NOT NULL))
+                SELECT tenure_job_next_holder_6817b8e7(app_, key) FROM unnest(keys) key WHERE key IS NOT NULL))
             RETURNING id, queue, state, at)
         SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
         INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;
@@ -2404,7 +2407,7 @@ END IF;
 FOR command IN
     WITH copies (object, owner, acl) AS (
         SELECT object, proowner, CASE WHEN is_routine THEN coalesce(proacl, acldefault('f', proowner)) END
-        FROM (SELECT proowner, proacl FROM pg_proc WHERE proname = ANY (ARRAY['tenure_job_lock_timeout', 'tenure_job_next_holder_42b87a33', 'tenure_job_note_skipped_13446965', 'tenure_job_place_0d39f01e', 'tenure_job_insert_65016408', 'tenure_job_all_or_none_d1d58dc0', 'tenure_job_release_d9cd779c', 'tenure_job_admit_889ddf3d', 'tenure_job_first_full_56df1b84', 'tenure_job_declare_e274f893', 'tenure_job_configure_526ee15a', 'tenure_job_apps_9843af38', 'tenure_job_now_3372911f', 'tenure_job_queue_ids_3a6a0a96', 'tenure_job_queues_4b56224f', 'tenure_job_delete_queue_cc4b20cd', 'tenure_job_get_b135b3b2', 'tenure_job_queue_of_failed_6f2fe738', 'tenure_job_page_274d2bcb', 'tenure_job_retry_6f7bb907', 'tenure_job_discard_b57261a8', 'tenure_job_clean_up_cdff9c5a', 'tenure_job_copy_327a9014', 'tenure_job_copy_finished_826b19ad', 'tenure_job_hold_stored_64a92340', 'tenure_job_held_7d9bd0fb', 'tenure_job_release_held_2e0c62b3', 'tenure_job_drop_held_f24841d5', 'tenure_job_find_7e120151', 'tenure_job_newest_497e203e', 'tenure_job_oldest_failed_7ed0c537', 'tenure_job_change_9f33d0c0', 'tenure_job_cancel_9f6e7ae0', 'tenure_job_cancelled_a5433afc', 'tenure_job_has_room_08563e1c', 'tenure_job_pause_4efcb6b6', 'tenure_job_overview_00063dbe', 'tenure_job_reserve_0e17e4f8', 'tenure_job_enqueue_lines_1c0a842f', 'tenure_job_enqueue_dcdab883', 'tenure_job_count_running_48b3b9b2', 'tenure_job_join_d28881e4', 'tenure_job_exchange_ae175177', 'tenure_job_survey_0a871b8e', 'tenure_job_beat_b91fab1f', 'tenure_job_leave_14f5280c', 'tenure_confirm_1']::name[])
+        FROM (SELECT proowner, proacl FROM pg_proc WHERE proname = ANY (ARRAY['tenure_job_lock_timeout', 'tenure_job_next_holder_6817b8e7', 'tenure_job_note_skipped_13446965', 'tenure_job_place_0d39f01e', 'tenure_job_insert_65016408', 'tenure_job_all_or_none_d1d58dc0', 'tenure_job_release_d9cd779c', 'tenure_job_admit_889ddf3d', 'tenure_job_first_full_56df1b84', 'tenure_job_declare_e274f893', 'tenure_job_configure_526ee15a', 'tenure_job_apps_9843af38', 'tenure_job_now_3372911f', 'tenure_job_queue_ids_3a6a0a96', 'tenure_job_queues_4b56224f', 'tenure_job_delete_queue_8c32726c', 'tenure_job_get_b135b3b2', 'tenure_job_queue_of_failed_6f2fe738', 'tenure_job_page_274d2bcb', 'tenure_job_retry_6f7bb907', 'tenure_job_discard_b32b86f3', 'tenure_job_clean_up_cdff9c5a', 'tenure_job_copy_65116c72', 'tenure_job_copy_finished_826b19ad', 'tenure_job_hold_stored_68bfe022', 'tenure_job_held_7d9bd0fb', 'tenure_job_release_held_2e0c62b3', 'tenure_job_drop_held_c77b025c', 'tenure_job_find_7e120151', 'tenure_job_newest_497e203e', 'tenure_job_oldest_failed_7ed0c537', 'tenure_job_change_9f33d0c0', 'tenure_job_cancel_51b69a8f', 'tenure_job_cancelled_a5433afc', 'tenure_job_has_room_08563e1c', 'tenure_job_pause_4efcb6b6', 'tenure_job_overview_00063dbe', 'tenure_job_reserve_0e17e4f8', 'tenure_job_enqueue_lines_1c0a842f', 'tenure_job_enqueue_dcdab883', 'tenure_job_count_running_89ceb8b3', 'tenure_job_join_19813bd0', 'tenure_job_exchange_936bcc00', 'tenure_job_survey_b678afe2', 'tenure_job_beat_33c135e4', 'tenure_job_leave_76c59f57', 'tenure_confirm_1']::name[])
             AND proname <> ALL (missing) AND pronamespace = (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_job_meta')) ORDER BY oid LIMIT 1) model,
             (SELECT 'ROUTINE ' || oid::regprocedure, true FROM pg_proc
             WHERE proname = ANY (missing) AND pronamespace = (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_job_meta'))

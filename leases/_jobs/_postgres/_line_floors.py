@@ -26,11 +26,7 @@ _MARGIN: Final = 1.0
 _MAX_AGE: Final = 30.0
 """Seconds until a line is scanned without a floor again."""
 
-FLOOR_VARIABLES: Final = (
-    "floor_ float8 := '-infinity'; lowest float8; line text; slot text; entry jsonb; visited bigint;"
-)
-
-_VERSION: Final = "concat_ws(' ', line, (SELECT confirmations FROM tenure_job_meta WHERE id > ''))"
+FLOOR_VARIABLES: Final = "floor_ float8 := '-infinity'; lowest float8; entry jsonb; visited bigint;"
 
 
 def _stored(seconds: str) -> str:
@@ -45,12 +41,13 @@ def with_floor(index: str, name: str, scan: str, find_lowest: str) -> str:
     time, or leaves it NULL.
     """
     returned = f"pg_stat_get_xact_tuples_returned('{index}'::regclass)"
+    line = f"concat_ws(' ', '{index}'::regclass::oid, app_, chr(9), {name})"
+    slot = f"'tenure.floor_' || (hashtext({line}) & 255)"
+    version = f"concat_ws(' ', {line}, (SELECT confirmations FROM tenure_job_meta WHERE id > ''))"
     return f"""
-    line := concat_ws(' ', '{index}'::regclass::oid, app_, chr(9), {name});
-    slot := 'tenure.floor_' || (hashtext(line) & 255);
-    entry := nullif(current_setting(slot, true), '')::jsonb;
+    entry := nullif(current_setting({slot}, true), '')::jsonb;
     IF entry IS NOT NULL THEN
-        IF entry ->> 'line' = {_VERSION} AND clock * 1e6 BETWEEN (entry -> 'time')::bigint AND (entry -> 'end')::bigint
+        IF entry ->> 'line' = {version} AND clock * 1e6 BETWEEN (entry -> 'time')::bigint AND (entry -> 'end')::bigint
         THEN
             SELECT least((entry -> 'floor')::bigint, min(since::bigint)) / 1e6 INTO floor_
             FROM jsonb_each(entry -> 'open') other (id, since)
@@ -65,7 +62,7 @@ def with_floor(index: str, name: str, scan: str, find_lowest: str) -> str:
     IF visited > {_MIN_VISITED} + coalesce((entry -> 'unavoidable')::bigint, 0) THEN
         {find_lowest}
         lowest := least(lowest, date_part('epoch', now()) - {_MARGIN});
-        PERFORM set_config(slot, jsonb_build_object('line', {_VERSION}, 'floor', {_stored("lowest")},
+        PERFORM set_config({slot}, jsonb_build_object('line', {version}, 'floor', {_stored("lowest")},
             'time', {_stored("date_part('epoch', now())")},
             'end', coalesce((entry -> 'end')::bigint, {_stored(f"clock + {_MAX_AGE}")}),
             'unavoidable', CASE WHEN lowest < floor_ + 1e-5 THEN visited ELSE 0 END,

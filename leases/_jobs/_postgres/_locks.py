@@ -54,6 +54,13 @@ def last_due(key: str, since: str) -> str:
             ORDER BY holds, at DESC, id DESC LIMIT 1) {_first_due(key, since)})"""
 
 
+def _first_above_floor(columns: str, holds: str) -> str:
+    return f"(SELECT {columns} {_line('key', holds)} AND at >= floor_ {_LINE_ORDER} LIMIT 1)"
+
+
+_FIRST: Final = "ctid, at, state, holds"
+
+# A scan skips to the floor only for one value of `holds`. Without a floor, one scan is enough.
 _NEXT_HOLDER: Final = helper(
     "next_holder",
     "app_ text, key text",
@@ -61,12 +68,19 @@ _NEXT_HOLDER: Final = helper(
     with_floor(
         "tenure_jobs_by_lock_key",
         "key",
-        f"""SELECT at INTO held {_line("key", "true")} AND at >= floor_ {_LINE_ORDER} LIMIT 1;
-    SELECT ctid, at, state INTO first {_line("key", "false")} AND at >= floor_ {_LINE_ORDER} LIMIT 1;""",
-        "lowest := least(held, first.at);",
+        f"""IF entry IS NULL THEN
+        SELECT {_FIRST} INTO first FROM tenure_jobs WHERE app = app_ AND lock_key = key AND {IN_LINE}
+        {_LINE_ORDER} LIMIT 1;
+    ELSE
+        SELECT * INTO first FROM {_first_above_floor(_FIRST, "true")} holder;
+        IF NOT FOUND THEN
+            SELECT * INTO first FROM {_first_above_floor(_FIRST, "false")} waiting;
+        END IF;
+    END IF;""",
+        f"lowest := least({_first_above_floor('at', 'true')}, {_first_above_floor('at', 'false')});",
     )
     + f"""
-    IF held IS NOT NULL THEN
+    IF first.holds THEN
         RETURN NULL;
     ELSIF first.state = {SCHEDULED} THEN
         SELECT ctid, at INTO due {_first_due("key", "first.at")};
@@ -75,7 +89,7 @@ _NEXT_HOLDER: Final = helper(
         END IF;
     END IF;
     RETURN first.ctid;""",
-    f"held float8; first record; due record; {FLOOR_VARIABLES}",
+    f"first record; due record; {FLOOR_VARIABLES}",
 )
 
 PASS_ON: Final = f"""WITH holders AS (
