@@ -122,8 +122,9 @@ class DeadLetter:
     recipient: str
     """The path of the intended recipient."""
     reason: DeadReason
-    """Why it was not processed. *disconnected*: it was still queued when the link to its node closed. *undecodable*: it
-    came from another node and could not be deserialized, so `message` is the error."""
+    """Why the message was not processed. `"disconnected"` means that the link to the recipient's node closed before the
+    message was sent. `"undecodable"` means that a message from another node could not be deserialized, and `message`
+    then holds the exception."""
 
 
 @attrs.frozen(eq=False)
