@@ -136,7 +136,7 @@ BEGIN
     END IF;
     COMMIT;
 END $$;
-CREATE PROCEDURE tenure_entity_commit_with_jobs_3518abbf(INOUT stale json, names text[], epochs bigint[], number bigint, is_recorded boolean,
+CREATE PROCEDURE tenure_entity_commit_with_jobs_6e24a426(INOUT stale json, names text[], epochs bigint[], number bigint, is_recorded boolean,
     state_kinds text[], state_keys bytea[], state_versions bigint[], state_data bytea[],
     deleted_kinds text[], deleted_keys bytea[],
     reply_kinds text[], reply_keys bytea[], reply_ids bytea[], reply_types text[], reply_ttls float8[],
@@ -213,7 +213,7 @@ BEGIN
             unnest(added_attempts), unnest(added_errors), unnest(added_unfinished), unnest(added_scheduled)
         ON CONFLICT (id) DO NOTHING;
     END IF;
-    settings := tenure_job_admit_889ddf3d(app_, ids, queues, ranks, delays, times, secrets, data, modules, header_texts, lock_keys, entities, dues, capacities);
+    settings := tenure_job_admit_40e6a03e(app_, ids, queues, ranks, delays, times, secrets, data, modules, header_texts, lock_keys, entities, dues, capacities);
     COMMIT;
 END $$;
 CREATE FUNCTION tenure_entity_check_epochs(names text[], epochs bigint[]) RETURNS TABLE (stale json) LANGUAGE plpgsql STABLE
@@ -330,7 +330,7 @@ FOR command IN
         SELECT 'TABLE tenure_entity_hosts', relowner, relacl FROM pg_class WHERE oid = 'tenure_entity_states'::regclass
         UNION ALL
         SELECT 'ROUTINE ' || added.oid::regprocedure, proowner, coalesce(proacl, acldefault('f', proowner))
-        FROM pg_proc, (SELECT oid FROM pg_proc WHERE proname IN ('tenure_entity_lock_timeout', 'tenure_entity_renew', 'tenure_entity_commit_batch', 'tenure_entity_commit_with_jobs_3518abbf', 'tenure_entity_check_epochs', 'tenure_entity_load', 'tenure_entity_load_ab766395', 'tenure_entity_due', 'tenure_entity_due_for_aed9c8ff', 'tenure_entity_backlog')
+        FROM pg_proc, (SELECT oid FROM pg_proc WHERE proname IN ('tenure_entity_lock_timeout', 'tenure_entity_renew', 'tenure_entity_commit_batch', 'tenure_entity_commit_with_jobs_6e24a426', 'tenure_entity_check_epochs', 'tenure_entity_load', 'tenure_entity_load_ab766395', 'tenure_entity_due', 'tenure_entity_due_for_aed9c8ff', 'tenure_entity_backlog')
     AND pronamespace = (SELECT relnamespace FROM pg_class WHERE oid = 'tenure_entity_meta'::regclass)) added WHERE pg_proc.oid = 'tenure_entity_acquire'::regproc
     )
     SELECT format('ALTER %s OWNER TO %s', object, owner::regrole) FROM copies

@@ -61,7 +61,7 @@ CREATE TABLE tenure_entity_hosts (id text COLLATE "C" PRIMARY KEY, renewed bigin
     missing name[]; command text; path text := current_setting('search_path');
     timeout text := current_setting('lock_timeout');
 BEGIN IF ARRAY(SELECT format FROM tenure_entity_meta) = '{2}' THEN
-missing := ARRAY(SELECT name FROM unnest('{tenure_entity_meta_pkey,tenure_entity_partitions_pkey,tenure_entity_states_pkey,tenure_entity_replies_pkey,tenure_entity_replies_by_expiry,tenure_entity_messages_pkey,tenure_entity_messages_by_partition,tenure_entity_messages_by_due,tenure_entity_reminders,tenure_entity_hosts_pkey,tenure_entity_lock_timeout,tenure_entity_renew,tenure_entity_commit_batch,tenure_entity_commit_with_jobs_3518abbf,tenure_entity_check_epochs,tenure_entity_load,tenure_entity_load_ab766395,tenure_entity_due,tenure_entity_due_for_aed9c8ff,tenure_entity_backlog}'::name[]) name, (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_entity_meta')) store (schema)
+missing := ARRAY(SELECT name FROM unnest('{tenure_entity_meta_pkey,tenure_entity_partitions_pkey,tenure_entity_states_pkey,tenure_entity_replies_pkey,tenure_entity_replies_by_expiry,tenure_entity_messages_pkey,tenure_entity_messages_by_partition,tenure_entity_messages_by_due,tenure_entity_reminders,tenure_entity_hosts_pkey,tenure_entity_lock_timeout,tenure_entity_renew,tenure_entity_commit_batch,tenure_entity_commit_with_jobs_6e24a426,tenure_entity_check_epochs,tenure_entity_load,tenure_entity_load_ab766395,tenure_entity_due,tenure_entity_due_for_aed9c8ff,tenure_entity_backlog}'::name[]) name, (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_entity_meta')) store (schema)
     WHERE coalesce((SELECT indisvalid FROM pg_index JOIN pg_class c ON c.oid = indexrelid
             WHERE relname = name AND relnamespace = schema),
         EXISTS (SELECT FROM pg_proc WHERE proname = name AND pronamespace = schema LIMIT 1 OFFSET 0)
@@ -240,8 +240,8 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_entity_commit_with_jobs_3518abbf' = ANY (missing) THEN
-CREATE PROCEDURE tenure_entity_commit_with_jobs_3518abbf(INOUT stale json, names text[], epochs bigint[], number bigint, is_recorded boolean,
+IF 'tenure_entity_commit_with_jobs_6e24a426' = ANY (missing) THEN
+CREATE PROCEDURE tenure_entity_commit_with_jobs_6e24a426(INOUT stale json, names text[], epochs bigint[], number bigint, is_recorded boolean,
     state_kinds text[], state_keys bytea[], state_versions bigint[], state_data bytea[],
     deleted_kinds text[], deleted_keys bytea[],
     reply_kinds text[], reply_keys bytea[], reply_ids bytea[], reply_types text[], reply_ttls float8[],
@@ -318,7 +318,7 @@ BEGIN
             unnest(added_attempts), unnest(added_errors), unnest(added_unfinished), unnest(added_scheduled)
         ON CONFLICT (id) DO NOTHING;
     END IF;
-    settings := tenure_job_admit_889ddf3d(app_, ids, queues, ranks, delays, times, secrets, data, modules, header_texts, lock_keys, entities, dues, capacities);
+    settings := tenure_job_admit_40e6a03e(app_, ids, queues, ranks, delays, times, secrets, data, modules, header_texts, lock_keys, entities, dues, capacities);
     COMMIT;
 END $$;
 END IF;
@@ -442,7 +442,7 @@ END IF;
 FOR command IN
     WITH copies (object, owner, acl) AS (
         SELECT object, proowner, CASE WHEN is_routine THEN coalesce(proacl, acldefault('f', proowner)) END
-        FROM (SELECT proowner, proacl FROM pg_proc WHERE proname = ANY (ARRAY['tenure_entity_lock_timeout', 'tenure_entity_renew', 'tenure_entity_commit_batch', 'tenure_entity_commit_with_jobs_3518abbf', 'tenure_entity_check_epochs', 'tenure_entity_load', 'tenure_entity_load_ab766395', 'tenure_entity_due', 'tenure_entity_due_for_aed9c8ff', 'tenure_entity_backlog', '']::name[])
+        FROM (SELECT proowner, proacl FROM pg_proc WHERE proname = ANY (ARRAY['tenure_entity_lock_timeout', 'tenure_entity_renew', 'tenure_entity_commit_batch', 'tenure_entity_commit_with_jobs_6e24a426', 'tenure_entity_check_epochs', 'tenure_entity_load', 'tenure_entity_load_ab766395', 'tenure_entity_due', 'tenure_entity_due_for_aed9c8ff', 'tenure_entity_backlog', '']::name[])
             AND proname <> ALL (missing) AND pronamespace = (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_entity_meta')) ORDER BY oid LIMIT 1) model,
             (SELECT 'ROUTINE ' || oid::regprocedure, true FROM pg_proc
             WHERE proname = ANY (missing) AND pronamespace = (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_entity_meta'))

@@ -101,7 +101,7 @@ DECLARE
     missing name[]; command text; path text := current_setting('search_path');
     timeout text := current_setting('lock_timeout');
 BEGIN IF ARRAY(SELECT format FROM tenure_job_meta) = '{1}' THEN
-missing := ARRAY(SELECT name FROM unnest('{tenure_job_meta_pkey,tenure_job_queues_pkey,tenure_job_queues_by_id,tenure_job_counts_pkey,tenure_job_workers_pkey,tenure_jobs_pkey,tenure_jobs_by_queue,tenure_jobs_by_time,tenure_jobs_failed,tenure_jobs_delayed,tenure_jobs_kept,tenure_jobs_by_message,tenure_jobs_by_unique_key,tenure_jobs_by_lock_key,tenure_job_lock_timeout,tenure_job_next_holder_6817b8e7,tenure_job_note_skipped_13446965,tenure_job_place_0d39f01e,tenure_job_insert_65016408,tenure_job_all_or_none_d1d58dc0,tenure_job_release_d9cd779c,tenure_job_admit_889ddf3d,tenure_job_first_full_56df1b84,tenure_job_declare_e274f893,tenure_job_configure_526ee15a,tenure_job_apps_9843af38,tenure_job_now_3372911f,tenure_job_queue_ids_3a6a0a96,tenure_job_queues_4b56224f,tenure_job_delete_queue_8c32726c,tenure_job_get_b135b3b2,tenure_job_queue_of_failed_6f2fe738,tenure_job_page_274d2bcb,tenure_job_retry_6f7bb907,tenure_job_discard_b32b86f3,tenure_job_clean_up_cdff9c5a,tenure_job_copy_65116c72,tenure_job_copy_finished_826b19ad,tenure_job_hold_stored_68bfe022,tenure_job_held_7d9bd0fb,tenure_job_release_held_2e0c62b3,tenure_job_drop_held_c77b025c,tenure_job_find_7e120151,tenure_job_newest_497e203e,tenure_job_oldest_failed_7ed0c537,tenure_job_change_9f33d0c0,tenure_job_cancel_51b69a8f,tenure_job_cancelled_a5433afc,tenure_job_has_room_08563e1c,tenure_job_pause_4efcb6b6,tenure_job_overview_00063dbe,tenure_job_reserve_0e17e4f8,tenure_job_enqueue_lines_1c0a842f,tenure_job_enqueue_dcdab883,tenure_job_count_running_89ceb8b3,tenure_job_join_19813bd0,tenure_job_exchange_936bcc00,tenure_job_survey_b678afe2,tenure_job_beat_33c135e4,tenure_job_leave_76c59f57}'::name[]) name, (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_job_meta')) store (schema)
+missing := ARRAY(SELECT name FROM unnest('{tenure_job_meta_pkey,tenure_job_queues_pkey,tenure_job_queues_by_id,tenure_job_counts_pkey,tenure_job_workers_pkey,tenure_jobs_pkey,tenure_jobs_by_queue,tenure_jobs_by_time,tenure_jobs_failed,tenure_jobs_delayed,tenure_jobs_kept,tenure_jobs_by_message,tenure_jobs_by_unique_key,tenure_jobs_by_lock_key,tenure_job_lock_timeout,tenure_job_next_holder_2ccc8083,tenure_job_note_skipped_13446965,tenure_job_place_16e9d36c,tenure_job_insert_709bfe5b,tenure_job_all_or_none_72ab660a,tenure_job_release_cac1a974,tenure_job_admit_40e6a03e,tenure_job_first_full_56df1b84,tenure_job_declare_e274f893,tenure_job_configure_526ee15a,tenure_job_apps_9843af38,tenure_job_now_3372911f,tenure_job_queue_ids_3a6a0a96,tenure_job_queues_4b56224f,tenure_job_delete_queue_ee1101c1,tenure_job_get_b135b3b2,tenure_job_queue_of_failed_6f2fe738,tenure_job_page_274d2bcb,tenure_job_retry_e3267b35,tenure_job_discard_50c5815d,tenure_job_clean_up_cdff9c5a,tenure_job_copy_9a31abe1,tenure_job_copy_finished_826b19ad,tenure_job_hold_stored_b04c2dac,tenure_job_held_7d9bd0fb,tenure_job_release_held_2e0c62b3,tenure_job_drop_held_66acfad8,tenure_job_find_7e120151,tenure_job_newest_497e203e,tenure_job_oldest_failed_7ed0c537,tenure_job_change_160c1f6f,tenure_job_cancel_adf11913,tenure_job_cancelled_a5433afc,tenure_job_has_room_08563e1c,tenure_job_pause_4efcb6b6,tenure_job_overview_00063dbe,tenure_job_reserve_0e17e4f8,tenure_job_enqueue_lines_bfba48da,tenure_job_enqueue_0247f65c,tenure_job_count_running_89ceb8b3,tenure_job_join_138fa7ed,tenure_job_exchange_8a8bca6e,tenure_job_survey_e9745212,tenure_job_beat_49e0dc28,tenure_job_leave_a43e33d5}'::name[]) name, (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_job_meta')) store (schema)
     WHERE coalesce((SELECT indisvalid FROM pg_index JOIN pg_class c ON c.oid = indexrelid
             WHERE relname = name AND relnamespace = schema),
         EXISTS (SELECT FROM pg_proc WHERE proname = name AND pronamespace = schema LIMIT 1 OFFSET 0)
@@ -175,10 +175,10 @@ END IF;
 IF 'tenure_job_lock_timeout' = ANY (missing) THEN
 CREATE DOMAIN tenure_job_lock_timeout bigint CHECK (set_config('statement_timeout', '0', true) = '0');
 END IF;
-IF 'tenure_job_next_holder_6817b8e7' = ANY (missing) THEN
-CREATE FUNCTION tenure_job_next_holder_6817b8e7(app_ text, key text) RETURNS tid LANGUAGE plpgsql
+IF 'tenure_job_next_holder_2ccc8083' = ANY (missing) THEN
+CREATE FUNCTION tenure_job_next_holder_2ccc8083(app_ text, key text) RETURNS tid LANGUAGE plpgsql
     STABLE AS $$
-DECLARE clock float8 := date_part('epoch', clock_timestamp()); first record; due record; floor_ float8 := '-infinity'; lowest float8; entry jsonb; visited bigint;
+DECLARE clock float8 := date_part('epoch', clock_timestamp()); held float8; first record; due record; floor_ float8 := '-infinity'; lowest float8; entry jsonb; visited bigint;
 BEGIN
     entry := nullif(current_setting('tenure.floor_' || (hashtext(concat_ws(' ', 'tenure_jobs_by_lock_key'::regclass::oid, app_, chr(9), key)) & 255), true), '')::jsonb;
     IF entry IS NOT NULL THEN
@@ -192,18 +192,11 @@ BEGIN
         END IF;
     END IF;
     visited := pg_stat_get_xact_tuples_returned('tenure_jobs_by_lock_key'::regclass);
-    IF entry IS NULL THEN
-        SELECT ctid, at, state, holds INTO first FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds)
-        ORDER BY holds DESC, at, id LIMIT 1;
-    ELSE
-        SELECT * INTO first FROM (SELECT ctid, at, state, holds FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) AND holds = true AND at >= floor_ ORDER BY holds DESC, at, id LIMIT 1) holder;
-        IF NOT FOUND THEN
-            SELECT * INTO first FROM (SELECT ctid, at, state, holds FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) AND holds = false AND at >= floor_ ORDER BY holds DESC, at, id LIMIT 1) waiting;
-        END IF;
-    END IF;
+    SELECT at INTO held FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) AND holds = true AND at >= floor_ ORDER BY holds DESC, at, id LIMIT 1;
+    SELECT ctid, at, state INTO first FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) AND holds = false AND at >= floor_ ORDER BY holds DESC, at, id LIMIT 1;
     visited := pg_stat_get_xact_tuples_returned('tenure_jobs_by_lock_key'::regclass) - visited;
     IF visited > 200 + coalesce((entry -> 'unavoidable')::bigint, 0) THEN
-        lowest := least((SELECT at FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) AND holds = true AND at >= floor_ ORDER BY holds DESC, at, id LIMIT 1), (SELECT at FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) AND holds = false AND at >= floor_ ORDER BY holds DESC, at, id LIMIT 1));
+        lowest := least(held, first.at);
         lowest := least(lowest, date_part('epoch', now()) - 1.0);
         PERFORM set_config('tenure.floor_' || (hashtext(concat_ws(' ', 'tenure_jobs_by_lock_key'::regclass::oid, app_, chr(9), key)) & 255), jsonb_build_object('line', concat_ws(' ', concat_ws(' ', 'tenure_jobs_by_lock_key'::regclass::oid, app_, chr(9), key), (SELECT confirmations FROM tenure_job_meta WHERE id > '')), 'floor', ((lowest) * 1e6)::bigint - 1,
             'time', ((date_part('epoch', now())) * 1e6)::bigint - 1,
@@ -216,7 +209,7 @@ BEGIN
             SELECT generate_series(pg_snapshot_xmax(pg_current_snapshot())::text::bigint,
                 pg_current_xact_id()::text::bigint - 1)::text) others (id);
     END IF;
-    IF first.holds THEN
+    IF held IS NOT NULL THEN
         RETURN NULL;
     ELSIF first.state = 0 THEN
         SELECT ctid, at INTO due FROM (SELECT ctid, at, state FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) AND holds = false AND at >= first.at ORDER BY holds DESC, at, id LIMIT 100
@@ -239,12 +232,19 @@ BEGIN
     RETURN true;
 END $$;
 END IF;
-IF 'tenure_job_place_0d39f01e' = ANY (missing) THEN
-CREATE FUNCTION tenure_job_place_0d39f01e(app_ text, key text, due float8, delay float8, began float8, step float8) RETURNS float8 LANGUAGE plpgsql
+IF 'tenure_job_place_16e9d36c' = ANY (missing) THEN
+CREATE FUNCTION tenure_job_place_16e9d36c(app_ text, key text, due float8, delay float8, began float8, step float8) RETURNS float8 LANGUAGE plpgsql
     STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
-DECLARE clock float8 := date_part('epoch', clock_timestamp()); may_read boolean := current_setting('transaction_isolation') <> 'serializable'; free float8 := due; last float8;
+DECLARE clock float8 := date_part('epoch', clock_timestamp()); may_read boolean; free float8; last float8;
 BEGIN
+    IF key IS NOT NULL AND due IS NULL AND delay = 0 THEN
+        IF NOT (current_setting('transaction_isolation') <> 'serializable') OR (SELECT at FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) AND holds = false AND at >= began ORDER BY holds DESC, at, id LIMIT 1) IS NULL THEN
+            RETURN began + step;
+        END IF;
+    END IF;
+    may_read := (current_setting('transaction_isolation') <> 'serializable');
     IF due > began THEN
+        free := due;
         WHILE may_read LOOP
             SELECT at INTO last FROM tenure_jobs WHERE app = app_ AND state = 0 AND expires_at IS NULL
                 AND at BETWEEN free AND free + 0.01 AND scheduled_at = due
@@ -268,8 +268,8 @@ BEGIN
     RETURN greatest(began, last + 1e-06::float8) + step;
 END $$;
 END IF;
-IF 'tenure_job_insert_65016408' = ANY (missing) THEN
-CREATE PROCEDURE tenure_job_insert_65016408(INOUT reply bytea, app_ text, ids text[], queues text[], ranks bigint[], delays float8[], times float8[], secrets text[], data bytea[], modules text[], header_texts text[], lock_keys text[], entities bytea[], dues float8[], capacities bigint[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+IF 'tenure_job_insert_709bfe5b' = ANY (missing) THEN
+CREATE PROCEDURE tenure_job_insert_709bfe5b(INOUT reply bytea, app_ text, ids text[], queues text[], ranks bigint[], delays float8[], times float8[], secrets text[], data bytea[], modules text[], header_texts text[], lock_keys text[], entities bytea[], dues float8[], capacities bigint[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); next record; current tenure_job_queues; room bigint; is_counted boolean; has_repeat boolean := false; began float8 := clock; first_write float8;
 BEGIN
@@ -294,7 +294,7 @@ BEGIN
     END LOOP;
     FOR next IN
         SELECT *, lead(queue) OVER (ORDER BY queue COLLATE "C", place) IS DISTINCT FROM queue AS is_last,
-            CASE WHEN lock_key IS NULL AND due IS NULL THEN began + delay + (place - 1) * 1e-06::float8 ELSE tenure_job_place_0d39f01e(app_, lock_key, due, delay, began, (place - 1) * 1e-06::float8) END AS at
+            CASE WHEN lock_key IS NULL AND due IS NULL THEN began + delay + (place - 1) * 1e-06::float8 ELSE tenure_job_place_16e9d36c(app_, lock_key, due, delay, began, (place - 1) * 1e-06::float8) END AS at
         FROM unnest(ids, queues, ranks, delays, times, secrets, data, modules, header_texts, lock_keys, entities, dues) WITH ORDINALITY job (id, queue, rank, delay, scheduled_at, secret, arguments, module, headers, lock_key, entity, due, place)
         ORDER BY queue COLLATE "C", place
     LOOP
@@ -352,11 +352,11 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_all_or_none_d1d58dc0' = ANY (missing) THEN
-CREATE PROCEDURE tenure_job_all_or_none_d1d58dc0(INOUT reply bytea, app_ text, ids text[], queues text[], ranks bigint[], delays float8[], times float8[], secrets text[], data bytea[], modules text[], header_texts text[], lock_keys text[], entities bytea[], dues float8[], capacities bigint[], unique_keys text[], count_per_job float8, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+IF 'tenure_job_all_or_none_72ab660a' = ANY (missing) THEN
+CREATE PROCEDURE tenure_job_all_or_none_72ab660a(INOUT reply bytea, app_ text, ids text[], queues text[], ranks bigint[], delays float8[], times float8[], secrets text[], data bytea[], modules text[], header_texts text[], lock_keys text[], entities bytea[], dues float8[], capacities bigint[], unique_keys text[], count_per_job float8, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); next record; current tenure_job_queues; room bigint; is_counted boolean; existing text; added text[] := '{}';
-    duplicates bytea[] := '{}'; key text; must_look boolean;
+    duplicates bytea[] := '{}'; key text; must_look boolean; has_room boolean;
 BEGIN
     IF NOT (current_setting('transaction_isolation') = 'read committed'
         AND current_setting('synchronous_commit') <> 'off' AND current_setting('client_min_messages') <> 'error') THEN
@@ -367,15 +367,19 @@ BEGIN
     END IF;
     settings := set_config('lock_timeout', lock_timeout::text, true);
     settings := set_config('plan_cache_mode', 'force_generic_plan', true) || set_config('enable_seqscan', 'off', true) || set_config('enable_bitmapscan', 'off', true) || set_config('enable_sort', 'off', true) || set_config('enable_incremental_sort', 'off', true) || set_config('max_parallel_workers_per_gather', '0', true) || set_config('jit', 'off', true);
-    FOR next IN SELECT DISTINCT ON (name) * FROM unnest(queues, capacities) wanted (name, capacity) LOOP
-        IF NOT EXISTS (SELECT FROM tenure_job_queues WHERE app = app_ AND name = next.name) THEN
+    has_room := queues <@ queues[:1] AND (SELECT full_until IS NULL AND capacity > count_per_job * cardinality(ids) FROM tenure_job_queues
+            WHERE app = app_ AND name = queues[1]) IS TRUE;
+    IF NOT has_room THEN
+        FOR next IN SELECT DISTINCT ON (name) * FROM unnest(queues, capacities) wanted (name, capacity) LOOP
+            IF NOT EXISTS (SELECT FROM tenure_job_queues WHERE app = app_ AND name = next.name) THEN
             PERFORM pg_advisory_xact_lock('tenure_job_meta'::regclass::oid::integer, 0);
             INSERT INTO tenure_job_queues (app, name, id, created_at, capacity, max_running)
             SELECT app_, next.name, coalesce(max(id), 0) + 1, clock, next.capacity, NULL FROM tenure_job_queues
             ON CONFLICT (app, name) DO NOTHING;
             INSERT INTO tenure_job_counts (app, queue) VALUES (app_, next.name) ON CONFLICT (app, queue) DO NOTHING;
         END IF;
-    END LOOP;
+        END LOOP;
+    END IF;
     IF array_remove(unique_keys, NULL) <> '{}' THEN
         INSERT INTO tenure_jobs (app) SELECT app_ WHERE false
         ON CONFLICT (app, queue, unique_key) WHERE unique_key IS NOT NULL DO NOTHING;
@@ -383,29 +387,47 @@ BEGIN
     END IF;
     settings := pg_current_xact_id();
     clock := date_part('epoch', clock_timestamp());
-    IF cardinality(ids) > 1 AND cardinality(ids) = (
-        SELECT count(DISTINCT unique_key COLLATE "C") FROM unnest(unique_keys) unique_key
-    ) AND NOT EXISTS (SELECT FROM unnest(queues, unique_keys) job (queue, unique_key) WHERE (SELECT id FROM tenure_jobs WHERE app = app_ AND queue = job.queue
-                AND unique_key >= job.unique_key AND unique_key < job.unique_key || chr(10) ORDER BY unique_key LIMIT 1) IS NOT NULL) THEN
-        BEGIN
-            INSERT INTO tenure_jobs (app, id, queue, state, rank, at, enqueued_at, scheduled_at, secret, arguments,
+    IF cardinality(ids) > 1 THEN
+        IF cardinality(ids) = (
+            SELECT count(DISTINCT unique_key COLLATE "C") FROM unnest(unique_keys) unique_key
+        ) AND NOT EXISTS (SELECT FROM unnest(queues, unique_keys) job (queue, unique_key) WHERE (SELECT id FROM tenure_jobs WHERE app = app_ AND queue = job.queue
+                AND unique_key >= job.unique_key AND unique_key < job.unique_key || chr(10) ORDER BY unique_key LIMIT 1) IS NOT NULL)
+        THEN
+            BEGIN
+                INSERT INTO tenure_jobs (app, id, queue, state, rank, at, enqueued_at, scheduled_at, secret, arguments,
             module, headers, lock_key, entity, unique_key)
         SELECT app_, id, queue,
             CASE WHEN coalesce(due > clock, delay > 0) THEN 0 WHEN lock_key IS NULL THEN 1
-                ELSE 4 END, rank, CASE WHEN lock_key IS NULL AND due IS NULL THEN clock + delay + (place - 1) * 1e-06::float8 ELSE tenure_job_place_0d39f01e(app_, lock_key, due, delay, clock, (place - 1) * 1e-06::float8) END, clock,
+                ELSE 4 END, rank, CASE WHEN lock_key IS NULL AND due IS NULL THEN clock + delay + (place - 1) * 1e-06::float8 ELSE tenure_job_place_16e9d36c(app_, lock_key, due, delay, clock, (place - 1) * 1e-06::float8) END, clock,
             CASE WHEN due > clock THEN due WHEN due IS NULL THEN coalesce(scheduled_at, clock + delay)
                 ELSE coalesce(scheduled_at, clock) END,
             secret, arguments, module, headers, lock_key, entity, CASE WHEN (CASE WHEN pg_try_advisory_lock_shared(hashtextextended(concat_ws(chr(9), 'tenure_jobs'::regclass::oid, app_, job.queue), 0)) THEN pg_advisory_unlock_shared(hashtextextended(concat_ws(chr(9), 'tenure_jobs'::regclass::oid, app_, job.queue), 0)) ELSE false END) AND (CASE WHEN pg_try_advisory_lock_shared(hashtextextended(concat_ws(chr(9), 'tenure_jobs'::regclass::oid, app_, job.queue, job.unique_key), 0)) THEN pg_advisory_unlock_shared(hashtextextended(concat_ws(chr(9), 'tenure_jobs'::regclass::oid, app_, job.queue, job.unique_key), 0)) ELSE false END) THEN job.unique_key ELSE job.unique_key || chr(9) END
         FROM (SELECT id, queue, rank, delay, scheduled_at, secret, arguments, module, headers, lock_key, entity, due, place, unique_key FROM unnest(ids, queues, ranks, delays, times, secrets, data, modules, header_texts, lock_keys, entities, dues, unique_keys) WITH ORDINALITY job (id, queue, rank, delay, scheduled_at, secret, arguments, module, headers, lock_key, entity, due, unique_key, place) ORDER BY queue COLLATE "C", unique_key COLLATE "C", place) job (id, queue, rank, delay, scheduled_at, secret, arguments, module, headers, lock_key, entity, due, place);
-            added := queues;
-        EXCEPTION WHEN unique_violation THEN
-            NULL;
-        END;
+                added := queues;
+            EXCEPTION WHEN unique_violation THEN
+                NULL;
+            END;
+        END IF;
+    ELSIF NOT (SELECT id FROM tenure_jobs WHERE app = app_ AND queue = queues[1]
+                AND unique_key >= unique_keys[1] AND unique_key < unique_keys[1] || chr(10) ORDER BY unique_key LIMIT 1) IS NOT NULL THEN
+        key := CASE WHEN (CASE WHEN pg_try_advisory_lock_shared(hashtextextended(concat_ws(chr(9), 'tenure_jobs'::regclass::oid, app_, queues[1]), 0)) THEN pg_advisory_unlock_shared(hashtextextended(concat_ws(chr(9), 'tenure_jobs'::regclass::oid, app_, queues[1]), 0)) ELSE false END) AND (CASE WHEN pg_try_advisory_lock_shared(hashtextextended(concat_ws(chr(9), 'tenure_jobs'::regclass::oid, app_, queues[1], unique_keys[1]), 0)) THEN pg_advisory_unlock_shared(hashtextextended(concat_ws(chr(9), 'tenure_jobs'::regclass::oid, app_, queues[1], unique_keys[1]), 0)) ELSE false END) THEN unique_keys[1] ELSE unique_keys[1] || chr(9) END;
+        INSERT INTO tenure_jobs (app, id, queue, state, rank, at, enqueued_at, scheduled_at, secret, arguments,
+            module, headers, lock_key, entity, unique_key)
+        SELECT app_, id, queue,
+            CASE WHEN coalesce(due > clock, delay > 0) THEN 0 WHEN lock_key IS NULL THEN 1
+                ELSE 4 END, rank, CASE WHEN lock_key IS NULL AND due IS NULL THEN clock + delay + (place - 1) * 1e-06::float8 ELSE tenure_job_place_16e9d36c(app_, lock_key, due, delay, clock, (place - 1) * 1e-06::float8) END, clock,
+            CASE WHEN due > clock THEN due WHEN due IS NULL THEN coalesce(scheduled_at, clock + delay)
+                ELSE coalesce(scheduled_at, clock) END,
+            secret, arguments, module, headers, lock_key, entity, key
+        FROM (VALUES (ids[1], queues[1], ranks[1], delays[1], times[1], secrets[1], data[1], modules[1], header_texts[1], lock_keys[1], entities[1], dues[1], 1)) job (id, queue, rank, delay, scheduled_at, secret, arguments, module, headers, lock_key, entity, due, place) WHERE true
+        ON CONFLICT DO NOTHING;
+        added := CASE WHEN FOUND THEN queues ELSE added END;
     END IF;
-    FOR next IN SELECT *, CASE WHEN lock_key IS NULL AND due IS NULL THEN clock + delay + (place - 1) * 1e-06::float8 ELSE tenure_job_place_0d39f01e(app_, lock_key, due, delay, clock, (place - 1) * 1e-06::float8) END AS at,
+    IF added = '{}' THEN
+        FOR next IN SELECT *, CASE WHEN lock_key IS NULL AND due IS NULL THEN clock + delay + (place - 1) * 1e-06::float8 ELSE tenure_job_place_16e9d36c(app_, lock_key, due, delay, clock, (place - 1) * 1e-06::float8) END AS at,
             job.unique_key IS NOT NULL AND (SELECT id FROM tenure_jobs WHERE app = app_ AND queue = job.queue
                 AND unique_key >= job.unique_key AND unique_key < job.unique_key || chr(10) ORDER BY unique_key LIMIT 1) IS NOT NULL AS is_used
-        FROM unnest(ids, queues, ranks, delays, times, secrets, data, modules, header_texts, lock_keys, entities, dues, unique_keys) WITH ORDINALITY job (id, queue, rank, delay, scheduled_at, secret, arguments, module, headers, lock_key, entity, due, unique_key, place) WHERE added = '{}' ORDER BY queue COLLATE "C", unique_key COLLATE "C", place
+        FROM unnest(ids, queues, ranks, delays, times, secrets, data, modules, header_texts, lock_keys, entities, dues, unique_keys) WITH ORDINALITY job (id, queue, rank, delay, scheduled_at, secret, arguments, module, headers, lock_key, entity, due, unique_key, place) ORDER BY queue COLLATE "C", unique_key COLLATE "C", place
     LOOP
         must_look := next.is_used OR next.unique_key = rtrim(key, chr(9));
         LOOP
@@ -453,12 +475,14 @@ BEGIN
             must_look := true;
         END LOOP;
     END LOOP;
+    END IF;
     settings := set_config('lock_timeout', lock_timeout::text, true);
-    FOR next IN SELECT queue, count(*) AS n FROM unnest(added) job (queue) GROUP BY queue ORDER BY queue COLLATE "C"
-    LOOP
-        IF (SELECT full_until IS NULL AND capacity > count_per_job * next.n FROM tenure_job_queues
-            WHERE app = app_ AND name = next.queue) IS NOT TRUE
-        THEN
+    IF NOT has_room THEN
+        FOR next IN
+            SELECT queue, count(*) AS n FROM unnest(added) job (queue) GROUP BY queue ORDER BY queue COLLATE "C"
+        LOOP
+            CONTINUE WHEN (SELECT full_until IS NULL AND capacity > count_per_job * next.n FROM tenure_job_queues
+            WHERE app = app_ AND name = next.queue);
             PERFORM pg_advisory_xact_lock('tenure_job_queues'::regclass::oid::integer, hashtext(app_ || '/' || next.queue));
                 SELECT * INTO current FROM tenure_job_queues WHERE app = app_ AND name = next.queue;
                 IF NOT FOUND THEN
@@ -487,8 +511,8 @@ BEGIN
             UPDATE tenure_job_queues SET full_until = current.full_until
             WHERE app = app_ AND name = next.queue AND is_counted AND full_until IS DISTINCT FROM current.full_until;
             EXIT WHEN reply IS NOT NULL;
-        END IF;
-    END LOOP;
+        END LOOP;
+    END IF;
     IF added = '{}' THEN
         settings := set_config('synchronous_commit', 'off', true);
         COMMIT AND CHAIN;
@@ -503,8 +527,8 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_release_d9cd779c' = ANY (missing) THEN
-CREATE PROCEDURE tenure_job_release_d9cd779c(INOUT reply bytea, app_ text, ids text[], delays float8[], dues float8[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+IF 'tenure_job_release_cac1a974' = ANY (missing) THEN
+CREATE PROCEDURE tenure_job_release_cac1a974(INOUT reply bytea, app_ text, ids text[], delays float8[], dues float8[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); next record; left_ float8; at_ float8;
 BEGIN
@@ -530,7 +554,7 @@ BEGIN
         END IF;
         left_ := coalesce(dues[i], next.enqueued_at + delays[i] + i * 1e-06::float8 * sign(delays[i])) - clock;
         at_ := CASE WHEN left_ > 0 AND dues[i] IS NULL THEN clock + left_
-            ELSE tenure_job_place_0d39f01e(app_, next.lock_key, dues[i], 0, clock, 0) END;
+            ELSE tenure_job_place_16e9d36c(app_, next.lock_key, dues[i], 0, clock, 0) END;
         UPDATE tenure_jobs SET at = at_,
             state = CASE WHEN left_ > 0 THEN 0 WHEN lock_key IS NULL THEN 1 ELSE 4 END
         WHERE ctid = next.ctid;
@@ -538,8 +562,8 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_admit_889ddf3d' = ANY (missing) THEN
-CREATE FUNCTION tenure_job_admit_889ddf3d(app_ text, ids text[], queues text[], ranks bigint[], delays float8[], times float8[], secrets text[], data bytea[], modules text[], header_texts text[], lock_keys text[], entities bytea[], dues float8[], capacities bigint[]) RETURNS boolean LANGUAGE plpgsql
+IF 'tenure_job_admit_40e6a03e' = ANY (missing) THEN
+CREATE FUNCTION tenure_job_admit_40e6a03e(app_ text, ids text[], queues text[], ranks bigint[], delays float8[], times float8[], secrets text[], data bytea[], modules text[], header_texts text[], lock_keys text[], entities bytea[], dues float8[], capacities bigint[]) RETURNS boolean LANGUAGE plpgsql
     VOLATILE AS $$
 DECLARE clock float8 := date_part('epoch', clock_timestamp()); next record; placed float8[];
 BEGIN
@@ -553,7 +577,7 @@ BEGIN
         END IF;
     END LOOP;
     clock := date_part('epoch', clock_timestamp());
-    placed := ARRAY(SELECT CASE WHEN lock_key IS NULL AND due IS NULL THEN clock + delay + (place - 1) * 1e-06::float8 ELSE tenure_job_place_0d39f01e(app_, lock_key, due, delay, clock, (place - 1) * 1e-06::float8) END FROM unnest(ids, queues, ranks, delays, times, secrets, data, modules, header_texts, lock_keys, entities, dues) WITH ORDINALITY job (id, queue, rank, delay, scheduled_at, secret, arguments, module, headers, lock_key, entity, due, place));
+    placed := ARRAY(SELECT CASE WHEN lock_key IS NULL AND due IS NULL THEN clock + delay + (place - 1) * 1e-06::float8 ELSE tenure_job_place_16e9d36c(app_, lock_key, due, delay, clock, (place - 1) * 1e-06::float8) END FROM unnest(ids, queues, ranks, delays, times, secrets, data, modules, header_texts, lock_keys, entities, dues) WITH ORDINALITY job (id, queue, rank, delay, scheduled_at, secret, arguments, module, headers, lock_key, entity, due, place));
     INSERT INTO tenure_jobs (app, id, queue, state, rank, at, enqueued_at, scheduled_at, secret, arguments,
             module, headers, lock_key, entity, unique_key)
         SELECT app_, id, queue,
@@ -721,10 +745,11 @@ BEGIN
         FROM tenure_job_workers WHERE app = app_ AND abs(clock - beat_at) < ttl ORDER BY joined_at, id))::text);
 END $$;
 END IF;
-IF 'tenure_job_delete_queue_8c32726c' = ANY (missing) THEN
-CREATE PROCEDURE tenure_job_delete_queue_8c32726c(INOUT reply bytea, app_ text, queue_ text, ttl float8, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+IF 'tenure_job_delete_queue_ee1101c1' = ANY (missing) THEN
+CREATE PROCEDURE tenure_job_delete_queue_ee1101c1(INOUT reply bytea, app_ text, queue_ text, ttl float8, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
-    settings text; clock float8 := date_part('epoch', clock_timestamp()); jobs tid[]; n bigint; most bigint; reported text[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];
+    settings text; clock float8 := date_part('epoch', clock_timestamp()); jobs tid[]; n bigint; most bigint; reported text[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[];
+    holder_times float8[]; entries bigint;
 BEGIN
     IF NOT (current_setting('transaction_isolation') = 'read committed'
         AND current_setting('synchronous_commit') <> 'off' AND current_setting('client_min_messages') <> 'error') THEN
@@ -757,12 +782,20 @@ BEGIN
         END IF;
         WITH deleted AS (DELETE FROM tenure_jobs WHERE ctid = ANY (jobs) RETURNING lock_key)
         SELECT count(*), array_agg(DISTINCT lock_key) INTO n, keys FROM deleted;
+        entries := pg_stat_get_xact_tuples_returned('tenure_jobs_by_lock_key'::regclass);
         WITH holders AS (
             UPDATE tenure_jobs SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
-                SELECT tenure_job_next_holder_6817b8e7(app_, key) FROM unnest(keys) key WHERE key IS NOT NULL))
+                SELECT CASE WHEN clock * 1e6 < nullif(current_setting('tenure.floors_until', true), '')::bigint THEN tenure_job_next_holder_2ccc8083(app_, key) ELSE (
+                    SELECT CASE WHEN holds THEN NULL WHEN state = 0 THEN tenure_job_next_holder_2ccc8083(app_, key)
+                        ELSE ctid END
+                    FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) ORDER BY holds DESC, at, id LIMIT 1) END
+                FROM unnest(keys) key WHERE key IS NOT NULL))
             RETURNING id, queue, state, at)
         SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
         INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;
+        IF pg_stat_get_xact_tuples_returned('tenure_jobs_by_lock_key'::regclass) - entries > 200 * cardinality(keys) THEN
+            PERFORM set_config('tenure.floors_until', (((clock + 30.0) * 1e6)::bigint - 1)::text, false);
+        END IF;
     SELECT max_running INTO most FROM tenure_job_queues WHERE app = app_ AND name = queue_ FOR UPDATE;
     reply := int8send(FOUND::integer);
     IF most IS NULL OR NOT EXISTS (
@@ -845,8 +878,8 @@ BEGIN
     RETURN (SELECT string_agg(part, '') FROM unnest(parts) part);
 END $$;
 END IF;
-IF 'tenure_job_retry_6f7bb907' = ANY (missing) THEN
-CREATE PROCEDURE tenure_job_retry_6f7bb907(INOUT reply bytea, app_ text, queue_ text, id_ text, started float8, room bigint, most bigint, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+IF 'tenure_job_retry_e3267b35' = ANY (missing) THEN
+CREATE PROCEDURE tenure_job_retry_e3267b35(INOUT reply bytea, app_ text, queue_ text, id_ text, started float8, room bigint, most bigint, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); n bigint := 0; job tid;
 BEGIN
@@ -861,7 +894,7 @@ BEGIN
     settings := set_config('plan_cache_mode', 'force_generic_plan', true) || set_config('enable_seqscan', 'off', true) || set_config('enable_bitmapscan', 'off', true) || set_config('enable_sort', 'off', true) || set_config('enable_incremental_sort', 'off', true) || set_config('max_parallel_workers_per_gather', '0', true) || set_config('jit', 'off', true);
     IF id_ IS NOT NULL THEN
         UPDATE tenure_jobs SET state = CASE WHEN lock_key IS NULL THEN 1 ELSE 4 END,
-            rank = 0, failures = 0, crashes = 0, at = tenure_job_place_0d39f01e(app_, lock_key, NULL, 0, date_part('epoch', clock_timestamp()), 1e-06::float8) WHERE ctid = (SELECT ctid FROM tenure_jobs WHERE app = app_ AND id = id_ AND queue = queue_ AND state + 0 = 7
+            rank = 0, failures = 0, crashes = 0, at = tenure_job_place_16e9d36c(app_, lock_key, NULL, 0, date_part('epoch', clock_timestamp()), 1e-06::float8) WHERE ctid = (SELECT ctid FROM tenure_jobs WHERE app = app_ AND id = id_ AND queue = queue_ AND state + 0 = 7
         UNION ALL
         (SELECT ctid FROM tenure_jobs WHERE app = app_ AND message_id BETWEEN id_ AND id_ AND queue = queue_
             AND state + 0 = 7 ORDER BY message_id)
@@ -879,7 +912,7 @@ BEGIN
             ORDER BY at, id LIMIT least(room, most) FOR NO KEY UPDATE
         LOOP
             UPDATE tenure_jobs SET state = CASE WHEN lock_key IS NULL THEN 1 ELSE 4 END,
-            rank = 0, failures = 0, crashes = 0, at = tenure_job_place_0d39f01e(app_, lock_key, NULL, 0, date_part('epoch', clock_timestamp()), 1e-06::float8) WHERE ctid = job;
+            rank = 0, failures = 0, crashes = 0, at = tenure_job_place_16e9d36c(app_, lock_key, NULL, 0, date_part('epoch', clock_timestamp()), 1e-06::float8) WHERE ctid = job;
             n := n + FOUND::integer;
         END LOOP;
         IF n = room AND n > 0 THEN
@@ -890,10 +923,11 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_discard_b32b86f3' = ANY (missing) THEN
-CREATE PROCEDURE tenure_job_discard_b32b86f3(INOUT reply bytea, app_ text, queue_ text, is_failed boolean, id_ text, started float8, most bigint, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+IF 'tenure_job_discard_50c5815d' = ANY (missing) THEN
+CREATE PROCEDURE tenure_job_discard_50c5815d(INOUT reply bytea, app_ text, queue_ text, is_failed boolean, id_ text, started float8, most bigint, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
-    settings text; clock float8 := date_part('epoch', clock_timestamp()); jobs tid[]; n bigint; reported text[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];
+    settings text; clock float8 := date_part('epoch', clock_timestamp()); jobs tid[]; n bigint; reported text[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[];
+    holder_times float8[]; entries bigint;
 BEGIN
     IF NOT (current_setting('transaction_isolation') = 'read committed'
         AND current_setting('synchronous_commit') <> 'off' AND current_setting('client_min_messages') <> 'error') THEN
@@ -955,12 +989,20 @@ BEGIN
         END IF;
         WITH deleted AS (DELETE FROM tenure_jobs WHERE ctid = ANY (jobs) RETURNING lock_key)
         SELECT count(*), array_agg(DISTINCT lock_key) INTO n, keys FROM deleted;
+        entries := pg_stat_get_xact_tuples_returned('tenure_jobs_by_lock_key'::regclass);
         WITH holders AS (
             UPDATE tenure_jobs SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
-                SELECT tenure_job_next_holder_6817b8e7(app_, key) FROM unnest(keys) key WHERE key IS NOT NULL))
+                SELECT CASE WHEN clock * 1e6 < nullif(current_setting('tenure.floors_until', true), '')::bigint THEN tenure_job_next_holder_2ccc8083(app_, key) ELSE (
+                    SELECT CASE WHEN holds THEN NULL WHEN state = 0 THEN tenure_job_next_holder_2ccc8083(app_, key)
+                        ELSE ctid END
+                    FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) ORDER BY holds DESC, at, id LIMIT 1) END
+                FROM unnest(keys) key WHERE key IS NOT NULL))
             RETURNING id, queue, state, at)
         SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
         INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;
+        IF pg_stat_get_xact_tuples_returned('tenure_jobs_by_lock_key'::regclass) - entries > 200 * cardinality(keys) THEN
+            PERFORM set_config('tenure.floors_until', (((clock + 30.0) * 1e6)::bigint - 1)::text, false);
+        END IF;
     END IF;
     IF n > 0 AND id_ IS NULL AND NOT is_failed THEN
         UPDATE tenure_job_queues SET full_until = 0 WHERE app = app_ AND name = queue_ AND full_until > 0;
@@ -1029,13 +1071,14 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_copy_65116c72' = ANY (missing) THEN
-CREATE PROCEDURE tenure_job_copy_65116c72(INOUT reply bytea, app_ text, ids text[], queues text[], states bigint[], times float8[], enqueue_times float8[], scheduled_times float8[],
+IF 'tenure_job_copy_9a31abe1' = ANY (missing) THEN
+CREATE PROCEDURE tenure_job_copy_9a31abe1(INOUT reply bytea, app_ text, ids text[], queues text[], states bigint[], times float8[], enqueue_times float8[], scheduled_times float8[],
     ranks bigint[], failure_counts bigint[], crash_counts bigint[], secrets text[], message_ids text[], records text[],
     data bytea[], modules text[], header_texts text[], lock_keys text[], unique_keys text[], holders bigint[],
     entities bytea[], capacity_ bigint, source_ text, token_ bigint, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
-    settings text; clock float8 := date_part('epoch', clock_timestamp()); queue_ text; next record; n bigint := 0; has_key boolean; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];
+    settings text; clock float8 := date_part('epoch', clock_timestamp()); queue_ text; next record; n bigint := 0; has_key boolean; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[];
+    holder_times float8[]; entries bigint;
 BEGIN
     IF NOT (current_setting('transaction_isolation') = 'read committed'
         AND current_setting('synchronous_commit') <> 'off' AND current_setting('client_min_messages') <> 'error') THEN
@@ -1096,12 +1139,20 @@ BEGIN
         END;
     END LOOP;
     UPDATE tenure_job_meta SET confirmations = confirmations + 1 WHERE id > '';
-    WITH holders AS (
+    entries := pg_stat_get_xact_tuples_returned('tenure_jobs_by_lock_key'::regclass);
+        WITH holders AS (
             UPDATE tenure_jobs SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
-                SELECT tenure_job_next_holder_6817b8e7(app_, key) FROM unnest(keys) key WHERE key IS NOT NULL))
+                SELECT CASE WHEN clock * 1e6 < nullif(current_setting('tenure.floors_until', true), '')::bigint THEN tenure_job_next_holder_2ccc8083(app_, key) ELSE (
+                    SELECT CASE WHEN holds THEN NULL WHEN state = 0 THEN tenure_job_next_holder_2ccc8083(app_, key)
+                        ELSE ctid END
+                    FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) ORDER BY holds DESC, at, id LIMIT 1) END
+                FROM unnest(keys) key WHERE key IS NOT NULL))
             RETURNING id, queue, state, at)
         SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
         INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;
+        IF pg_stat_get_xact_tuples_returned('tenure_jobs_by_lock_key'::regclass) - entries > 200 * cardinality(keys) THEN
+            PERFORM set_config('tenure.floors_until', (((clock + 30.0) * 1e6)::bigint - 1)::text, false);
+        END IF;
     reply := int8send(n);
     COMMIT;
 END $$;
@@ -1137,10 +1188,11 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_hold_stored_68bfe022' = ANY (missing) THEN
-CREATE PROCEDURE tenure_job_hold_stored_68bfe022(INOUT reply bytea, app_ text, queue_ text, most bigint, source_ text, token_ bigint, ttl float8, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+IF 'tenure_job_hold_stored_b04c2dac' = ANY (missing) THEN
+CREATE PROCEDURE tenure_job_hold_stored_b04c2dac(INOUT reply bytea, app_ text, queue_ text, most bigint, source_ text, token_ bigint, ttl float8, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
-    settings text; clock float8 := date_part('epoch', clock_timestamp()); job tid; jobs tid[]; j tenure_jobs; parts bytea[] := '{}'; size bigint := 0; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];
+    settings text; clock float8 := date_part('epoch', clock_timestamp()); job tid; jobs tid[]; j tenure_jobs; parts bytea[] := '{}'; size bigint := 0; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[];
+    holder_times float8[]; entries bigint;
 BEGIN
     IF NOT (current_setting('transaction_isolation') = 'read committed'
         AND current_setting('synchronous_commit') <> 'off' AND current_setting('client_min_messages') <> 'error') THEN
@@ -1182,12 +1234,20 @@ BEGIN
             size := size + octet_length(j.arguments);
             EXIT WHEN size >= 16777216;
     END LOOP;
-    WITH holders AS (
+    entries := pg_stat_get_xact_tuples_returned('tenure_jobs_by_lock_key'::regclass);
+        WITH holders AS (
             UPDATE tenure_jobs SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
-                SELECT tenure_job_next_holder_6817b8e7(app_, key) FROM unnest(keys) key WHERE key IS NOT NULL))
+                SELECT CASE WHEN clock * 1e6 < nullif(current_setting('tenure.floors_until', true), '')::bigint THEN tenure_job_next_holder_2ccc8083(app_, key) ELSE (
+                    SELECT CASE WHEN holds THEN NULL WHEN state = 0 THEN tenure_job_next_holder_2ccc8083(app_, key)
+                        ELSE ctid END
+                    FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) ORDER BY holds DESC, at, id LIMIT 1) END
+                FROM unnest(keys) key WHERE key IS NOT NULL))
             RETURNING id, queue, state, at)
         SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
         INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;
+        IF pg_stat_get_xact_tuples_returned('tenure_jobs_by_lock_key'::regclass) - entries > 200 * cardinality(keys) THEN
+            PERFORM set_config('tenure.floors_until', (((clock + 30.0) * 1e6)::bigint - 1)::text, false);
+        END IF;
     reply := (SELECT string_agg(part, '') FROM unnest(parts) part);
     COMMIT;
 END $$;
@@ -1233,10 +1293,11 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_drop_held_c77b025c' = ANY (missing) THEN
-CREATE PROCEDURE tenure_job_drop_held_c77b025c(INOUT reply bytea, app_ text, source_ text, below bigint, ids text[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+IF 'tenure_job_drop_held_66acfad8' = ANY (missing) THEN
+CREATE PROCEDURE tenure_job_drop_held_66acfad8(INOUT reply bytea, app_ text, source_ text, below bigint, ids text[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
-    settings text; clock float8 := date_part('epoch', clock_timestamp()); jobs tid[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];
+    settings text; clock float8 := date_part('epoch', clock_timestamp()); jobs tid[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[];
+    holder_times float8[]; entries bigint;
 BEGIN
     IF NOT (current_setting('transaction_isolation') = 'read committed'
         AND current_setting('synchronous_commit') <> 'off' AND current_setting('client_min_messages') <> 'error') THEN
@@ -1258,12 +1319,20 @@ BEGIN
         attempts = ARRAY(SELECT json_array_elements(replaced_texts[3]::json)), unique_key = NULL, holds = false,
         source = NULL, token = NULL, is_held_failed = NULL, replaced_numbers = NULL, replaced_texts = NULL
     WHERE ctid = ANY (jobs);
-    WITH holders AS (
+    entries := pg_stat_get_xact_tuples_returned('tenure_jobs_by_lock_key'::regclass);
+        WITH holders AS (
             UPDATE tenure_jobs SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
-                SELECT tenure_job_next_holder_6817b8e7(app_, key) FROM unnest(keys) key WHERE key IS NOT NULL))
+                SELECT CASE WHEN clock * 1e6 < nullif(current_setting('tenure.floors_until', true), '')::bigint THEN tenure_job_next_holder_2ccc8083(app_, key) ELSE (
+                    SELECT CASE WHEN holds THEN NULL WHEN state = 0 THEN tenure_job_next_holder_2ccc8083(app_, key)
+                        ELSE ctid END
+                    FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) ORDER BY holds DESC, at, id LIMIT 1) END
+                FROM unnest(keys) key WHERE key IS NOT NULL))
             RETURNING id, queue, state, at)
         SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
         INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;
+        IF pg_stat_get_xact_tuples_returned('tenure_jobs_by_lock_key'::regclass) - entries > 200 * cardinality(keys) THEN
+            PERFORM set_config('tenure.floors_until', (((clock + 30.0) * 1e6)::bigint - 1)::text, false);
+        END IF;
     reply := int8send((holder_ids IS NOT NULL)::integer);
     COMMIT;
 END $$;
@@ -1406,8 +1475,8 @@ BEGIN
     END LOOP;
 END $$;
 END IF;
-IF 'tenure_job_change_9f33d0c0' = ANY (missing) THEN
-CREATE PROCEDURE tenure_job_change_9f33d0c0(INOUT reply bytea, app_ text, queue_ text, is_retry boolean, ids text[], states bigint[], claims bigint[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+IF 'tenure_job_change_160c1f6f' = ANY (missing) THEN
+CREATE PROCEDURE tenure_job_change_160c1f6f(INOUT reply bytea, app_ text, queue_ text, is_retry boolean, ids text[], states bigint[], claims bigint[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); job tid; n bigint := 0; retried bigint := 0;
 BEGIN
@@ -1428,7 +1497,7 @@ BEGIN
             CONTINUE WHEN NOT FOUND;
             IF is_retry THEN
                 UPDATE tenure_jobs SET state = CASE WHEN lock_key IS NULL THEN 1 ELSE 4 END,
-            rank = 0, failures = 0, crashes = 0, at = tenure_job_place_0d39f01e(app_, lock_key, NULL, 0, date_part('epoch', clock_timestamp()), 1e-06::float8) WHERE ctid = job;
+            rank = 0, failures = 0, crashes = 0, at = tenure_job_place_16e9d36c(app_, lock_key, NULL, 0, date_part('epoch', clock_timestamp()), 1e-06::float8) WHERE ctid = job;
                 retried := retried + 1;
             ELSE
                 DELETE FROM tenure_jobs WHERE ctid = job;
@@ -1438,7 +1507,7 @@ BEGIN
                 AND runs = claims[i] AND at + 0 > date_part('epoch', clock_timestamp()) AND is_retry FOR NO KEY UPDATE SKIP LOCKED;
             CONTINUE WHEN NOT FOUND;
             UPDATE tenure_jobs SET state = CASE WHEN clock > clock THEN 0 WHEN lock_key IS NOT NULL AND NOT holds THEN 4
-        WHEN crashes >= 2 THEN 2 ELSE 1 END, at = tenure_job_place_0d39f01e(app_, lock_key, NULL, 0, date_part('epoch', clock_timestamp()), 0)
+        WHEN crashes >= 2 THEN 2 ELSE 1 END, at = tenure_job_place_16e9d36c(app_, lock_key, NULL, 0, date_part('epoch', clock_timestamp()), 0)
             WHERE ctid = job;
         END IF;
         n := n + 1;
@@ -1450,11 +1519,12 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_cancel_51b69a8f' = ANY (missing) THEN
-CREATE PROCEDURE tenure_job_cancel_51b69a8f(INOUT reply bytea, app_ text, queue_ text, ids text[], seen_ text, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+IF 'tenure_job_cancel_adf11913' = ANY (missing) THEN
+CREATE PROCEDURE tenure_job_cancel_adf11913(INOUT reply bytea, app_ text, queue_ text, ids text[], seen_ text, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); id_ text; next record; ended text[]; rest text[]; n bigint := 0; has_passed boolean := false;
-    seen jsonb := seen_; reported text[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];
+    seen jsonb := seen_; reported text[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[];
+    holder_times float8[]; entries bigint;
 BEGIN
     IF NOT (current_setting('transaction_isolation') = 'read committed'
         AND current_setting('synchronous_commit') <> 'off' AND current_setting('client_min_messages') <> 'error') THEN
@@ -1492,12 +1562,20 @@ BEGIN
                 FROM tenure_jobs WHERE app = app_ AND id = wanted.id AND is_held_failed IS NOT TRUE LIMIT 1
             ) job_end, convert_from(decode(parts[2], 'hex'), 'UTF8') kind;
         END IF;
+        entries := pg_stat_get_xact_tuples_returned('tenure_jobs_by_lock_key'::regclass);
         WITH holders AS (
             UPDATE tenure_jobs SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
-                SELECT tenure_job_next_holder_6817b8e7(app_, key) FROM unnest(keys) key WHERE key IS NOT NULL))
+                SELECT CASE WHEN clock * 1e6 < nullif(current_setting('tenure.floors_until', true), '')::bigint THEN tenure_job_next_holder_2ccc8083(app_, key) ELSE (
+                    SELECT CASE WHEN holds THEN NULL WHEN state = 0 THEN tenure_job_next_holder_2ccc8083(app_, key)
+                        ELSE ctid END
+                    FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) ORDER BY holds DESC, at, id LIMIT 1) END
+                FROM unnest(keys) key WHERE key IS NOT NULL))
             RETURNING id, queue, state, at)
         SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
         INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;
+        IF pg_stat_get_xact_tuples_returned('tenure_jobs_by_lock_key'::regclass) - entries > 200 * cardinality(keys) THEN
+            PERFORM set_config('tenure.floors_until', (((clock + 30.0) * 1e6)::bigint - 1)::text, false);
+        END IF;
         has_passed := has_passed OR holder_ids IS NOT NULL;
         IF ended IS NOT NULL THEN
             n := n + cardinality(ended);
@@ -1691,8 +1769,8 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_enqueue_lines_1c0a842f' = ANY (missing) THEN
-CREATE FUNCTION tenure_job_enqueue_lines_1c0a842f(lines text, data bytea) RETURNS bytea LANGUAGE plpgsql
+IF 'tenure_job_enqueue_lines_bfba48da' = ANY (missing) THEN
+CREATE FUNCTION tenure_job_enqueue_lines_bfba48da(lines text, data bytea) RETURNS bytea LANGUAGE plpgsql
     SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 DECLARE clock float8 := date_part('epoch', clock_timestamp()); job text[]; at_ float8; body bytea; key text; existing text; replies bytea[] := '{}'; settings text;
     key_guard bigint; memo text; is_known boolean; must_look boolean; has_guard boolean;
@@ -1703,7 +1781,7 @@ DECLARE clock float8 := date_part('epoch', clock_timestamp()); job text[]; at_ f
 BEGIN
     settings := pg_current_xact_id();
     clock := date_part('epoch', clock_timestamp());
-    FOR job, at_, must_look IN SELECT line, CASE WHEN lock_key IS NULL AND due IS NULL THEN clock + delay + (place - 1) * 1e-06::float8 ELSE tenure_job_place_0d39f01e(app, lock_key, due, delay, clock, (place - 1) * 1e-06::float8) END,
+    FOR job, at_, must_look IN SELECT line, CASE WHEN lock_key IS NULL AND due IS NULL THEN clock + delay + (place - 1) * 1e-06::float8 ELSE tenure_job_place_16e9d36c(app, lock_key, due, delay, clock, (place - 1) * 1e-06::float8) END,
         call_key IS NOT NULL AND may_read AND (SELECT id FROM tenure_jobs WHERE app = jobs.app AND queue = jobs.queue
                 AND unique_key >= call_key AND unique_key < call_key || chr(10) ORDER BY unique_key LIMIT 1) IS NOT NULL FROM (
         SELECT line, line[14] AS app, line[15] AS queue, line[9] AS lock_key,
@@ -1802,8 +1880,8 @@ BEGIN
     RETURN (SELECT string_agg(part, '') FROM unnest(replies) part);
 END $$;
 END IF;
-IF 'tenure_job_enqueue_dcdab883' = ANY (missing) THEN
-CREATE FUNCTION tenure_job_enqueue_dcdab883(location text, lines text, body bytea) RETURNS bytea LANGUAGE plpgsql AS $$
+IF 'tenure_job_enqueue_0247f65c' = ANY (missing) THEN
+CREATE FUNCTION tenure_job_enqueue_0247f65c(location text, lines text, body bytea) RETURNS bytea LANGUAGE plpgsql AS $$
 DECLARE
     job text[] := string_to_array(lines, E'\t', ''); clock float8 := date_part('epoch', clock_timestamp());
     at_ float8 := clock + job[5]::float8; line text; path text; reply bytea;
@@ -1812,7 +1890,7 @@ BEGIN
         AND job[10] IS NULL
     THEN
         IF coalesce(job[9], job[6]) IS NOT NULL THEN
-            at_ := tenure_job_place_0d39f01e(job[14], job[9], job[6]::float8, job[5]::float8, clock, 0);
+            at_ := tenure_job_place_16e9d36c(job[14], job[9], job[6]::float8, job[5]::float8, clock, 0);
         END IF;
         INSERT INTO tenure_jobs (app, id, queue, state, rank, at, enqueued_at, scheduled_at, secret,
                 module, headers, lock_key, unique_key, arguments)
@@ -1842,7 +1920,7 @@ BEGIN
         EXIT WHEN reply IS NOT NULL;
     END LOOP;
     IF reply IS NULL THEN
-        reply := tenure_job_enqueue_lines_1c0a842f(lines, body);
+        reply := tenure_job_enqueue_lines_bfba48da(lines, body);
     END IF;
     PERFORM set_config('search_path', path, true);
     RETURN reply;
@@ -1896,11 +1974,12 @@ BEGIN
     RETURN n;
 END $$;
 END IF;
-IF 'tenure_job_join_19813bd0' = ANY (missing) THEN
-CREATE PROCEDURE tenure_job_join_19813bd0(INOUT reply bytea, app_ text, me bigint, epoch_ bigint, name_ text, queues_ text[], threads_ bigint, ids text[], tokens bigint[],
+IF 'tenure_job_join_138fa7ed' = ANY (missing) THEN
+CREATE PROCEDURE tenure_job_join_138fa7ed(INOUT reply bytea, app_ text, me bigint, epoch_ bigint, name_ text, queues_ text[], threads_ bigint, ids text[], tokens bigint[],
     ttl float8, own_connections bigint, limits text, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
-    settings text; clock float8 := date_part('epoch', clock_timestamp()); returned bigint := 0; lost bytea; i integer; queue_ text; most bigint; room bigint; reported text[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];
+    settings text; clock float8 := date_part('epoch', clock_timestamp()); returned bigint := 0; lost bytea; i integer; queue_ text; most bigint; room bigint; reported text[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[];
+    holder_times float8[]; entries bigint;
 BEGIN
     IF NOT (current_setting('transaction_isolation') = 'read committed'
         AND current_setting('synchronous_commit') <> 'off' AND current_setting('client_min_messages') <> 'error') THEN
@@ -1951,12 +2030,20 @@ BEGIN
         GET DIAGNOSTICS returned = ROW_COUNT;
         IF keys IS NOT NULL THEN
             PERFORM pg_advisory_xact_lock('tenure_job_workers'::regclass::oid::integer, hashtext(app_));
-            WITH holders AS (
+            entries := pg_stat_get_xact_tuples_returned('tenure_jobs_by_lock_key'::regclass);
+        WITH holders AS (
             UPDATE tenure_jobs SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
-                SELECT tenure_job_next_holder_6817b8e7(app_, key) FROM unnest(keys) key WHERE key IS NOT NULL))
+                SELECT CASE WHEN clock * 1e6 < nullif(current_setting('tenure.floors_until', true), '')::bigint THEN tenure_job_next_holder_2ccc8083(app_, key) ELSE (
+                    SELECT CASE WHEN holds THEN NULL WHEN state = 0 THEN tenure_job_next_holder_2ccc8083(app_, key)
+                        ELSE ctid END
+                    FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) ORDER BY holds DESC, at, id LIMIT 1) END
+                FROM unnest(keys) key WHERE key IS NOT NULL))
             RETURNING id, queue, state, at)
         SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
         INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;
+        IF pg_stat_get_xact_tuples_returned('tenure_jobs_by_lock_key'::regclass) - entries > 200 * cardinality(keys) THEN
+            PERFORM set_config('tenure.floors_until', (((clock + 30.0) * 1e6)::bigint - 1)::text, false);
+        END IF;
         END IF;
         FOR i, queue_, most IN SELECT place, job.* FROM unnest(ids) WITH ORDINALITY claim (id, place), LATERAL (
                 SELECT queue, least((limits::jsonb ->> queue)::bigint,
@@ -1984,15 +2071,16 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_exchange_936bcc00' = ANY (missing) THEN
-CREATE PROCEDURE tenure_job_exchange_936bcc00(INOUT reply bytea, app_ text, me bigint, epoch_ bigint, ids text[], tokens bigint[], successes text[],
+IF 'tenure_job_exchange_8a8bca6e' = ANY (missing) THEN
+CREATE PROCEDURE tenure_job_exchange_8a8bca6e(INOUT reply bytea, app_ text, me bigint, epoch_ bigint, ids text[], tokens bigint[], successes text[],
     other_ids text[], other_tokens bigint[], other_delays float8[], other_failures text[], other_results bytea[],
     other_keeps float8[], other_keys text[],
     queues text[], states bigint[], rooms bigint[], limits bigint[],
     lows bigint[], highs bigint[], floors float8[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); worker json; ended record; room bigint; is_paused boolean; most bigint; n bigint; budget bigint;
-    freed text; is_reported boolean; success json; reported text[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];
+    freed text; is_reported boolean; success json; reported text[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[];
+    holder_times float8[]; entries bigint;
 BEGIN
     IF NOT (current_setting('transaction_isolation') = 'read committed'
         AND current_setting('synchronous_commit') <> 'off' AND current_setting('client_min_messages') <> 'error') THEN
@@ -2082,12 +2170,20 @@ BEGIN
     IF keys IS NOT NULL THEN
         PERFORM pg_advisory_xact_lock('tenure_job_workers'::regclass::oid::integer, hashtext(app_));
         clock := date_part('epoch', clock_timestamp());
+        entries := pg_stat_get_xact_tuples_returned('tenure_jobs_by_lock_key'::regclass);
         WITH holders AS (
             UPDATE tenure_jobs SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
-                SELECT tenure_job_next_holder_6817b8e7(app_, key) FROM unnest(keys) key WHERE key IS NOT NULL))
+                SELECT CASE WHEN clock * 1e6 < nullif(current_setting('tenure.floors_until', true), '')::bigint THEN tenure_job_next_holder_2ccc8083(app_, key) ELSE (
+                    SELECT CASE WHEN holds THEN NULL WHEN state = 0 THEN tenure_job_next_holder_2ccc8083(app_, key)
+                        ELSE ctid END
+                    FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) ORDER BY holds DESC, at, id LIMIT 1) END
+                FROM unnest(keys) key WHERE key IS NOT NULL))
             RETURNING id, queue, state, at)
         SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
         INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;
+        IF pg_stat_get_xact_tuples_returned('tenure_jobs_by_lock_key'::regclass) - entries > 200 * cardinality(keys) THEN
+            PERFORM set_config('tenure.floors_until', (((clock + 30.0) * 1e6)::bigint - 1)::text, false);
+        END IF;
         FOR i IN 1 .. coalesce(cardinality(holder_ids), 0) LOOP
             FOREACH n IN ARRAY array_positions(queues, holder_queues[i]) LOOP
                 floors[n] := least(floors[n], holder_times[i]);
@@ -2143,11 +2239,12 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_survey_b678afe2' = ANY (missing) THEN
-CREATE PROCEDURE tenure_job_survey_b678afe2(INOUT reply bytea, app_ text, looked float8, since float8, queues text[], lows bigint[], highs bigint[], floors float8[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+IF 'tenure_job_survey_e9745212' = ANY (missing) THEN
+CREATE PROCEDURE tenure_job_survey_e9745212(INOUT reply bytea, app_ text, looked float8, since float8, queues text[], lows bigint[], highs bigint[], floors float8[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); due float8; promoted bigint := 0; visited bigint; head record; last text := ''; heads bytea[] := '{}';
-    incoming float8; is_urgent boolean := false; is_due boolean; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[]; jobs tid[]; reached float8; seen bigint := 0;
+    incoming float8; is_urgent boolean := false; is_due boolean; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[];
+    holder_times float8[]; entries bigint; jobs tid[]; reached float8; seen bigint := 0;
 BEGIN
     IF NOT (current_setting('transaction_isolation') = 'read committed'
         AND current_setting('synchronous_commit') <> 'off' AND current_setting('client_min_messages') <> 'error') THEN
@@ -2206,15 +2303,27 @@ BEGIN
                     ORDER BY state, expires_at, at LIMIT 50000) ahead
                 GROUP BY lock_key ORDER BY first LIMIT 1000) others;
         END IF;
+        entries := pg_stat_get_xact_tuples_returned('tenure_jobs_by_lock_key'::regclass);
         WITH holders AS (
             UPDATE tenure_jobs SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
-                SELECT tenure_job_next_holder_6817b8e7(app_, key) FROM unnest(keys) key WHERE key IS NOT NULL))
+                SELECT CASE WHEN clock * 1e6 < nullif(current_setting('tenure.floors_until', true), '')::bigint THEN tenure_job_next_holder_2ccc8083(app_, key) ELSE (
+                    SELECT CASE WHEN holds THEN NULL WHEN state = 0 THEN tenure_job_next_holder_2ccc8083(app_, key)
+                        ELSE ctid END
+                    FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) ORDER BY holds DESC, at, id LIMIT 1) END
+                FROM unnest(keys) key WHERE key IS NOT NULL))
             RETURNING id, queue, state, at)
         SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
         INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;
+        IF pg_stat_get_xact_tuples_returned('tenure_jobs_by_lock_key'::regclass) - entries > 200 * cardinality(keys) THEN
+            PERFORM set_config('tenure.floors_until', (((clock + 30.0) * 1e6)::bigint - 1)::text, false);
+        END IF;
         UPDATE tenure_jobs SET state = 5 WHERE ctid = ANY (jobs);
         is_urgent := holder_ids IS NOT NULL OR seen = 50000;
-        SELECT at INTO incoming FROM tenure_jobs WHERE app = app_ AND state = 4 AND expires_at IS NULL AND at >= incoming ORDER BY state, expires_at, at LIMIT 1;
+        IF cardinality(jobs) = 1000 THEN
+            SELECT at INTO incoming FROM tenure_jobs WHERE app = app_ AND state = 4 AND expires_at IS NULL AND at >= incoming ORDER BY state, expires_at, at LIMIT 1;
+        ELSE
+            incoming := NULL;
+        END IF;
         visited := visited + pg_stat_get_xact_tuples_returned('tenure_jobs_by_queue'::regclass)
         + pg_stat_get_xact_tuples_returned('tenure_jobs_by_time'::regclass);
     END IF;
@@ -2247,12 +2356,13 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_beat_33c135e4' = ANY (missing) THEN
-CREATE PROCEDURE tenure_job_beat_33c135e4(INOUT reply bytea, app_ text, me bigint, had_error boolean, max_gap float8, ttl float8, elapsed float8, limits text,
+IF 'tenure_job_beat_49e0dc28' = ANY (missing) THEN
+CREATE PROCEDURE tenure_job_beat_49e0dc28(INOUT reply bytea, app_ text, me bigint, had_error boolean, max_gap float8, ttl float8, elapsed float8, limits text,
     finished_queues text[], amounts bigint[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); since float8; is_member boolean; dead record; n bigint; rescued bigint := 0; step float8; joined float8;
-    wanted jsonb := limits; has_changed boolean; reported text[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];
+    wanted jsonb := limits; has_changed boolean; reported text[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[];
+    holder_times float8[]; entries bigint;
 BEGIN
     IF NOT (current_setting('transaction_isolation') = 'read committed'
         AND current_setting('synchronous_commit') <> 'off' AND current_setting('client_min_messages') <> 'error') THEN
@@ -2317,12 +2427,20 @@ BEGIN
         END LOOP;
         IF keys IS NOT NULL THEN
             PERFORM pg_advisory_xact_lock('tenure_job_workers'::regclass::oid::integer, hashtext(app_));
-            WITH holders AS (
+            entries := pg_stat_get_xact_tuples_returned('tenure_jobs_by_lock_key'::regclass);
+        WITH holders AS (
             UPDATE tenure_jobs SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
-                SELECT tenure_job_next_holder_6817b8e7(app_, key) FROM unnest(keys) key WHERE key IS NOT NULL))
+                SELECT CASE WHEN clock * 1e6 < nullif(current_setting('tenure.floors_until', true), '')::bigint THEN tenure_job_next_holder_2ccc8083(app_, key) ELSE (
+                    SELECT CASE WHEN holds THEN NULL WHEN state = 0 THEN tenure_job_next_holder_2ccc8083(app_, key)
+                        ELSE ctid END
+                    FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) ORDER BY holds DESC, at, id LIMIT 1) END
+                FROM unnest(keys) key WHERE key IS NOT NULL))
             RETURNING id, queue, state, at)
         SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
         INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;
+        IF pg_stat_get_xact_tuples_returned('tenure_jobs_by_lock_key'::regclass) - entries > 200 * cardinality(keys) THEN
+            PERFORM set_config('tenure.floors_until', (((clock + 30.0) * 1e6)::bigint - 1)::text, false);
+        END IF;
         END IF;
     END IF;
     UPDATE tenure_job_queues SET max_running = (wanted ->> name)::bigint WHERE ctid = ANY (ARRAY(
@@ -2343,10 +2461,11 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_leave_76c59f57' = ANY (missing) THEN
-CREATE PROCEDURE tenure_job_leave_76c59f57(INOUT reply bytea, app_ text, me bigint, finished_queues text[], amounts bigint[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+IF 'tenure_job_leave_a43e33d5' = ANY (missing) THEN
+CREATE PROCEDURE tenure_job_leave_a43e33d5(INOUT reply bytea, app_ text, me bigint, finished_queues text[], amounts bigint[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
-    settings text; clock float8 := date_part('epoch', clock_timestamp()); returned bigint; reported text[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];
+    settings text; clock float8 := date_part('epoch', clock_timestamp()); returned bigint; reported text[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[];
+    holder_times float8[]; entries bigint;
 BEGIN
     IF NOT (current_setting('transaction_isolation') = 'read committed'
         AND current_setting('synchronous_commit') <> 'off' AND current_setting('client_min_messages') <> 'error') THEN
@@ -2390,12 +2509,20 @@ BEGIN
     GET DIAGNOSTICS returned = ROW_COUNT;
     IF keys IS NOT NULL THEN
             PERFORM pg_advisory_xact_lock('tenure_job_workers'::regclass::oid::integer, hashtext(app_));
-            WITH holders AS (
+            entries := pg_stat_get_xact_tuples_returned('tenure_jobs_by_lock_key'::regclass);
+        WITH holders AS (
             UPDATE tenure_jobs SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
-                SELECT tenure_job_next_holder_6817b8e7(app_, key) FROM unnest(keys) key WHERE key IS NOT NULL))
+                SELECT CASE WHEN clock * 1e6 < nullif(current_setting('tenure.floors_until', true), '')::bigint THEN tenure_job_next_holder_2ccc8083(app_, key) ELSE (
+                    SELECT CASE WHEN holds THEN NULL WHEN state = 0 THEN tenure_job_next_holder_2ccc8083(app_, key)
+                        ELSE ctid END
+                    FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) ORDER BY holds DESC, at, id LIMIT 1) END
+                FROM unnest(keys) key WHERE key IS NOT NULL))
             RETURNING id, queue, state, at)
         SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
         INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;
+        IF pg_stat_get_xact_tuples_returned('tenure_jobs_by_lock_key'::regclass) - entries > 200 * cardinality(keys) THEN
+            PERFORM set_config('tenure.floors_until', (((clock + 30.0) * 1e6)::bigint - 1)::text, false);
+        END IF;
         END IF;
     FOR i IN 1 .. cardinality(finished_queues) LOOP
         UPDATE tenure_job_counts SET finished = finished + amounts[i] WHERE app = app_ AND queue = finished_queues[i];
@@ -2407,7 +2534,7 @@ END IF;
 FOR command IN
     WITH copies (object, owner, acl) AS (
         SELECT object, proowner, CASE WHEN is_routine THEN coalesce(proacl, acldefault('f', proowner)) END
-        FROM (SELECT proowner, proacl FROM pg_proc WHERE proname = ANY (ARRAY['tenure_job_lock_timeout', 'tenure_job_next_holder_6817b8e7', 'tenure_job_note_skipped_13446965', 'tenure_job_place_0d39f01e', 'tenure_job_insert_65016408', 'tenure_job_all_or_none_d1d58dc0', 'tenure_job_release_d9cd779c', 'tenure_job_admit_889ddf3d', 'tenure_job_first_full_56df1b84', 'tenure_job_declare_e274f893', 'tenure_job_configure_526ee15a', 'tenure_job_apps_9843af38', 'tenure_job_now_3372911f', 'tenure_job_queue_ids_3a6a0a96', 'tenure_job_queues_4b56224f', 'tenure_job_delete_queue_8c32726c', 'tenure_job_get_b135b3b2', 'tenure_job_queue_of_failed_6f2fe738', 'tenure_job_page_274d2bcb', 'tenure_job_retry_6f7bb907', 'tenure_job_discard_b32b86f3', 'tenure_job_clean_up_cdff9c5a', 'tenure_job_copy_65116c72', 'tenure_job_copy_finished_826b19ad', 'tenure_job_hold_stored_68bfe022', 'tenure_job_held_7d9bd0fb', 'tenure_job_release_held_2e0c62b3', 'tenure_job_drop_held_c77b025c', 'tenure_job_find_7e120151', 'tenure_job_newest_497e203e', 'tenure_job_oldest_failed_7ed0c537', 'tenure_job_change_9f33d0c0', 'tenure_job_cancel_51b69a8f', 'tenure_job_cancelled_a5433afc', 'tenure_job_has_room_08563e1c', 'tenure_job_pause_4efcb6b6', 'tenure_job_overview_00063dbe', 'tenure_job_reserve_0e17e4f8', 'tenure_job_enqueue_lines_1c0a842f', 'tenure_job_enqueue_dcdab883', 'tenure_job_count_running_89ceb8b3', 'tenure_job_join_19813bd0', 'tenure_job_exchange_936bcc00', 'tenure_job_survey_b678afe2', 'tenure_job_beat_33c135e4', 'tenure_job_leave_76c59f57', 'tenure_confirm_1']::name[])
+        FROM (SELECT proowner, proacl FROM pg_proc WHERE proname = ANY (ARRAY['tenure_job_lock_timeout', 'tenure_job_next_holder_2ccc8083', 'tenure_job_note_skipped_13446965', 'tenure_job_place_16e9d36c', 'tenure_job_insert_709bfe5b', 'tenure_job_all_or_none_72ab660a', 'tenure_job_release_cac1a974', 'tenure_job_admit_40e6a03e', 'tenure_job_first_full_56df1b84', 'tenure_job_declare_e274f893', 'tenure_job_configure_526ee15a', 'tenure_job_apps_9843af38', 'tenure_job_now_3372911f', 'tenure_job_queue_ids_3a6a0a96', 'tenure_job_queues_4b56224f', 'tenure_job_delete_queue_ee1101c1', 'tenure_job_get_b135b3b2', 'tenure_job_queue_of_failed_6f2fe738', 'tenure_job_page_274d2bcb', 'tenure_job_retry_e3267b35', 'tenure_job_discard_50c5815d', 'tenure_job_clean_up_cdff9c5a', 'tenure_job_copy_9a31abe1', 'tenure_job_copy_finished_826b19ad', 'tenure_job_hold_stored_b04c2dac', 'tenure_job_held_7d9bd0fb', 'tenure_job_release_held_2e0c62b3', 'tenure_job_drop_held_66acfad8', 'tenure_job_find_7e120151', 'tenure_job_newest_497e203e', 'tenure_job_oldest_failed_7ed0c537', 'tenure_job_change_160c1f6f', 'tenure_job_cancel_adf11913', 'tenure_job_cancelled_a5433afc', 'tenure_job_has_room_08563e1c', 'tenure_job_pause_4efcb6b6', 'tenure_job_overview_00063dbe', 'tenure_job_reserve_0e17e4f8', 'tenure_job_enqueue_lines_bfba48da', 'tenure_job_enqueue_0247f65c', 'tenure_job_count_running_89ceb8b3', 'tenure_job_join_138fa7ed', 'tenure_job_exchange_8a8bca6e', 'tenure_job_survey_e9745212', 'tenure_job_beat_49e0dc28', 'tenure_job_leave_a43e33d5', 'tenure_confirm_1']::name[])
             AND proname <> ALL (missing) AND pronamespace = (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_job_meta')) ORDER BY oid LIMIT 1) model,
             (SELECT 'ROUTINE ' || oid::regprocedure, true FROM pg_proc
             WHERE proname = ANY (missing) AND pronamespace = (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_job_meta'))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import codecs
 import json
 from math import isnan
 from struct import Struct
@@ -25,11 +26,12 @@ if TYPE_CHECKING:
 _NUMBER: Final = Struct("!q")
 _JOB: Final = Struct("!dddiihh?")  # at, enqueued_at, scheduled_at, failures, crashes, state, rank, holds
 _DETAILS: Final = Struct("!dd?dii")  # the time, started_at, is_cancelled, expires_at, runs, size
+_escape: Final = codecs.getencoder("unicode_escape")  # `str.encode` would look it up each time.
 
 
 def text(value: str) -> bytes:
     """Encode any string as ASCII, even one with NUL or a lone surrogate, which the server would reject."""
-    return value.encode("unicode_escape")
+    return _escape(value)[0]
 
 
 def texts(values: Iterable[str]) -> bytes:

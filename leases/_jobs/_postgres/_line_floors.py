@@ -28,10 +28,29 @@ _MAX_AGE: Final = 30.0
 
 FLOOR_VARIABLES: Final = "floor_ float8 := '-infinity'; lowest float8; entry jsonb; visited bigint;"
 
+NEEDS_FLOORS: Final = "clock * 1e6 < nullif(current_setting('tenure.floors_until', true), '')::bigint"
+"""The condition that scans without floors have recently been slow in this server session."""
+
 
 def _stored(seconds: str) -> str:
     """JSON would round a `float8`, possibly upward."""
     return f"(({seconds}) * 1e6)::bigint - 1"
+
+
+def _entries_read(index: str) -> str:
+    return f"pg_stat_get_xact_tuples_returned('{index}'::regclass)"
+
+
+def note_slow_scans(index: str, lines: str, scans: str) -> str:
+    """Return statements that run `scans` of `lines` lines, and set `NEEDS_FLOORS` if those visit many entries.
+
+    They need the variable `entries`.
+    """
+    return f"""entries := {_entries_read(index)};
+        {scans}
+        IF {_entries_read(index)} - entries > {_MIN_VISITED} * {lines} THEN
+            PERFORM set_config('tenure.floors_until', ({_stored(f"clock + {_MAX_AGE}")})::text, false);
+        END IF;"""
 
 
 def with_floor(index: str, name: str, scan: str, find_lowest: str) -> str:
@@ -40,7 +59,7 @@ def with_floor(index: str, name: str, scan: str, find_lowest: str) -> str:
     `scan` reads the line `name` in `index` from the time `floor_`. `find_lowest` sets `lowest` to the line's lowest
     time, or leaves it NULL.
     """
-    returned = f"pg_stat_get_xact_tuples_returned('{index}'::regclass)"
+    returned = _entries_read(index)
     line = f"concat_ws(' ', '{index}'::regclass::oid, app_, chr(9), {name})"
     slot = f"'tenure.floor_' || (hashtext({line}) & 255)"
     version = f"concat_ws(' ', {line}, (SELECT confirmations FROM tenure_job_meta WHERE id > ''))"

@@ -19,7 +19,7 @@ from __future__ import annotations
 from typing import Final
 
 from .._values import CLOCK_STEP
-from ._line_floors import FLOOR_VARIABLES, with_floor
+from ._line_floors import FLOOR_VARIABLES, NEEDS_FLOORS, note_slow_scans, with_floor
 from ._sql import BLOCKED, DUE_STATE, HELD, INCOMING, REPORT_ENDS, SCHEDULED, TIME_ORDER, WITH_ENTITY, helper, lock
 
 LOCK_KEYS: Final = lock("tenure_job_workers", "hashtext(app_)")
@@ -48,39 +48,32 @@ def _first_due(key: str, since: str) -> str:
             ) ahead WHERE state <> {SCHEDULED} LIMIT 1"""
 
 
+def first_waiting(key: str, since: str) -> str:
+    """Return the clauses that find the first job from the time `since` that waits for a key, be it due or not."""
+    return f"{_line(key, 'false')} AND at >= {since} {_LINE_ORDER} LIMIT 1"
+
+
 def last_due(key: str, since: str) -> str:
     """Return an expression for the time of the last due job that waits for a key, or NULL if that is before `since`."""
     return f"""(SELECT (SELECT at {_line(key, "false")} AND at >= {since} AND state + 0 <> {SCHEDULED}
             ORDER BY holds, at DESC, id DESC LIMIT 1) {_first_due(key, since)})"""
 
 
-def _first_above_floor(columns: str, holds: str) -> str:
-    return f"(SELECT {columns} {_line('key', holds)} AND at >= floor_ {_LINE_ORDER} LIMIT 1)"
+_INDEX: Final = "tenure_jobs_by_lock_key"
 
-
-_FIRST: Final = "ctid, at, state, holds"
-
-# A scan skips to the floor only for one value of `holds`. Without a floor, one scan is enough.
 _NEXT_HOLDER: Final = helper(
     "next_holder",
     "app_ text, key text",
     "tid",
     with_floor(
-        "tenure_jobs_by_lock_key",
+        _INDEX,
         "key",
-        f"""IF entry IS NULL THEN
-        SELECT {_FIRST} INTO first FROM tenure_jobs WHERE app = app_ AND lock_key = key AND {IN_LINE}
-        {_LINE_ORDER} LIMIT 1;
-    ELSE
-        SELECT * INTO first FROM {_first_above_floor(_FIRST, "true")} holder;
-        IF NOT FOUND THEN
-            SELECT * INTO first FROM {_first_above_floor(_FIRST, "false")} waiting;
-        END IF;
-    END IF;""",
-        f"lowest := least({_first_above_floor('at', 'true')}, {_first_above_floor('at', 'false')});",
+        f"""SELECT at INTO held {_line("key", "true")} AND at >= floor_ {_LINE_ORDER} LIMIT 1;
+    SELECT ctid, at, state INTO first {first_waiting("key", "floor_")};""",
+        "lowest := least(held, first.at);",
     )
     + f"""
-    IF first.holds THEN
+    IF held IS NOT NULL THEN
         RETURN NULL;
     ELSIF first.state = {SCHEDULED} THEN
         SELECT ctid, at INTO due {_first_due("key", "first.at")};
@@ -89,20 +82,28 @@ _NEXT_HOLDER: Final = helper(
         END IF;
     END IF;
     RETURN first.ctid;""",
-    f"first record; due record; {FLOOR_VARIABLES}",
+    f"held float8; first record; due record; {FLOOR_VARIABLES}",
 )
 
-PASS_ON: Final = f"""WITH holders AS (
+# A call of `_NEXT_HOLDER` costs several times the scan. Only a delayed job or many dead entries make it necessary.
+PASS_ON: Final = note_slow_scans(
+    _INDEX,
+    "cardinality(keys)",
+    f"""WITH holders AS (
             UPDATE tenure_jobs SET holds = true, state = {DUE_STATE} WHERE ctid = ANY (ARRAY(
-                SELECT {_NEXT_HOLDER}(app_, key) FROM unnest(keys) key WHERE key IS NOT NULL))
+                SELECT CASE WHEN {NEEDS_FLOORS} THEN {_NEXT_HOLDER}(app_, key) ELSE (
+                    SELECT CASE WHEN holds THEN NULL WHEN state = {SCHEDULED} THEN {_NEXT_HOLDER}(app_, key)
+                        ELSE ctid END
+                    FROM tenure_jobs WHERE app = app_ AND lock_key = key AND {IN_LINE} {_LINE_ORDER} LIMIT 1) END
+                FROM unnest(keys) key WHERE key IS NOT NULL))
             RETURNING id, queue, state, at)
         SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
-        INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;"""
+        INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;""",
+)
 """Gives each of `keys` that is free to its first due job. The results are NULL if there is none."""
 
-KEY_VARIABLES: Final = (
-    "keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[]; holder_times float8[];"
-)
+KEY_VARIABLES: Final = """keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[];
+    holder_times float8[]; entries bigint;"""
 
 
 def delete_jobs(condition: str) -> str:
@@ -143,8 +144,13 @@ ADMIT: Final = f"""{LOCK_KEYS}
         {PASS_ON}
         UPDATE tenure_jobs SET state = {BLOCKED} WHERE ctid = ANY (jobs);
         is_urgent := holder_ids IS NOT NULL OR seen = {_LOOK_AHEAD};
-        SELECT at INTO incoming {INCOMING_JOBS} AND at >= incoming {TIME_ORDER} LIMIT 1;"""
-"""Admits the oldest jobs from the time `incoming`, and sets that to the time of the next one, or NULL.
+        IF cardinality(jobs) = {_STEP} THEN
+            SELECT at INTO incoming {INCOMING_JOBS} AND at >= incoming {TIME_ORDER} LIMIT 1;
+        ELSE
+            incoming := NULL;
+        END IF;"""
+"""Admits the oldest jobs from the time `incoming`, and sets that to the time of the first that is left, or NULL.
 
+A job that arrives meanwhile waits for its hint, or else a busy producer would keep a worker surveying without a pause.
 `is_urgent` becomes false if the rest will probably be blocked.
 """

@@ -72,6 +72,15 @@ async def test_nothing_is_stored_if_a_queue_lacks_room(table, insert_all, exists
     assert await insert_all(new("c", "r", 2 + exists)) == Inserted([], "r")
 
 
+async def test_room_in_the_first_queue_of_a_batch_does_not_stand_for_the_others(table, insert_all):
+    await table.add("old", capacity=10**9)
+    first, fitting, extra = new("a", capacity=10**9), new("b", "r", 1), new("c", "r", 1)
+    assert await insert_all(first, fitting, extra) == Inserted([], "r")
+    assert await insert_all(first, fitting) == Inserted(["a", "b"])
+    assert await insert_all(new("d", capacity=10**9), extra) == Inserted([], "r")
+    assert await table.listed(State.READY) == ["old", "a"]
+
+
 @pytest.mark.parametrize("lock_key", ["", "k"])
 async def test_a_batch_of_new_unique_keys_keeps_its_order_and_respects_the_capacity(table, insert_all, lock_key):
     jobs = [new(name, capacity=3, unique_key=name, lock_key=lock_key) for name in "cabd"]

@@ -11,6 +11,7 @@ import trio
 
 from leases import OutcomeUnknown, StoreUnavailable
 from leases._jobs._postgres import _floors
+from leases._jobs._postgres._worker import MIN_POLL
 from leases._jobs._values import QueueDeclaration, Settlement, State
 from tests._postgres import sql
 
@@ -90,6 +91,18 @@ async def test_a_late_commit_does_not_get_a_key_that_another_survey_is_giving_aw
         insert_incoming(other, "a", "k", age=60)
         await calls.start(second.session.survey)
     assert ids(await claim(first)) == ["b"]
+
+
+async def test_only_a_survey_that_has_left_jobs_asks_for_the_next_one_at_once(table, other):
+    await table.add("a", lock_key="k")
+    worker = await table.worker()
+    async with gate(other) as calls:
+        await calls.start(worker.session.survey)
+        insert_incoming(other, "b", "l")
+    assert calls.results[0].wait >= MIN_POLL
+    assert ids(await claim(worker)) == ["a", "b1"]
+    insert_incoming(other, "c", "m", 1001)
+    assert (await worker.session.survey()).wait == 0
 
 
 async def test_a_job_of_a_long_transaction_holds_up_nobody_and_gets_its_key_after_the_commit(table, other):
@@ -189,6 +202,16 @@ async def test_a_batch_of_new_keys_that_loses_one_to_another_call_stores_each_ot
         await calls.start(table.jobs.insert_all, [new(f"b{key}", capacity=3, unique_key=key) for key in "321"])
     assert calls.results == [(["a2"], ""), (["b3", "a2", "b1"], "")]
     assert await table.listed(State.READY) == ["a2", "b3", "b1"]
+
+
+@pytest.mark.parametrize("capacity", [2, LARGE])
+async def test_a_job_that_loses_its_key_to_another_call_is_a_duplicate(table, other, capacity):
+    await table.add("plain", capacity=capacity)
+    async with gate(other, "INSERT") as calls:
+        for name in "ab":
+            await calls.start(table.jobs.insert_all, [new(name, capacity=capacity, unique_key="k")])
+    assert calls.results == [(["a"], ""), (["a"], "")]
+    assert await table.listed(State.READY) == ["plain", "a"]
 
 
 async def test_an_atomic_insert_counts_the_jobs_of_one_that_has_not_committed(table, other):
