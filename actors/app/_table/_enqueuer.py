@@ -139,8 +139,7 @@ class Enqueuer(JobQueues):
                     if self._has_company:  # The callers of the last batch may be about to add more.
                         await trio.lowlevel.checkpoint()
                         await trio.lowlevel.checkpoint()
-                    batch = [each for each in self._pending if each.result is None]
-                    await self._send(batch[: _batch_length([each.row for each in batch[:MAX_BATCH]])])
+                    await self._send(_next_batch(self._pending))
                     self._has_company = len(self._pending) > 1
                 finally:
                     self._sending = None
@@ -178,10 +177,14 @@ class Enqueuer(JobQueues):
         counts.put_bytes += len(stored.arguments)
 
 
-def _batch_length(rows: Sequence[NewJob]) -> int:
-    """Return how many of the first rows one insert takes."""
+def _next_batch(pending: Iterable[_Entry]) -> list[_Entry]:
+    """Return the first entries without a result, as many as one insert takes."""
+    batch: list[_Entry] = []
     size = 0
-    for index, row in enumerate(rows[:MAX_BATCH]):
-        if (size := size + len(row.arguments)) > MAX_BATCH_BYTES and index:
-            return index
-    return min(len(rows), MAX_BATCH)
+    for each in pending:
+        if each.result is None:
+            size += len(each.row.arguments)
+            if batch and (size > MAX_BATCH_BYTES or len(batch) == MAX_BATCH):
+                break
+            batch.append(each)
+    return batch

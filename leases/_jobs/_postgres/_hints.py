@@ -73,8 +73,10 @@ class Hints:
         """Return a hint that opens no window, for an insert to carry. It is empty if a word was needed recently."""
         if len(self._quiet_from) > _MAX_WINDOWS:
             self._quiet_from = {}
-        is_quiet = all(self._quiet_from.get(word, now) <= now for word in words)
-        self._quiet_from.update(dict.fromkeys(words, now + WINDOW))
+        is_quiet = True
+        for word in words:
+            is_quiet &= self._quiet_from.get(word, now) <= now
+            self._quiet_from[word] = now + WINDOW
         return b" ".join([b"%s@%s" % (word, NO_WINDOW) for word in words]) if is_quiet else b""
 
     def take(self, words: Iterable[bytes], now: float) -> bytes:
@@ -84,9 +86,11 @@ class Hints:
         """
         if len(self._ends) > _MAX_WINDOWS:
             self._ends = {}
-        due = [word for word in words if self._ends.get(word, now) <= now]
-        for word in due:
-            self._ends[word] = now + WINDOW
+        due: list[bytes] = []
+        for word in words:
+            if self._ends.get(word, now) <= now:
+                self._ends[word] = now + WINDOW
+                due.append(word)
         return b" ".join(due)
 
     def put_back(self, hint: bytes) -> None:
