@@ -101,7 +101,7 @@ DECLARE
     missing name[]; command text; path text := current_setting('search_path');
     timeout text := current_setting('lock_timeout');
 BEGIN IF ARRAY(SELECT format FROM tenure_job_meta) = '{1}' THEN
-missing := ARRAY(SELECT name FROM unnest('{tenure_job_meta_pkey,tenure_job_queues_pkey,tenure_job_queues_by_id,tenure_job_counts_pkey,tenure_job_workers_pkey,tenure_jobs_pkey,tenure_jobs_by_queue,tenure_jobs_by_time,tenure_jobs_failed,tenure_jobs_delayed,tenure_jobs_kept,tenure_jobs_by_message,tenure_jobs_by_unique_key,tenure_jobs_by_lock_key,tenure_job_lock_timeout,tenure_job_next_holder_2ccc8083,tenure_job_note_skipped_13446965,tenure_job_place_16e9d36c,tenure_job_insert_709bfe5b,tenure_job_all_or_none_72ab660a,tenure_job_release_cac1a974,tenure_job_admit_40e6a03e,tenure_job_first_full_56df1b84,tenure_job_declare_e274f893,tenure_job_configure_526ee15a,tenure_job_apps_9843af38,tenure_job_now_3372911f,tenure_job_queue_ids_3a6a0a96,tenure_job_queues_4b56224f,tenure_job_delete_queue_ee1101c1,tenure_job_get_b135b3b2,tenure_job_queue_of_failed_6f2fe738,tenure_job_page_274d2bcb,tenure_job_retry_e3267b35,tenure_job_discard_50c5815d,tenure_job_clean_up_cdff9c5a,tenure_job_copy_9a31abe1,tenure_job_copy_finished_826b19ad,tenure_job_hold_stored_b04c2dac,tenure_job_held_7d9bd0fb,tenure_job_release_held_2e0c62b3,tenure_job_drop_held_66acfad8,tenure_job_find_7e120151,tenure_job_newest_497e203e,tenure_job_oldest_failed_7ed0c537,tenure_job_change_160c1f6f,tenure_job_cancel_adf11913,tenure_job_cancelled_a5433afc,tenure_job_has_room_08563e1c,tenure_job_pause_4efcb6b6,tenure_job_overview_00063dbe,tenure_job_reserve_0e17e4f8,tenure_job_enqueue_lines_bfba48da,tenure_job_enqueue_0247f65c,tenure_job_count_running_89ceb8b3,tenure_job_join_138fa7ed,tenure_job_exchange_8a8bca6e,tenure_job_survey_e9745212,tenure_job_beat_49e0dc28,tenure_job_leave_a43e33d5}'::name[]) name, (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_job_meta')) store (schema)
+missing := ARRAY(SELECT name FROM unnest('{tenure_job_meta_pkey,tenure_job_queues_pkey,tenure_job_queues_by_id,tenure_job_counts_pkey,tenure_job_workers_pkey,tenure_jobs_pkey,tenure_jobs_by_queue,tenure_jobs_by_time,tenure_jobs_failed,tenure_jobs_delayed,tenure_jobs_kept,tenure_jobs_by_message,tenure_jobs_by_unique_key,tenure_jobs_by_lock_key,tenure_job_lock_timeout,tenure_job_next_holder_2ccc8083,tenure_job_note_skipped_13446965,tenure_job_place_16e9d36c,tenure_job_insert_709bfe5b,tenure_job_all_or_none_72ab660a,tenure_job_release_cac1a974,tenure_job_admit_40e6a03e,tenure_job_first_full_56df1b84,tenure_job_declare_e274f893,tenure_job_configure_526ee15a,tenure_job_apps_9843af38,tenure_job_now_3372911f,tenure_job_queue_ids_3a6a0a96,tenure_job_queues_4b56224f,tenure_job_delete_queue_ee1101c1,tenure_job_get_b135b3b2,tenure_job_queue_of_failed_6f2fe738,tenure_job_page_274d2bcb,tenure_job_retry_e3267b35,tenure_job_discard_50c5815d,tenure_job_clean_up_cdff9c5a,tenure_job_copy_9a31abe1,tenure_job_copy_finished_826b19ad,tenure_job_hold_stored_b04c2dac,tenure_job_held_7d9bd0fb,tenure_job_release_held_2e0c62b3,tenure_job_drop_held_66acfad8,tenure_job_find_7e120151,tenure_job_newest_497e203e,tenure_job_oldest_failed_7ed0c537,tenure_job_change_160c1f6f,tenure_job_cancel_adf11913,tenure_job_cancelled_a5433afc,tenure_job_has_room_08563e1c,tenure_job_pause_4efcb6b6,tenure_job_overview_00063dbe,tenure_job_reserve_0e17e4f8,tenure_job_enqueue_lines_bfba48da,tenure_job_enqueue_0247f65c,tenure_job_count_running_89ceb8b3,tenure_job_join_4d27abfd,tenure_job_exchange_325c3534,tenure_job_survey_e9745212,tenure_job_beat_49e0dc28,tenure_job_leave_aac540b7}'::name[]) name, (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_job_meta')) store (schema)
     WHERE coalesce((SELECT indisvalid FROM pg_index JOIN pg_class c ON c.oid = indexrelid
             WHERE relname = name AND relnamespace = schema),
         EXISTS (SELECT FROM pg_proc WHERE proname = name AND pronamespace = schema LIMIT 1 OFFSET 0)
@@ -1974,8 +1974,8 @@ BEGIN
     RETURN n;
 END $$;
 END IF;
-IF 'tenure_job_join_138fa7ed' = ANY (missing) THEN
-CREATE PROCEDURE tenure_job_join_138fa7ed(INOUT reply bytea, app_ text, me bigint, epoch_ bigint, name_ text, queues_ text[], threads_ bigint, ids text[], tokens bigint[],
+IF 'tenure_job_join_4d27abfd' = ANY (missing) THEN
+CREATE PROCEDURE tenure_job_join_4d27abfd(INOUT reply bytea, app_ text, me bigint, epoch_ bigint, name_ text, queues_ text[], threads_ bigint, ids text[], tokens bigint[],
     ttl float8, own_connections bigint, limits text, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); returned bigint := 0; lost bytea; i integer; queue_ text; most bigint; room bigint; reported text[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[];
@@ -1990,7 +1990,7 @@ BEGIN
     END IF;
     settings := set_config('lock_timeout', lock_timeout::text, true);
     settings := set_config('plan_cache_mode', 'force_generic_plan', true) || set_config('enable_seqscan', 'off', true) || set_config('enable_bitmapscan', 'off', true) || set_config('enable_sort', 'off', true) || set_config('enable_incremental_sort', 'off', true) || set_config('max_parallel_workers_per_gather', '0', true) || set_config('jit', 'off', true);
-    PERFORM pg_advisory_xact_lock(me);
+    settings := pg_advisory_xact_lock(me);
     clock := date_part('epoch', clock_timestamp());
     INSERT INTO tenure_job_workers AS w
     VALUES (app_, me, epoch_, clock, clock, clock, pg_postmaster_start_time(), 'tenure_job_workers'::regclass,
@@ -2071,8 +2071,8 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_exchange_8a8bca6e' = ANY (missing) THEN
-CREATE PROCEDURE tenure_job_exchange_8a8bca6e(INOUT reply bytea, app_ text, me bigint, epoch_ bigint, ids text[], tokens bigint[], successes text[],
+IF 'tenure_job_exchange_325c3534' = ANY (missing) THEN
+CREATE PROCEDURE tenure_job_exchange_325c3534(INOUT reply bytea, app_ text, me bigint, epoch_ bigint, ids text[], tokens bigint[], successes text[],
     other_ids text[], other_tokens bigint[], other_delays float8[], other_failures text[], other_results bytea[],
     other_keeps float8[], other_keys text[],
     queues text[], states bigint[], rooms bigint[], limits bigint[],
@@ -2091,7 +2091,7 @@ BEGIN
     END IF;
     settings := set_config('lock_timeout', lock_timeout::text, true);
     settings := set_config('plan_cache_mode', 'force_generic_plan', true) || set_config('enable_seqscan', 'off', true) || set_config('enable_bitmapscan', 'off', true) || set_config('enable_sort', 'off', true) || set_config('enable_incremental_sort', 'off', true) || set_config('max_parallel_workers_per_gather', '0', true) || set_config('jit', 'off', true);
-    PERFORM pg_advisory_xact_lock(me);
+    settings := pg_advisory_xact_lock(me);
     clock := date_part('epoch', clock_timestamp());
     SELECT name INTO worker FROM tenure_job_workers w WHERE app = app_ AND id = me AND epoch = epoch_ AND (w.server_started = pg_postmaster_start_time() AND w.table_id = w.tableoid);
     IF NOT FOUND THEN
@@ -2102,14 +2102,19 @@ BEGIN
         RETURN;
     END IF;
     success := format('{"worker": %s}', worker);
-    IF ids IS NOT NULL THEN
+    IF cardinality(ids) = 1 THEN
+        UPDATE tenure_jobs SET at = clock, state = 8, owner = NULL, arguments = '', holds = false, result = NULL,
+            attempts = attempts || success
+        WHERE app = app_ AND id = ids[1] AND runs = tokens[1] AND owner = me AND state + 0 = 3
+        RETURNING CASE WHEN lock_key IS NOT NULL THEN ARRAY[lock_key] END, CASE WHEN entity IS NOT NULL THEN ids END
+        INTO keys, reported;
+    ELSIF ids IS NOT NULL THEN
         WITH done AS (
-        UPDATE tenure_jobs SET state = 8, at = clock + (place - 1) * 1e-06::float8, owner = NULL,
-            arguments = '', holds = false, result = NULL, attempts = attempts || success
+        UPDATE tenure_jobs SET at = clock + (place - 1) * 1e-06::float8, state = 8, owner = NULL, arguments = '', holds = false, result = NULL,
+            attempts = attempts || success
         FROM (SELECT place, (SELECT ctid FROM tenure_jobs WHERE app = app_ AND id = claim.id AND runs = claim.runs)
             FROM unnest(ids, tokens) WITH ORDINALITY claim (id, runs, place) OFFSET 0) settled (place, version)
-        WHERE ctid = version
-        AND owner = me AND state + 0 = 3 RETURNING id, lock_key, entity)
+        WHERE ctid = version AND owner = me AND state + 0 = 3 RETURNING id, lock_key, entity)
         SELECT array_agg(lock_key) FILTER (WHERE lock_key IS NOT NULL), array_agg(id) FILTER (WHERE entity IS NOT NULL) INTO keys, reported
         FROM done WHERE lock_key IS NOT NULL OR entity IS NOT NULL;
     END IF;
@@ -2139,7 +2144,7 @@ BEGIN
                     ELSE attempts[cardinality(attempts) - 8:] || format(
             '%s"worker": %s, "started_at": %s, "ended_at": %s, "crashed": false}',
             left(ended.failure, -1) || ', ', worker, started_at::numeric, clock::numeric)::json END
-            WHERE app = app_ AND id = ended.id AND owner = me AND runs = ended.runs AND state + 0 = 3
+            WHERE app = app_ AND id = ended.id AND runs = ended.runs AND owner = me AND state + 0 = 3
             RETURNING CASE WHEN NOT holds THEN lock_key END, entity IS NOT NULL AND state >= 7
             INTO freed, is_reported;
             IF is_reported THEN
@@ -2461,8 +2466,8 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_leave_a43e33d5' = ANY (missing) THEN
-CREATE PROCEDURE tenure_job_leave_a43e33d5(INOUT reply bytea, app_ text, me bigint, finished_queues text[], amounts bigint[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+IF 'tenure_job_leave_aac540b7' = ANY (missing) THEN
+CREATE PROCEDURE tenure_job_leave_aac540b7(INOUT reply bytea, app_ text, me bigint, finished_queues text[], amounts bigint[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); returned bigint; reported text[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[];
     holder_times float8[]; entries bigint;
@@ -2476,7 +2481,7 @@ BEGIN
     END IF;
     settings := set_config('lock_timeout', lock_timeout::text, true);
     settings := set_config('plan_cache_mode', 'force_generic_plan', true) || set_config('enable_seqscan', 'off', true) || set_config('enable_bitmapscan', 'off', true) || set_config('enable_sort', 'off', true) || set_config('enable_incremental_sort', 'off', true) || set_config('max_parallel_workers_per_gather', '0', true) || set_config('jit', 'off', true);
-    PERFORM pg_advisory_xact_lock(me);
+    settings := pg_advisory_xact_lock(me);
     clock := date_part('epoch', clock_timestamp());
     DELETE FROM tenure_job_workers WHERE app = app_ AND id = me;
     WITH ended AS (
@@ -2534,7 +2539,7 @@ END IF;
 FOR command IN
     WITH copies (object, owner, acl) AS (
         SELECT object, proowner, CASE WHEN is_routine THEN coalesce(proacl, acldefault('f', proowner)) END
-        FROM (SELECT proowner, proacl FROM pg_proc WHERE proname = ANY (ARRAY['tenure_job_lock_timeout', 'tenure_job_next_holder_2ccc8083', 'tenure_job_note_skipped_13446965', 'tenure_job_place_16e9d36c', 'tenure_job_insert_709bfe5b', 'tenure_job_all_or_none_72ab660a', 'tenure_job_release_cac1a974', 'tenure_job_admit_40e6a03e', 'tenure_job_first_full_56df1b84', 'tenure_job_declare_e274f893', 'tenure_job_configure_526ee15a', 'tenure_job_apps_9843af38', 'tenure_job_now_3372911f', 'tenure_job_queue_ids_3a6a0a96', 'tenure_job_queues_4b56224f', 'tenure_job_delete_queue_ee1101c1', 'tenure_job_get_b135b3b2', 'tenure_job_queue_of_failed_6f2fe738', 'tenure_job_page_274d2bcb', 'tenure_job_retry_e3267b35', 'tenure_job_discard_50c5815d', 'tenure_job_clean_up_cdff9c5a', 'tenure_job_copy_9a31abe1', 'tenure_job_copy_finished_826b19ad', 'tenure_job_hold_stored_b04c2dac', 'tenure_job_held_7d9bd0fb', 'tenure_job_release_held_2e0c62b3', 'tenure_job_drop_held_66acfad8', 'tenure_job_find_7e120151', 'tenure_job_newest_497e203e', 'tenure_job_oldest_failed_7ed0c537', 'tenure_job_change_160c1f6f', 'tenure_job_cancel_adf11913', 'tenure_job_cancelled_a5433afc', 'tenure_job_has_room_08563e1c', 'tenure_job_pause_4efcb6b6', 'tenure_job_overview_00063dbe', 'tenure_job_reserve_0e17e4f8', 'tenure_job_enqueue_lines_bfba48da', 'tenure_job_enqueue_0247f65c', 'tenure_job_count_running_89ceb8b3', 'tenure_job_join_138fa7ed', 'tenure_job_exchange_8a8bca6e', 'tenure_job_survey_e9745212', 'tenure_job_beat_49e0dc28', 'tenure_job_leave_a43e33d5', 'tenure_confirm_1']::name[])
+        FROM (SELECT proowner, proacl FROM pg_proc WHERE proname = ANY (ARRAY['tenure_job_lock_timeout', 'tenure_job_next_holder_2ccc8083', 'tenure_job_note_skipped_13446965', 'tenure_job_place_16e9d36c', 'tenure_job_insert_709bfe5b', 'tenure_job_all_or_none_72ab660a', 'tenure_job_release_cac1a974', 'tenure_job_admit_40e6a03e', 'tenure_job_first_full_56df1b84', 'tenure_job_declare_e274f893', 'tenure_job_configure_526ee15a', 'tenure_job_apps_9843af38', 'tenure_job_now_3372911f', 'tenure_job_queue_ids_3a6a0a96', 'tenure_job_queues_4b56224f', 'tenure_job_delete_queue_ee1101c1', 'tenure_job_get_b135b3b2', 'tenure_job_queue_of_failed_6f2fe738', 'tenure_job_page_274d2bcb', 'tenure_job_retry_e3267b35', 'tenure_job_discard_50c5815d', 'tenure_job_clean_up_cdff9c5a', 'tenure_job_copy_9a31abe1', 'tenure_job_copy_finished_826b19ad', 'tenure_job_hold_stored_b04c2dac', 'tenure_job_held_7d9bd0fb', 'tenure_job_release_held_2e0c62b3', 'tenure_job_drop_held_66acfad8', 'tenure_job_find_7e120151', 'tenure_job_newest_497e203e', 'tenure_job_oldest_failed_7ed0c537', 'tenure_job_change_160c1f6f', 'tenure_job_cancel_adf11913', 'tenure_job_cancelled_a5433afc', 'tenure_job_has_room_08563e1c', 'tenure_job_pause_4efcb6b6', 'tenure_job_overview_00063dbe', 'tenure_job_reserve_0e17e4f8', 'tenure_job_enqueue_lines_bfba48da', 'tenure_job_enqueue_0247f65c', 'tenure_job_count_running_89ceb8b3', 'tenure_job_join_4d27abfd', 'tenure_job_exchange_325c3534', 'tenure_job_survey_e9745212', 'tenure_job_beat_49e0dc28', 'tenure_job_leave_aac540b7', 'tenure_confirm_1']::name[])
             AND proname <> ALL (missing) AND pronamespace = (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_job_meta')) ORDER BY oid LIMIT 1) model,
             (SELECT 'ROUTINE ' || oid::regprocedure, true FROM pg_proc
             WHERE proname = ANY (missing) AND pronamespace = (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_job_meta'))

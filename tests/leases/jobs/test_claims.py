@@ -134,17 +134,18 @@ async def test_a_job_is_a_suspect_after_its_second_crashed_settlement(table, del
     assert (await worker.claim(), ids(await worker.claim_suspect())) == ([], ["a"])
 
 
+@pytest.mark.parametrize("names", [["a"], ["a", "b"]], ids=["alone", "batch"])
 @pytest.mark.parametrize("outcome", ["succeeded", "failed", "waiting", "crashed"])
-async def test_a_settlement_needs_the_owner_and_the_token_of_the_claim(table, outcome):
-    await table.add("a")
+async def test_a_settlement_needs_the_owner_and_the_token_of_the_claim(table, outcome, names):
+    await table.add(*names)
     worker, other = await table.worker(), await table.worker()
     earlier = await worker.claim()
     await worker.settle(earlier, "waiting")
     current = await worker.claim()
-    before = await table.jobs.get("q", "a")
+    before = [await table.jobs.get("q", name) for name in names]
     await worker.settle(earlier, outcome, failure=Failure())
     await other.settle(current, outcome, failure=Failure())
-    assert await table.jobs.get("q", "a") == before
+    assert [await table.jobs.get("q", name) for name in names] == before
 
 
 @pytest.mark.parametrize("outcome", ["failed", "waiting"])

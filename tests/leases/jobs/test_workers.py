@@ -70,15 +70,16 @@ async def test_a_join_takes_back_no_job_that_was_rescued_from_another_claim(tabl
     assert await table.listed(State.READY) == ["a"]
 
 
+@pytest.mark.parametrize("names", [["a"], ["a", "b"]], ids=["alone", "batch"])
 @pytest.mark.parametrize("outcome", ["succeeded", "failed"])
-async def test_a_settlement_does_not_apply_to_a_rescued_job(table, outcome):
-    await table.add("a")
+async def test_a_settlement_does_not_apply_to_a_rescued_job(table, outcome, names):
+    await table.add(*names)
     worker = await table.worker()
     claimed = await worker.claim()
     await table.rescue(await table.worker(), worker)
     await worker.join()
     await worker.settle(claimed, outcome)
-    assert await table.listed(State.READY) == ["a"]
+    assert await table.listed(State.READY) == names
 
 
 async def test_a_rescue_returns_only_the_jobs_of_silent_workers(table):
