@@ -23,6 +23,7 @@ if (FOLDER / "slow import").exists():
 
 app = App("shop", "sqlite:unused.db", shutdown_within=float(os.environ.get("WITHIN", "60")))
 recycling = App("recycling", recycle_after=2)
+keeping = App("keeping")
 
 
 def note(*words):
@@ -104,6 +105,22 @@ def overrun(how: str) -> None:
         if how != "catch":
             raise
         note("caught", current_job().is_cancelled)
+
+
+@keeping.job(process=True, retries=0, timeout=0.5, keep_result=600)
+def echo(data: bytes, pause_after: int = 0) -> bytes:
+    """With `pause_after`, the reply stops after so many bytes until the timeout has passed."""
+
+    def write_part(fd, reply):
+        os.write = write
+        written = write(fd, reply[:pause_after])
+        time.sleep(1)
+        return written
+
+    note(os.getpid())
+    if pause_after:
+        write, os.write = os.write, write_part
+    return data
 
 
 @app.job(process=True, retries=0, concurrency=4)

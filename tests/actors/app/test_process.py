@@ -39,9 +39,9 @@ def store(request):
             yield server.url()
 
 
-async def failures(job, count=1, url=URL):
+async def failures(job, count=1, url=URL, app="shop"):
     with trio.fail_after(TIMEOUT):
-        while len(found := await failed_jobs(url, job)) < count:  # noqa: ASYNC110
+        while len(found := await failed_jobs(url, job, app)) < count:  # noqa: ASYNC110
             await trio.sleep(0.05)
     return [each.fate for each in found]
 
@@ -129,6 +129,37 @@ async def test_the_timeout_excludes_the_import_and_a_job_that_catches_it_has_suc
         await until(lambda: len(notes()) == 3)
     assert notes()[1:] == [["caught", "True"], ["done"]]
     assert await failed_jobs(URL, "overrun") == ()
+
+
+@pytest.mark.system
+@pytest.mark.parametrize("pause_after", [3, 100_000])
+async def test_a_result_that_is_partly_received_at_the_timeout_is_kept(pause_after):
+    data = bytes(range(256)) * 2000
+    async with jobs.keeping.open(store=URL):
+        assert await jobs.echo.result(await jobs.echo.enqueue(data, pause_after), timeout=TIMEOUT) == data
+
+
+@pytest.mark.system
+@pytest.mark.parametrize(("resumes", "text"), [(True, "timeout=0.5 s"), (False, "was killed 0.2 s later")])
+async def test_the_timeout_applies_while_the_arguments_are_being_sent(resumes, text, monkeypatch):
+    monkeypatch.setattr(_handler, "KILL_AFTER", TIMEOUT if resumes else 0.2)
+    async with jobs.keeping.open(store=URL):
+        await jobs.echo.result(await jobs.echo.enqueue(b""), timeout=TIMEOUT)
+        os.kill(pid := int(notes()[0][0]), signal.SIGSTOP)
+        kill = os.kill
+
+        def signal_and_resume(target, number):
+            kill(target, number)
+            if resumes and target == pid:
+                kill(pid, signal.SIGCONT)
+
+        monkeypatch.setattr(os, "kill", signal_and_resume)
+        await jobs.echo.enqueue(bytes(2_000_000))
+        [failed] = await failures("echo", app="keeping")
+        assert not is_alive(pid)
+    assert failed.error.startswith("TimeoutError: echo did not finish")
+    assert failed.error.endswith(text)
+    assert len(notes()) == 1
 
 
 @pytest.mark.system
