@@ -169,7 +169,8 @@ class ProcessLane:
         reply: bytes | None = None
         given_up = True
         try:
-            reply = await worker.ask(request, self._max_bytes)
+            worker.submit(request)
+            reply = await worker.reply(self._max_bytes)
             given_up = False
         except ReplyTooLarge as exc:
             raise AnswerTooLarge(self.name, call.name, exc.size, self._max_bytes) from None

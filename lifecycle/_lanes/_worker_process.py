@@ -44,7 +44,7 @@ class RemoteTraceback(Exception):
 class WorkerProcess:
     """A worker process and its pipes: requests, replies, and a lifeline whose closing kills the worker."""
 
-    __slots__ = ("_lifeline", "_replies", "_requests", "began", "path_sent", "process")
+    __slots__ = ("_lifeline", "_received", "_replies", "_requests", "_unsent", "began", "path_sent", "process")
 
     def __init__(self, process: ChildProcess, requests_fd: int, replies_fd: int, lifeline_fd: int) -> None:
         self.process = process
@@ -55,6 +55,8 @@ class WorkerProcess:
         self._requests = close_in_child(trio.lowlevel.FdStream(requests_fd))
         self._replies = close_in_child(trio.lowlevel.FdStream(replies_fd))
         self._lifeline = close_in_child(trio.lowlevel.FdStream(lifeline_fd))
+        self._unsent = bytearray()
+        self._received = bytearray()
 
     @staticmethod
     async def start(*inherited: int) -> WorkerProcess:
@@ -83,40 +85,57 @@ class WorkerProcess:
         """Whether the process is still running."""
         return self.process.alive
 
-    async def ask(self, request: bytes, limit: int) -> bytes:
-        """Send a request and return the reply.
-
-        Raises `ReplyTooLarge`, or `trio.BrokenResourceError` if the worker died.
-        """
+    def submit(self, request: bytes) -> None:
+        """Set the request that `reply` sends. The previous one must have had its reply."""
         self.began = False
         if not self.path_sent:
             self.path_sent = True
-            await self._send(pickle.dumps(sys.path))
-        await self._send(request)
-        received = bytearray()
-        await self._read(received, len(BEGUN))
+            self._add(pickle.dumps(sys.path))
+        self._add(request)
+
+    async def reply(self, limit: int) -> bytes:
+        """Send the request, and return its reply. After a cancellation, another call continues where it stopped.
+
+        Raises `ReplyTooLarge`, or `trio.BrokenResourceError` if the worker died.
+        """
+        await self._flush()
+        await self._read(len(BEGUN))
         self.began = True
-        await self._read(received, start := len(BEGUN) + HEADER.size)
-        (size,) = HEADER.unpack_from(received, len(BEGUN))
+        await self._read(start := len(BEGUN) + HEADER.size)
+        (size,) = HEADER.unpack_from(self._received, len(BEGUN))
         if size > limit:
             raise ReplyTooLarge(size)
-        await self._read(received, start + size)
+        await self._read(start + size)
+        received, self._received = self._received, bytearray()
         return bytes(memoryview(received)[start:])
 
     async def exit(self) -> None:
         """Let an idle worker exit normally, and wait for that. Raises `trio.BrokenResourceError` if it died."""
-        await self._send(b"")
+        self._add(b"")
+        await self._flush()
         await self.process.wait()
 
-    async def _send(self, message: bytes) -> None:
-        await self._requests.send_all(HEADER.pack(len(message)) + message)
+    def _add(self, message: bytes) -> None:
+        self._unsent += HEADER.pack(len(message))
+        self._unsent += message
 
-    async def _read(self, received: bytearray, size: int) -> None:
-        while len(received) < size:
+    async def _flush(self) -> None:
+        # A cancelled `send_all` would not tell how much it has sent.
+        await trio.lowlevel.checkpoint_if_cancelled()
+        while self._unsent:
+            try:
+                del self._unsent[: os.write(self._requests.fileno(), self._unsent)]
+            except BlockingIOError:
+                await trio.lowlevel.wait_writable(self._requests)
+            except OSError as error:
+                raise trio.BrokenResourceError("the worker closed its request pipe") from error
+
+    async def _read(self, size: int) -> None:
+        while len(self._received) < size:
             part = await self._replies.receive_some()
             if not part:
                 raise trio.BrokenResourceError("the worker closed its reply pipe")
-            received += part
+            self._received += part
 
     def kill(self) -> None:
         """Send SIGKILL to the process group. Idempotent."""

@@ -7,7 +7,7 @@ import time
 from contextlib import suppress
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING, Final, TypeVar, cast, final
+from typing import TYPE_CHECKING, Any, Final, TypeVar, cast, final
 
 import trio
 
@@ -16,7 +16,6 @@ from actors.app._attempt._attempts import MAX_PASS_DELAY, MIN_PASS_DELAY, Runner
 from actors.app._attempt._stop_signals import check_handlers
 from actors.app._attempt._worker import ANNOUNCE_TIMEOUT
 from actors.app._retry import Retry
-from lifecycle._util._background import running
 from lifecycle._util._environment import wall_time
 from lifecycle._util._fresh_context import fresh_context
 
@@ -185,26 +184,25 @@ class _Timer:
         self.is_early = self.is_early or not self.has_expired
         self._limit.cancel()
 
-    async def call(self, *args: object) -> _child.Reply | None:
-        """Run the attempt. Raises `trio.BrokenResourceError` if the child is lost."""
-        async with running(self._enforce):
-            return cast("_child.Reply | None", await self._child.call(_child.attempt, *args))
-
-    async def wait_for_logs(self) -> None:
-        """Wait until the attempt's log records have been handled, as those of a thread are, but keep the time limit."""
-        await self._child.logs.drain(min(self._deadline, self._expired_at) + KILL_AFTER)
-
-    async def _enforce(self) -> None:
-        worker = self._child.worker
+    async def call(self, *args: object) -> Any:
+        """Return the result of `_child.attempt`. Raises `trio.BrokenResourceError` if the child is lost."""
+        child, worker = self._child, self._child.worker
+        child.submit(_child.attempt, *args)
         with self._limit:
-            await trio.sleep_forever()
+            return await child.result()
         self.has_expired, self._expired_at = True, trio.current_time()
         if worker.alive:
             with suppress(ProcessLookupError, PermissionError):
                 os.kill(worker.process.pid, _child.CANCEL_SIGNAL if self.is_early else _child.TIMEOUT_SIGNAL)
-        await trio.sleep(KILL_AFTER)
+        with trio.move_on_after(KILL_AFTER):
+            return await child.result()
         self.has_killed = True
         worker.kill()
+        return await child.result()
+
+    async def wait_for_logs(self) -> None:
+        """Wait until the attempt's log records have been handled, as those of a thread are, but keep the time limit."""
+        await self._child.logs.drain(min(self._deadline, self._expired_at) + KILL_AFTER)
 
 
 def _record(attempt: Attempt, error: BaseException | None) -> None:

@@ -60,6 +60,8 @@ MAX_STARTING: Final = max(2, min(8, os.cpu_count() or 1))
 MAX_LOG_THREADS: Final = 100
 MAX_REPLY_BYTES: Final = 16_000_000
 
+_PICKLE_ERRORS: Final = pickle.PickleError, AttributeError, ImportError, TypeError
+
 
 class NoChild(Exception):
     """No child process could be started. The text says why."""
@@ -89,14 +91,26 @@ class ChildProcess:
 
     async def call(self, function: Callable[..., object], *args: object) -> Any:
         """Call a function of `_child`. Raises `trio.BrokenResourceError` if the process is lost."""
+        self.submit(function, *args)
+        return await self.result()
+
+    def submit(self, function: Callable[..., object], *args: object) -> None:
+        """Set the call that `result` makes. Raises like `call`."""
         try:
-            reply = await self.worker.ask(encode_call(function.__module__, function.__name__, args), MAX_REPLY_BYTES)
+            self.worker.submit(encode_call(function.__module__, function.__name__, args))
+        except _PICKLE_ERRORS as error:
+            raise trio.BrokenResourceError from error
+
+    async def result(self) -> Any:
+        """Make the call, or continue it after a cancellation. Raises like `call`."""
+        try:
+            reply = await self.worker.reply(MAX_REPLY_BYTES)
             if reply.startswith(b"R"):
                 return pickle.loads(memoryview(reply)[1:])
             cause: Exception = RemoteTraceback(pickle.loads(memoryview(reply)[1:])[1])
         except (trio.BrokenResourceError, trio.ClosedResourceError):
             raise trio.BrokenResourceError from None
-        except (ReplyTooLarge, pickle.PickleError, AttributeError, ImportError, TypeError) as error:
+        except (ReplyTooLarge, *_PICKLE_ERRORS) as error:
             cause = error  # A deploy may have replaced Tenure itself.
         raise trio.BrokenResourceError from cause
 
