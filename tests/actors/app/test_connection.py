@@ -259,6 +259,22 @@ def test_a_full_queue_fails_at_once_and_leaves_the_transaction_usable(url, make_
     assert stored(job) == ["first", "second"]
 
 
+@pytest.mark.parametrize("name", ["first_by_name", "z_last_by_name"])
+def test_a_batch_stores_nothing_if_any_of_its_queues_is_full(url, make_job, name):
+    job = make_job()
+
+    @job.app.job(name=name, capacity=1)
+    async def full(value: str) -> None: ...
+
+    for each in job, full:
+        each.enqueue_sync("first")
+    with psycopg.connect(url) as connection:
+        calls = [each.options(connection=connection).prepare("refused") for each in (job, full, job)]
+        with pytest.raises(EnqueueFailed, match="is full"):
+            job.app.enqueue_many_sync(calls)
+    assert (stored(job), stored(full)) == (["first"], ["first"])
+
+
 def test_a_batch_keeps_its_order_and_options(url, make_job):
     job, noon = make_job(), datetime.now(UTC).replace(microsecond=0) + timedelta(days=1)
     with psycopg.connect(url) as connection:
