@@ -12,7 +12,7 @@ from actors.app._info import stored_id
 from actors.app._queues import HOLD_TIME, JobRequest, is_held, needs_table
 from actors.app._registry._definition import DEFAULT_CAPACITY
 from actors.mq import ConsumerPresent
-from leases._jobs._control import UNFINISHED_STATES, WHOLE
+from leases._jobs._control import WHOLE
 from leases._jobs._values import NewJob, QueueDeclaration, State
 
 from ._selection import STATES_FOR, JobSelection
@@ -31,7 +31,8 @@ class Changed(NamedTuple):
     """The job to which an action has applied, and what it was before."""
 
     id: str
-    state: JobState | Literal["schedule"]
+    state: JobState | Literal["schedule", "unfinished"]
+    """A cancellation does not read the job, so it reports "unfinished"."""
     is_missed_tick: bool = False
 
 
@@ -128,15 +129,15 @@ class JobBrowser:
         if action == "retry" and definition is not None and definition.cron is not None and id == job.name:
             return await self._run_schedule(definition)
         if action == "cancel":
-            await self.control("Cancelling a job")
+            control = await self.control("Cancelling a job")
+            if control is not None and id.isprintable() and await control.cancel(job.channel, [id]):
+                return Changed(id, "unfinished")
         table, row = await self.monitor.table(), await self._row(id, 0)
         row = row if row is not None and row.job.queue == job.channel else None
         if action != "cancel" and await self._change_failed(action, job, id):
             return Changed(id, "failed")
         if table is None or row is None:
             raise NotChanged(None, "it is unknown")
-        if action == "cancel" and row.state in UNFINISHED_STATES and await table.control.cancel(job.channel, [id]):
-            return Changed(id, row.state)
         if action == "retry" and is_held(row):
             raise NotChanged("failed", f"job {id} is waiting for its transaction, and is due within {HOLD_TIME:g} s")
         if action == "retry" and row.is_delayed and await table.control.change(action, job.channel, [row]):

@@ -124,15 +124,18 @@ class ChangeCommand(JobsCommand):
     async def _change_one(self, monitor: JobMonitor, only: JobStatus | None, action: Action, id: str) -> Changed:
         """Raises `NotChanged`, with the whole message."""
         browser, definition = JobBrowser(monitor), self.app.registry_.jobs.get(id)
+        is_running = False
         if action == "cancel":
             await browser.control("Cancelling a job")
+            is_running = any(each.state == "running" for each in await browser.summaries([id]))
         is_schedule = action == "retry" and definition is not None and definition.cron is not None
         jobs = [await self.named(monitor, id)] if is_schedule else await browser.candidates(id)
         for job in jobs:
             if only is not None and job.channel != only.channel:
                 continue
             try:
-                return await browser.change(action, job, id)
+                changed = await browser.change(action, job, id)
+                return changed._replace(state="running") if is_running else changed
             except NotChanged as error:
                 if error.state == "failed":
                     raise

@@ -287,6 +287,7 @@ async def test_jobs_are_cancelled_and_paused(autojump_clock):
             return response.json() if response.is_success else response.status_code
 
         first, *_ = [await shop.export.options(delay=delay).enqueue() for delay in (0, 0, 0, 3600)]
+        assert [await post("cancel", id=first, job="charge"), await post("cancel", id="\0")] == [404, 404]
         assert [await post("cancel", id=first), await post("cancel", id=first)] == [{"count": 1}, 404]
         assert [await post("cancel", id=None), await post("discard", id=None, state="waiting")] == [400, 400]
         assert await post("cancel", id=None, state="waiting") == {"count": 2}

@@ -88,6 +88,19 @@ async def test_each_waiting_job_has_its_reason(jobs, url, other_app):
         await shown(jobs, first, lambda found: found["state"] == "cancelled")
 
 
+async def test_cancelling_an_id_explains_the_interruption_only_for_a_running_job(jobs, url, other_app):
+    @other_app.job(concurrency=1)
+    async def hang() -> None:
+        await trio.sleep_forever()
+
+    async with other_app.open():
+        running, waiting = [await hang.enqueue() for _ in range(2)]
+        await shown(jobs, running, lambda found: found["state"] == "running")
+        assert await jobs("--cancel", waiting, target="other:app") == "Cancelled 1 job.\n"
+        assert "Cancelled 1 job. A running job ends when" in await jobs("--cancel", running, target="other:app")
+        await shown(jobs, running, lambda found: found["state"] == "cancelled")
+
+
 async def test_results_and_arguments_are_shown_without_their_secrets(jobs, url, other_app):
     @other_app.job(keep_result=60)
     async def rotate(old: SecretStr) -> SecretStr:
