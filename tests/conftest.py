@@ -6,6 +6,7 @@ import gc
 import logging
 import os
 import secrets
+import signal
 import zlib
 from contextlib import suppress
 from hashlib import sha256
@@ -86,6 +87,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_configure(config: pytest.Config) -> None:
+    if signal.getsignal(signal.SIGINT) == signal.SIG_IGN:  # A shell ignores it in background jobs.
+        signal.signal(signal.SIGINT, signal.default_int_handler)
     config.addinivalue_line("markers", 'row("suite:ID"): the row of a conformance suite that the test proves')
     config.addinivalue_line("markers", "consistency: quick, and runs in `make check` instead of `make test`")
     config.addinivalue_line("markers", "parameter_group(*key): `--parameter-sets` samples each group separately")
