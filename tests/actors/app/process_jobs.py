@@ -109,7 +109,7 @@ def overrun(how: str) -> None:
 
 @keeping.job(process=True, retries=0, timeout=0.5, keep_result=600)
 def echo(data: bytes, pause_after: int = 0) -> bytes:
-    """With `pause_after`, the reply stops after so many bytes until the timeout has passed."""
+    """Return `data`. The child writes the first `pause_after` bytes of its reply, and the rest after the timeout."""
 
     def write_part(fd, reply):
         os.write = write
