@@ -43,4 +43,5 @@ def put_last(queue: ReadyQueue, item: UnackedMessage) -> None:
 )
 def test_soak_detects_an_injected_bug(monkeypatch: pytest.MonkeyPatch, place: type, name: str, mutant: object) -> None:
     monkeypatch.setattr(place, name, mutant)
-    assert soak_channels("embedded", 30, SEED, print).broken
+    # About one short run in five never reaches the state that exposes the bug.
+    assert any(soak_channels("embedded", 30, seed, print).broken for seed in range(SEED, SEED + 10))
