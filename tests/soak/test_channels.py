@@ -39,9 +39,13 @@ def put_last(queue: ReadyQueue, item: UnackedMessage) -> None:
 
 
 @pytest.mark.parametrize(
-    ("place", "name", "mutant"), [(CommitTracker, "_settle", assume_applied), (ReadyQueue, "put_back", put_last)]
+    ("place", "name", "mutant", "seeds"),
+    [
+        (CommitTracker, "_settle", assume_applied, [SEED]),
+        # Runs with the same seed differ, and about one in five does not detect this bug.
+        (ReadyQueue, "put_back", put_last, range(SEED, SEED + 10)),
+    ],
 )
-def test_soak_detects_an_injected_bug(monkeypatch: pytest.MonkeyPatch, place: type, name: str, mutant: object) -> None:
+def test_soak_detects_an_injected_bug(monkeypatch, place, name, mutant, seeds):
     monkeypatch.setattr(place, name, mutant)
-    # About one short run in five never reaches the state that exposes the bug.
-    assert any(soak_channels("embedded", 30, seed, print).broken for seed in range(SEED, SEED + 10))
+    assert any(soak_channels("embedded", 30, seed, print).broken for seed in seeds)
