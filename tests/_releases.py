@@ -14,7 +14,7 @@ from pathlib import Path
 from tests._missing import skip_or_fail
 from tests._subprocess import ROOT
 
-RELEASES = ("859bd7e", "7741e77", "89f4a21d", "6c548342")
+RELEASES = ("859bd7e", "7741e77", "89f4a21d", "6c548342", "182ee1da")
 """The commit of every release, oldest first."""
 
 
