@@ -5,10 +5,11 @@ from __future__ import annotations
 from datetime import UTC, datetime
 
 import django
-import trio
 from django.conf import settings
 
 from actors.app import App
+
+from ._tasks import finish
 
 app = App("site")
 BACKEND = {"BACKEND": "actors.django.TaskBackend", "OPTIONS": {"app": f"{__name__}.app"}}
@@ -31,13 +32,6 @@ def enqueue():
 
 def run(id):
     """Run the stored task, and check its result."""
-
-    async def serve():
-        async with echo.get_backend().app.open():
-            while not (result := await trio.to_thread.run_sync(echo.get_result, id)).is_finished:  # noqa: ASYNC110
-                await trio.sleep(0.05)
-        return result
-
-    result = trio.run(serve)
+    result = finish(echo, id)
     assert (result.task.priority, result.task.run_after, result.enqueued_at.year) == (5, RUN_AFTER, 2021)
     assert result.return_value == [[1, "é"], {"options": {"a": None}}]

@@ -146,10 +146,14 @@ class Steps:
                     await self.enqueue(shop, label)
 
     async def compact(self):
-        """Let the last short leases expire, and drop the history, which is most of a store's size."""
-        async with open_store(self.url) as store:
-            await trio.sleep(LEASE_TTL)
-            await store.compact((await store.status()).revision)
+        await compact(self.url, after=LEASE_TTL)
+
+
+async def compact(url, after=0):
+    """Let short leases expire for `after` seconds, and drop the history, which is most of a store's size."""
+    async with open_store(url) as store:
+        await trio.sleep(after)
+        await store.compact((await store.status()).revision)
 
 
 def hide_machine(url):
@@ -226,6 +230,24 @@ def dump_etcd(server):
     ids = sorted(lease["ID"] for lease in server.ask("/v3/lease/leases", {})["leases"])
     leases = {each: int(server.ask("/v3/lease/timetolive", {"ID": each})["grantedTTL"]) for each in ids}
     return {"leases": leases, "keys": keys}
+
+
+def write_databases(commit, script, output):
+    """Write the SQLite and PostgreSQL fixtures of a later release into the new folder `output`.
+
+    For each store, the release runs `python -m SCRIPT store RELEASE_FOLDER URL SCRATCH_FOLDER OUTPUT_STEM`. Every
+    `*.db` file in the scratch folder becomes a fixture.
+    """
+    output.mkdir()
+    with tempfile.TemporaryDirectory() as scratch, PostgresServer() as postgres:
+        release = extract_release(commit, Path(scratch, "release"))
+        urls = {"sqlite": f"sqlite:{scratch}/sqlite.db", "postgres": postgres.create_database()}
+        for name, url in urls.items():
+            run_release(release, "-m", script, "store", release, url, scratch, output / name).check_returncode()
+        for path in Path(scratch).glob("*.db"):
+            with closing(sqlite3.connect(path)) as file:
+                file.execute("VACUUM INTO ?", (str(output / path.name),))
+        (output / "postgres.sql").write_text(dump_postgres(postgres, urls["postgres"]))
 
 
 def write_fixtures(output):

@@ -13,10 +13,7 @@ from __future__ import annotations
 
 import json
 import os
-import sqlite3
 import sys
-import tempfile
-from contextlib import closing
 from datetime import UTC, datetime
 from math import inf
 from pathlib import Path
@@ -30,15 +27,12 @@ import actors
 from actors.cli import main
 from actors.mq import open_kv_client
 from actors.tracing import OpenTelemetryTracer
-from leases import open_store
-from tests._postgres import PostgresServer
-from tests._releases import extract_release
 from tests.actors.app._accounts import eventually
 from tests.actors.app._support import until
 from tests.actors.entities._backup import stored_rows
 
 from ._crm import DECADES, PASSWORD, PROFILE, RELEASE, TRACE_ID, Count, Save, crm
-from ._write import dump_postgres, hide_machine, run_release
+from ._write import compact, hide_machine, write_databases
 
 
 class Steps:
@@ -105,14 +99,11 @@ class Steps:
             await (await consumer.get()).nack()
             await eventually(lambda: kv.dead_letters("profiles"))
 
-    async def compact(self):
-        async with open_store(self.url) as store:
-            await store.compact((await store.status()).revision)
 
-
-def write_store(release, url, source, stem):
+def write_store(release, url, scratch, stem):
     assert Path(actors.__file__).is_relative_to(release)
     hide_machine(url)
+    source = f"{scratch}/source.db"
     steps, span = Steps(url), trace.NonRecordingSpan(trace.SpanContext(TRACE_ID, 1, True, trace.TraceFlags(1)))
     with time_machine.travel(datetime(2020, 6, 1, tzinfo=UTC)) as clock, trace.use_span(span):
         if not Path(source).exists():
@@ -121,8 +112,9 @@ def write_store(release, url, source, stem):
         assert main(["channels", f"sqlite:{source}", "--copy-to", url]) == 0
         trio.run(steps.change_schedule)
         clock.move_to(datetime(2021, 1, 2, tzinfo=UTC))
-        for step in steps.interrupt_jobs, steps.call_entities, steps.fail_message, steps.compact:
+        for step in steps.interrupt_jobs, steps.call_entities, steps.fail_message:
             trio.run(step)
+        trio.run(compact, url)
         os.environ["TENURE_STORE"] = url
         from ._crm_tasks import enqueue
 
@@ -131,22 +123,8 @@ def write_store(release, url, source, stem):
     Path(f"{stem}.json").write_text(json.dumps(steps.ids, indent=1) + "\n")
 
 
-def write_fixtures(output):
-    output.mkdir()
-    with tempfile.TemporaryDirectory() as scratch, PostgresServer() as postgres:
-        release = extract_release(RELEASE, Path(scratch, "release"))
-        urls = {"sqlite": f"sqlite:{scratch}/sqlite.db", "postgres": postgres.create_database()}
-        for name, url in urls.items():
-            arguments = release, url, f"{scratch}/source.db", output / name
-            run_release(release, "-m", __spec__.name, "store", *arguments).check_returncode()
-        for name in "sqlite.db", "source.db":
-            with closing(sqlite3.connect(Path(scratch, name))) as file:
-                file.execute("VACUUM INTO ?", (str(output / name),))
-        (output / "postgres.sql").write_text(dump_postgres(postgres, urls["postgres"]))
-
-
 if __name__ == "__main__":
     if sys.argv[1] == "store":
         write_store(*sys.argv[2:])
     else:
-        write_fixtures(Path(sys.argv[1]))
+        write_databases(RELEASE, __spec__.name, Path(sys.argv[1]))

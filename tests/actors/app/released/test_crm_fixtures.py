@@ -15,14 +15,12 @@ from opentelemetry.sdk.trace import TracerProvider
 from actors.app import current_job
 from actors.app._cron._ticks import read_record
 from actors.app._entities._request_jobs import request_job
-from actors.cli import main
 from actors.entities._hosts._protocol import Response
 from actors.mq import open_kv_client
 from actors.mq._jobs._transfers import committed_token
 from actors.tracing import OpenTelemetryTracer
 from leases import open_store
 from leases._jobs._protocol import open_job_store
-from tests._postgres import sql
 from tests._subprocess import ROOT, Child, environment
 from tests.actors.app._accounts import eventually
 from tests.actors.app._support import until
@@ -36,33 +34,9 @@ LOCKED, OUTBOX = ["lock 1", "lock 2", "lock 3"], ["outbox 1", "outbox 2"]
 UNIQUE = {"unique": "account:7", "number": 7, "long key": "é" * 2000}
 
 
-@pytest.fixture(params=["sqlite", "postgres"])
-def written_on(request):
-    return request.param
-
-
 @pytest.fixture
-def restored(written_on, request, tmp_path):
-    if written_on == "sqlite":
-        return f"sqlite:{shutil.copy(FIXTURES / 'sqlite.db', tmp_path)}"
-    sql(url := request.getfixturevalue("postgres").create_database(), (FIXTURES / "postgres.sql").read_bytes())
-    return url
-
-
-@pytest.fixture
-def ids(written_on):
-    return json.loads((FIXTURES / f"{written_on}.json").read_text())
-
-
-@pytest.fixture
-def tenure(capsys):
-    async def run(*arguments):
-        status = await trio.to_thread.run_sync(main, [*map(str, arguments)])
-        output, errors = capsys.readouterr()
-        assert status == 0, errors
-        return output
-
-    return run
+def folder():
+    return FIXTURES
 
 
 def assert_is_profile(found):
