@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import random
 import re
 import subprocess
 import sys
@@ -50,19 +51,17 @@ async def test_a_test_has_a_system_on_a_virtual_clock(actor_system: System) -> N
     assert actor_system.inline
 
 
-both: list[bool] = []
-
-
 async def test_a_test_can_run_with_inline_dispatch_and_without(
     actor_system_both: System, inline_dispatch: bool
 ) -> None:
     assert actor_system_both.inline is inline_dispatch
     assert await (await actor_system_both.spawn(Three)).ask(Get()) == 3
-    both.append(inline_dispatch)
 
 
-def test_both_dispatch_modes_ran() -> None:
-    assert both == [True, False]
+def test_both_dispatch_modes_ran(request) -> None:
+    name = test_a_test_can_run_with_inline_dispatch_and_without.__name__
+    tests = [each for each in request.node.parent.collect() if getattr(each, "originalname", None) == name]
+    assert [each.callspec.params["inline_dispatch"] for each in tests] == [True, False]
 
 
 @pytest.mark.actor_system(inline=False, shutdown_within=77)
@@ -72,14 +71,10 @@ async def test_a_mark_sets_options(actor_system: System) -> None:
     assert actor_system.deadline.end == 77
 
 
-draws: list[float] = []
-
-
 @pytest.mark.actor_system(seed=5)
 @pytest.mark.parametrize("number", [1, 2])
 async def test_the_seed_is_fixed(actor_system: System, number: int) -> None:
-    draws.append(actor_system.random.random())
-    assert draws == [draws[0]] * number
+    assert actor_system.random.random() == random.Random(5).random()
 
 
 @pytest.mark.actor_system(real_clock=True)

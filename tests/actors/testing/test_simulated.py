@@ -43,6 +43,8 @@ async def test_each_example_has_a_clock_and_a_system_of_its_own(system: System) 
 
 
 def test_the_examples_have_been_run() -> None:
+    seen.clear()
+    test_each_example_has_a_clock_and_a_system_of_its_own()
     assert len(seen) == 5
     assert all(system.report is not None for system in seen)
 
