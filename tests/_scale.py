@@ -1,17 +1,21 @@
 """How many seeds, examples and sweep points the tests run.
 
-`make test` runs every test function on a few of its inputs. `make test-all` and CI set TENURE_TEST_FULL=1, and run all.
+`make test` runs every test function on a few of its inputs. `make test-all` sets TENURE_TEST_FULL=1, and runs more.
+`make soak` also sets TENURE_TEST_SOAK=1, which adds seeds and combinations that mostly repeat the paths of the others.
 """
 
 from __future__ import annotations
 
 import os
 
-FULL = os.environ.get("TENURE_TEST_FULL", "") not in ("", "0")
+SOAK = os.environ.get("TENURE_TEST_SOAK", "") not in ("", "0")
+FULL = SOAK or os.environ.get("TENURE_TEST_FULL", "") not in ("", "0")
 
 
-def scaled(short, full):
-    """Return `full` in a full run, and otherwise `short`."""
+def scaled(short, full, *, soak=None):
+    """Return `soak` in a soak run if it is given, `full` in a full run, and otherwise `short`."""
+    if SOAK and soak is not None:
+        return soak
     return full if FULL else short
 
 

@@ -113,7 +113,7 @@ async def test_a_process_that_was_paused_during_a_tick_does_not_make_later_ones_
     assert schedule.ticks.count(120) == 1
 
 
-@pytest.mark.tenure_simulation(seeds=scaled(1, 4))
+@pytest.mark.tenure_simulation(seeds=scaled(1, 2, soak=4))
 @pytest.mark.parametrize("catch_up", [True, False])
 @pytest.mark.parametrize("max_skew", [2, 150])
 async def test_each_tick_runs_once_through_rolling_deploys_with_skewed_clocks(simulation, catch_up, max_skew):

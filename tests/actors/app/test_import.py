@@ -6,6 +6,7 @@ import logging
 from contextlib import suppress
 from copy import copy
 from functools import partial
+from itertools import cycle, product
 from math import inf
 
 import msgspec
@@ -23,7 +24,7 @@ from actors.mq._transfer import ChannelWatch, MessageReader, MessageWriter, hold
 from leases import CompareFailed, LeasesError, open_store
 from leases._jobs._protocol import open_job_store
 from leases._jobs._values import NewJob, State
-from tests._scale import sample
+from tests._scale import scaled
 
 from ._support import SIMULATED, failed_jobs, start
 
@@ -91,9 +92,18 @@ def interrupt_at(simulation, host, point, fault):
     return simulation._world.network.io_points.armed(host.name, point, getattr(host, fault))
 
 
-@pytest.mark.parametrize("fault", ["crash", "pause"])
-@pytest.mark.parametrize("successor", ["old", "new"])
-@pytest.mark.parametrize("point", sample(range(1, 120), 3))
+def interruptions(points, successors):
+    """Interrupt three of the points in every way. A full run adds each other point, with the ways in turn."""
+    ways = list(product(successors, ["crash", "pause"]))
+    every = [(point, *way) for point in points for way in ways]
+    three = [each for each in every if each[0] in (points[0], points[(len(points) - 1) // 2], points[-1])]
+    in_turn = [(point, *way) for point, way in zip(points, cycle(ways))]
+    return pytest.mark.parametrize(
+        ("point", "successor", "fault"), scaled(three, sorted({*three, *in_turn}), soak=every)
+    )
+
+
+@interruptions(range(1, 120), ["old", "new"])
 async def test_an_interrupted_import_loses_and_repeats_nothing(simulation, fault, successor, point):
     shop, numbers = Shop(), range(110)  # two pages
     await put([message(-1)])
@@ -114,7 +124,7 @@ async def test_an_interrupted_import_loses_and_repeats_nothing(simulation, fault
     assert (held, unfinished, [job.id for job in failed], await channel_keys("ship")) == (0, 0, ["job--1"], 0)
 
 
-@pytest.mark.parametrize("seed", sample(range(20), 2))
+@pytest.mark.parametrize("seed", scaled([0, 19], [*range(7), 19], soak=range(20)))
 async def test_lost_replies_and_late_requests_lose_and_repeat_nothing(simulation, seed):
     shop, numbers = Shop(), range(300 + seed)
     await put(*([message(number, delay=600)] for number in numbers))
@@ -132,9 +142,7 @@ async def export():
         await export_jobs(store, None)
 
 
-@pytest.mark.parametrize("fault", ["crash", "pause"])
-@pytest.mark.parametrize("successor", ["command", "new"])
-@pytest.mark.parametrize("point", sample(range(1, 150), 3))
+@interruptions(range(1, 150), ["command", "new"])
 async def test_an_interrupted_way_back_loses_and_repeats_nothing(simulation, fault, successor, point):
     shop, numbers = Shop(), range(40)  # two pages
     async with shop.app.open(jobs="none"):

@@ -297,7 +297,7 @@ async def test_a_deploy_can_rename_a_job_and_add_a_parameter_with_a_default(simu
     await until(lambda: calls == [("new", "tea", False, False, 1)])
 
 
-@pytest.mark.tenure_simulation(seeds=scaled(1, 6), check_replay=False)
+@pytest.mark.tenure_simulation(seeds=scaled(1, 2, soak=6), check_replay=False)
 @pytest.mark.system
 async def test_a_worker_leaves_a_job_whose_arguments_it_lacks_for_one_that_has_them(simulation, store):
     calls = []
@@ -358,7 +358,7 @@ async def test_a_running_job_finishes_at_shutdown_and_can_enqueue_another(simula
     assert runs == ["first", "second"]
 
 
-@pytest.mark.tenure_simulation(seeds=scaled(1, 5), check_replay=False)
+@pytest.mark.tenure_simulation(seeds=scaled(1, 2, soak=5), check_replay=False)
 async def test_no_accepted_job_is_lost_under_random_faults(simulation, store):
     app, accepted, done, ticks = App("shop", store=store), set(), set(), []
 

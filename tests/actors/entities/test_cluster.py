@@ -14,7 +14,7 @@ from tests._scale import scaled
 from ._journal import Journal, Read, Script, Write, in_order, read
 from ._servers import KEYS, REBALANCING, TTL, Server, counting, each, start
 
-pytestmark = pytest.mark.tenure_simulation(seeds=scaled(1, 3), check_replay=False)
+pytestmark = pytest.mark.tenure_simulation(seeds=scaled(1, 2, soak=3), check_replay=False)
 
 SUBMIT = ActivationTable.submit  # A simulation repeats its test without undoing patches in between.
 

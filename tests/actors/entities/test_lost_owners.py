@@ -20,7 +20,7 @@ from ._journal import in_order
 from ._servers import KEYS, TTL, start
 from .conftest import fence
 
-pytestmark = pytest.mark.tenure_simulation(seeds=scaled(1, 5), check_replay=False)
+pytestmark = pytest.mark.tenure_simulation(seeds=scaled(1, 2, soak=5), check_replay=False)
 
 
 @attrs.frozen
@@ -224,6 +224,7 @@ OUTAGES = [
 
 
 @pytest.mark.system
+@pytest.mark.tenure_simulation(seeds=scaled(1, 1, soak=5), check_replay=False)
 @pytest.mark.parametrize(("fault", "seconds", "sender"), sample([("link reset", 5, "other"), *OUTAGES], 4))
 async def test_link_resets_and_store_outages_do_not_count(simulation, fault, seconds, sender):
     """The fault strikes each owner on which the request runs. Two counted losses would fail the request."""

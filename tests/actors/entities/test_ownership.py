@@ -13,7 +13,7 @@ from tests._scale import scaled
 from ._journal import Read, Script, Write, in_order
 from ._servers import KEYS, REBALANCING, TTL, Server, counting, each, start
 
-pytestmark = pytest.mark.tenure_simulation(seeds=scaled(1, 5), check_replay=False)
+pytestmark = pytest.mark.tenure_simulation(seeds=scaled(1, 2, soak=5), check_replay=False)
 
 with_and_without_links = pytest.mark.parametrize("links", [True, False], ids=["links", "no-links"])
 

@@ -62,7 +62,7 @@ class Log(Entity[Append | Copy | Entries, list[tuple[str, int]]]):
         return self.state
 
 
-@pytest.mark.tenure_simulation(seeds=scaled(2, 20), check_replay=False)
+@pytest.mark.tenure_simulation(seeds=scaled(2, 6, soak=20), check_replay=False)
 async def test_requests_apply_once_and_in_order_without_a_takeover(simulation):
     starts, answers, links = Counter(), defaultdict(dict), simulation.seed % 2 == 0
     options = {"links": links, "partitions": 4, "idle_timeout": 0.5, "max_active": 6, "timeout": 120}

@@ -13,9 +13,11 @@ from tests._temp_dirs import quick_place
 from .model._simulation import Scenario
 from .model._sqlite import SqliteSimulation
 
+SLOW_SEEDS = scaled([1, 3], [1, 3], soak=[1, 3, 5, 6, 7, 8])
+
 
 @pytest.mark.parametrize(
-    "seed", [0, *scaled([], [4]), *(pytest.param(seed, marks=pytest.mark.slow) for seed in (1, 3, 5, 6, 7, 8))]
+    "seed", [0, *scaled([], [4]), *(pytest.param(seed, marks=pytest.mark.slow) for seed in SLOW_SEEDS)]
 )
 def test_channel_on_sqlite_matches_model(seed):
     with TemporaryDirectory(dir=quick_place()) as directory:

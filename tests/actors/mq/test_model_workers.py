@@ -34,7 +34,7 @@ PLAIN = WorkerScenario(
 )
 
 
-@pytest.mark.parametrize("seed", [6, *scaled([], range(7, 20))])
+@pytest.mark.parametrize("seed", [6, *scaled([], range(7, 12), soak=range(7, 20))])
 def test_workers_match_model(seed):
     simulation = WorkerSimulation(WorkerScenario.from_seed(seed)).run()
     assert simulation.violations == {}

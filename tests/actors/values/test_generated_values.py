@@ -21,7 +21,7 @@ from tests._scale import scaled
 from ._generated import generate, generate_class
 
 pytestmark = [
-    pytest.mark.parametrize("seed", range(scaled(1, 12))),
+    pytest.mark.parametrize("seed", range(scaled(1, 4, soak=12))),
     pytest.mark.filterwarnings("ignore::UserWarning"),  # Pydantic's, about the invalid values.
 ]
 

@@ -14,8 +14,9 @@ from ._run import check_app
 
 @pytest.mark.parametrize("first", range(len(PROFILES)), ids=[each.name for each in PROFILES])
 def test_app_keeps_the_rules_of_workers(first):
-    run_simulation(check_app, seeds=range(first, len(PROFILES) * scaled(1, 4), len(PROFILES)), check_replay=False)
+    seeds = range(first, len(PROFILES) * scaled(1, 2, soak=4), len(PROFILES))
+    run_simulation(check_app, seeds=seeds, check_replay=False)
 
 
 def test_entities_keep_the_rules_of_workflows_topics_and_outside_calls():
-    run_simulation(check_entities, seeds=range(scaled(1, 18)), check_replay=scaled(False, True))
+    run_simulation(check_entities, seeds=range(scaled(1, 6, soak=18)), check_replay=scaled(False, True))

@@ -124,7 +124,7 @@ class Client:
 
 @pytest.mark.row("channels:A46")
 @pytest.mark.parametrize("capacity", [3, 1000, 5000])
-@pytest.mark.parametrize("seed", range(scaled(1, 4)))
+@pytest.mark.parametrize("seed", range(scaled(1, 2, soak=4)))
 def test_capacity_is_exact_with_blocks_and_crashes(capacity: int, seed: int) -> None:
     random.seed(seed)  # for the choice of shards
     store = Engine("memory", random=Random(seed), retention=Retention(), quota=1 << 30)

@@ -142,7 +142,7 @@ async def test_get_nowait_returns_available_messages(shared: SharedStores, a: Pr
 async def test_cancelled_get_takes_no_message(shared: SharedStores, a: Process, delivery: Delivery) -> None:
     random, step, cancelled = Random(1), 0.001, 0
     got: list[object] = []
-    count = scaled(100, 1000)
+    count = scaled(100, 300, soak=1000)
     for nth in range(1, 4 * count):
         shared.faulty.delay("get", nth, seconds=random.randrange(3) * step)
 

@@ -31,7 +31,7 @@ OTHERS = [name for name in SCENARIOS if name not in ON_POSTGRESQL]
 
 
 @pytest.mark.parametrize("name", OTHERS)
-@pytest.mark.tenure_simulation(seeds=scaled(1, 6), check_replay=False)
+@pytest.mark.tenure_simulation(seeds=scaled(1, 3, soak=6), check_replay=False)
 async def test_guarantees_hold_under_random_faults(simulation, name):
     await SCENARIOS[name](simulation)
 
@@ -104,7 +104,7 @@ def split_the_brain(patch, seconds=6):
 @pytest.mark.system
 def test_the_fence_keeps_entities_safe_in_a_split_brain(monkeypatch):
     split_the_brain(monkeypatch.setattr)
-    run_simulation(SCENARIOS["bank"], seeds=scaled(1, 10), check_replay=False)
+    run_simulation(SCENARIOS["bank"], seeds=scaled(1, 3, soak=10), check_replay=False)
 
 
 def commit_without_the_fence(patch):

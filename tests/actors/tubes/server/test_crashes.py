@@ -324,7 +324,7 @@ WORKLOAD_SECONDS = scaled(3, 10)
 @pytest.mark.row("tubes:H10")
 @pytest.mark.parametrize("slots", [1, 4])
 @pytest.mark.parametrize("what", ["owners", "sessions", "frontends"])
-@pytest.mark.parametrize("seed", range(scaled(1, 2)))
+@pytest.mark.parametrize("seed", range(scaled(1, 1, soak=2)))
 def test_crashes_lose_no_jobs_and_leak_no_references(slots: int, what: str, seed: int) -> None:
     odds = {"owners": 0.01, "sessions": 0.5, "frontends": 0.1}
     plan = FaultPlan(seed, crash=odds[what], limit=None if what == "sessions" else 9)  # within the restart limit

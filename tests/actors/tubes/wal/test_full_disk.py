@@ -87,7 +87,7 @@ async def test_change_is_refused_without_log_space(autojump_clock: trio.abc.Cloc
 
 
 @pytest.mark.row("tubes:H13")
-@pytest.mark.parametrize("seed", range(scaled(1, 6)))
+@pytest.mark.parametrize("seed", range(scaled(1, 2, soak=6)))
 async def test_random_work_on_a_small_disk(seed: int, autojump_clock: trio.abc.Clock) -> None:
     dice = Random(seed)
     disk = SmallDisk(PowerCut().layer(), DIRECTORY, 80_000)
