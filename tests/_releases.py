@@ -8,18 +8,30 @@ import shutil
 import subprocess
 import tempfile
 import zipfile
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 
 from tests._missing import skip_or_fail
 from tests._subprocess import ROOT
+from tests._temp_dirs import filled_once
 
 RELEASES = ("859bd7e", "7741e77", "89f4a21d", "6c548342", "182ee1da")
 """The commit of every release, oldest first."""
 
 
 def extract_release(commit, folder):
-    """Write a release's packages into `folder` and return it, or call `skip_or_fail` if the commit is missing."""
+    """Link a release's packages into `folder` and return it, or call `skip_or_fail` if the commit is missing.
+
+    All tests share the files, so that Python compiles each only once. Do not change them.
+    """
+    shared = filled_once(ROOT / "build" / "releases" / commit, partial(_extract, commit))
+    folder.mkdir(parents=True, exist_ok=True)
+    for package in shared.iterdir():
+        (folder / package.name).symlink_to(package)
+    return folder
+
+
+def _extract(commit, folder):
     packages = ["actors", "leases", "lifecycle", "transport", *(["_tenure"] if commit != "859bd7e" else [])]
     try:
         command = ["git", "archive", "--format=zip", commit, *packages]
@@ -28,7 +40,6 @@ def extract_release(commit, folder):
         skip_or_fail(f"needs git and a clone that contains commit {commit}; in a shallow one, `git fetch --unshallow`")
     with zipfile.ZipFile(io.BytesIO(archive)) as files:
         files.extractall(folder)
-    return folder
 
 
 @cache

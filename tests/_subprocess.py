@@ -21,9 +21,9 @@ from typing import Any, Self
 
 import trio
 
+from tests._fork_server import ROOT, ForkedProcess, can_fork
+from tests._scale import FULL
 from tests._temp_dirs import quick_place
-
-ROOT = Path(__file__).resolve().parent.parent
 
 TIMEOUT = 60.0
 """Seconds to wait for a subprocess. It only detects hangs, so it allows for a loaded machine."""
@@ -40,11 +40,17 @@ def start(
     *arguments: str | Path,
     python: str | Path = sys.executable,
     prepare: Callable[[], object] | None = None,
+    fork: bool | None = None,
+    preload: tuple[str, ...] = (),
     **options: Any,
 ) -> Popen[str]:
     """Start `python -W error ARGUMENTS` in the repository root, with piped stdout and stderr in text mode.
 
     `prepare` runs in the child before Python starts. `options` override the arguments of `Popen`.
+
+    If possible, the program runs in a fork of an interpreter that has already imported Tenure and the modules in
+    `preload`. Pass `fork=False` to test imports or the start itself. A fork can hide a missing import, so a full run
+    forks `-c CODE` only with `fork=True`.
     """
 
     def before_exec() -> None:
@@ -52,8 +58,14 @@ def start(
         if prepare is not None:
             prepare()
 
+    # Without a `preexec_fn`, Popen uses vfork, which does not copy the page tables of this large process.
+    needs_hook = prepare is not None or signal.getsignal(signal.SIGINT) == signal.SIG_IGN
     options = {"cwd": ROOT, "env": environment(), "stdout": PIPE, "stderr": PIPE, **options}
-    return Popen([python, "-W", "error", *arguments], text=True, preexec_fn=before_exec, **options)
+    command = [python, "-W", "error", *arguments]
+    wants_fork = not (FULL and "-c" in arguments) if fork is None else fork
+    if wants_fork and python == sys.executable and not needs_hook and can_fork(command[1:], options, preload):
+        return ForkedProcess(command, preload, text=True, **options)
+    return Popen(command, text=True, preexec_fn=before_exec if needs_hook else None, **options)
 
 
 class Child:

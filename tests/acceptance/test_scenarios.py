@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import fcntl
-import os
 from functools import partial
 
 import pytest
 import trio
 
+from tests._temp_dirs import run_directory
 from tests.acceptance._expected_failures import judge, marks_for
 from tests.acceptance._real import require_programs
 from tests.acceptance._runner import SHORT_SCENARIOS, run_all, violations_in
@@ -31,8 +31,7 @@ def _can_run(scenario):
 @pytest.fixture(scope="session")
 def histories(request, tmp_path_factory):
     """Run the selected scenarios, unless another xdist worker has done so, and return their parent directory."""
-    shared = tmp_path_factory.getbasetemp()
-    shared = shared.parent if "PYTEST_XDIST_WORKER" in os.environ else shared
+    shared = run_directory(tmp_path_factory)
     items = [each for each in request.session.items if "histories" in getattr(each, "fixturenames", ())]
     selected = [each.callspec.params["scenario"] for each in items]
     folder = shared / "acceptance"

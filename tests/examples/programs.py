@@ -12,7 +12,6 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from tests import _fork_server
 from tests._polling import wait_for
 from tests._ports import free_port
 from tests._subprocess import TIMEOUT, collect, environment, start
@@ -45,9 +44,9 @@ def run(*command: str | Path) -> tuple[int, str, str]:
     return done.returncode, done.stdout, done.stderr
 
 
-def python(*arguments: str | Path, folder: Path = ROOT) -> tuple[int, str, str]:
-    """Run `python ARGUMENTS` to completion."""
-    return _fork_server.python(*arguments, cwd=folder)
+def python(*arguments: str | Path, folder: Path = ROOT, fork: bool | None = None) -> tuple[int, str, str]:
+    """Run `python ARGUMENTS` to completion. See `start` for `fork`."""
+    return collect(start(*arguments, cwd=folder, fork=fork))
 
 
 def demo(*arguments: str | Path) -> tuple[int, str, str]:

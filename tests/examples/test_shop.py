@@ -26,6 +26,7 @@ import trio
 
 from tests._polling import wait_for
 from tests._postgres import PostgresServer
+from tests._temp_dirs import filled_once, run_directory
 from tests.actors.aio._server import load, serving
 from tests.actors.entities._backup import assert_backup_restores
 from tests.actors.node.cluster._network import Network
@@ -41,7 +42,10 @@ PATIENCE = 150
 @pytest.fixture(scope="module")
 def python(tmp_path_factory):
     """Return an interpreter that has Tenure from a wheel, and third-party packages from this environment."""
-    directory = tmp_path_factory.mktemp("wheel")
+    return filled_once(run_directory(tmp_path_factory) / "wheel", install_wheel) / "venv/bin/python"
+
+
+def install_wheel(directory):
     subprocess.run([sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", directory], cwd=ROOT, check=True)
     venv.create(directory / "venv", symlinks=True)
     python = directory / "venv/bin/python"
@@ -52,7 +56,6 @@ def python(tmp_path_factory):
     (site / "dependencies.pth").write_text("\n".join(str(Path(each.__file__).parents[1]) for each in (fastapi, trio)))
     found = subprocess.check_output([python, "-Ic", "import actors; print(actors.__file__)"], text=True)
     assert found.startswith(str(site))
-    return python
 
 
 @pytest.fixture(params=["sqlite", "postgresql"])

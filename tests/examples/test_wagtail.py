@@ -2,22 +2,25 @@
 
 from __future__ import annotations
 
-import fcntl
 import json
 import re
 import signal
+import subprocess
+import sys
 import tomllib
+import venv
+import zlib
 from contextlib import contextmanager
 
 import httpx2
 import pytest
+import uv
 
-from benchmarks._common._harness import CaseFailed
-from benchmarks._environments import CACHE, Peer, ensure_environment
 from tests._missing import skip_or_fail
 from tests._polling import wait_for
 from tests._ports import free_port
 from tests._subprocess import ROOT, TIMEOUT, Child, environment
+from tests._temp_dirs import filled_once
 from tests.actors.django.conftest import database_settings
 from tests.examples.programs import is_listening
 from tests.project.tutorial_runner import File, steps
@@ -53,15 +56,16 @@ def python():
     """The interpreter of a cached environment with Wagtail and Tenure's dependencies."""
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
     requirements = [*WAGTAIL, *project["dependencies"], *project["optional-dependencies"]["postgres"]]
-    wagtail = Peer("wagtail", script="", requirement=" ".join(requirements))
-    CACHE.mkdir(exist_ok=True)
-    with (CACHE / "wagtail.lock").open("w") as lock:  # Each database may be tested by another process.
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        try:
-            ensure_environment(wagtail)
-        except CaseFailed as error:
-            skip_or_fail(f"Wagtail cannot be installed: {error}")
-    return wagtail.python
+
+    def install(folder):
+        venv.create(folder, symlinks=True)
+        command = [uv.find_uv_bin(), "pip", "install", "--no-cache", "--python", folder, *requirements]
+        done = subprocess.run(command, capture_output=True, text=True, timeout=300, check=False)
+        if done.returncode:
+            skip_or_fail(f"Wagtail cannot be installed: {done.stderr}")
+
+    checksum = zlib.crc32(repr([sys.version, requirements]).encode())
+    return filled_once(ROOT / f"build/wagtail-{checksum:08x}", install) / "bin/python"
 
 
 def documented_settings(url):

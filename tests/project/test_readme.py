@@ -63,7 +63,7 @@ def test_install_command_is_enough_for_the_examples(tmp_path, monkeypatch) -> No
     commands = INSTALLATION.replace("'.[", "'path/to/tenure[").splitlines()
     install = "".join(f"$ {line}\n" for line in commands if line not in COMMANDS)
     (page := tmp_path / "page.md").write_text(f"```console\n{install}```\n\n{README}")
-    follow_with_free_ports(page, tmp_path, tmp_path / "venv/bin", installs=True)
+    follow_with_free_ports(page, tmp_path, tmp_path / "venv/bin", installer="pip install")
 
 
 def test_readme_actor_fits_in_ten_lines() -> None:

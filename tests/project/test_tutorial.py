@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import os
+import shlex
 import shutil
 import sys
 from functools import cache
 from pathlib import Path
 
 import pytest
+import uv
 
 from tests._ports import free_port
 from tests.project.tutorial_runner import DATABASE_URL, PORTS, TASKS, TUTORIAL, follow, write_files
@@ -44,13 +46,14 @@ def test_page_commands_print_the_documented_output(page, ports, tmp_path, reques
 @pytest.mark.skipif(not os.environ.get("CI"), reason="downloads packages; set CI=true to run it")
 def test_pages_install_all_that_they_need(ports, tmp_path, postgres, monkeypatch) -> None:
     """The other test skips install commands. This one runs them in a new environment, in the order of the manual."""
-    monkeypatch.setenv("PIP_COMPILE", "false")
     monkeypatch.delenv("PYTHONPATH", raising=False)
     programs, database = tmp_path / ".venv/bin", cache(lambda _name: postgres.create_database())
+    # pip would take minutes. The README's test runs it.
+    installer = shlex.join([uv.find_uv_bin(), "pip", "install", "--python", str(programs / "python")])
     install = ROOT / "docs/tutorial/install.md"
     for page in install, *TUTORIAL:
-        follow(page, tmp_path, ports, programs, installs=True)
+        follow(page, tmp_path, ports, programs, installer=installer)
     for page in TASKS:
         if page != install and "$ pip install" in page.read_text():
             (folder := tmp_path / page.stem).mkdir()
-            follow(page, folder, ports, programs, installs=True, ends=False, database=database)
+            follow(page, folder, ports, programs, installer=installer, ends=False, database=database)

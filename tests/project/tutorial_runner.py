@@ -96,15 +96,15 @@ def follow(
     ports: Mapping[str, str],
     programs: Path,
     *,
-    installs: bool = False,
+    installer: str | None = None,
     ends: bool = True,
     database: Callable[[str], str] | None = None,
 ) -> None:
     """Execute a page in `folder`, which must contain the files of earlier pages.
 
-    `ports` remaps `PORTS`, and `programs` is the directory of `python`. Install commands run only with `installs`.
-    With `ends`, every command must exit on its own; otherwise the remaining ones are killed. `database` returns the
-    URL to use for a database name on db.example.com.
+    `ports` remaps `PORTS`, and `programs` is the directory of `python`. Install commands run only with an
+    `installer`, which replaces `pip install`. With `ends`, every command must exit on its own; otherwise the remaining
+    ones are killed. `database` returns the URL to use for a database name on db.example.com.
     """
 
     def localize(text: str) -> str:
@@ -121,7 +121,7 @@ def follow(
                     with (folder / step.name).open(step.mode) as file:
                         file.write(localize(step.text))
                 else:
-                    terminals[step.terminal].replay([localize(line) for line in step.lines], ports, installs)
+                    terminals[step.terminal].replay([localize(line) for line in step.lines], ports, installer)
             for terminal in terminals.values() if ends else ():
                 terminal.finish()
         finally:
@@ -154,7 +154,7 @@ class Terminal:
         self._skips = False
         """Whether the last expected line was `...`."""
 
-    def replay(self, lines: Sequence[str], ports: Mapping[str, str], installs: bool) -> None:
+    def replay(self, lines: Sequence[str], ports: Mapping[str, str], installer: str | None) -> None:
         """Replay one console block."""
         expected: list[str] = []
         for line in lines:
@@ -167,11 +167,13 @@ class Terminal:
             if key is not None:
                 assert self._process is not None
                 os.killpg(self._process.pid, key)
-            elif installs or not INSTALL.fullmatch(command):
+            elif not INSTALL.fullmatch(command):
                 self.start(command)
                 self.wait_for_server(command, ports)
-                if INSTALL.fullmatch(command):
-                    assert self._process.wait(5 * TIMEOUT) == 0, self.unread
+            elif installer is not None:
+                self.start(command.replace("pip install", installer))
+                self._skips = True  # pages omit the output of installs
+                assert self._process.wait(5 * TIMEOUT) == 0, self.unread
         self.expect(expected)
 
     def start(self, command: str) -> None:
@@ -184,7 +186,7 @@ class Terminal:
                 process_group=0, preexec_fn=_reset_signals,
             )  # fmt: skip
         self._seen = 0
-        self._skips = INSTALL.fullmatch(command) is not None  # pages omit the output of installs
+        self._skips = False
 
     def wait_for_server(self, command: str, ports: Mapping[str, str]) -> None:
         """If `command` starts a server, wait until it is listening."""

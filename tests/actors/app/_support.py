@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import subprocess
-import sys
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -13,6 +12,7 @@ from actors import Request
 from actors.mq import open_kv_client
 from leases import LeasesError
 from lifecycle import RuntimeConfig, open_runtime
+from tests import _subprocess
 from tests._polling import until as until
 
 SIMULATED = "postgresql://store/shop"
@@ -47,10 +47,10 @@ async def failed_jobs(url, job, app="shop"):
 
 
 async def tenure(*arguments, check=True):
-    command = [sys.executable, "-m", "actors.cli", *map(str, arguments)]
-    ended = await trio.run_process(command, capture_stdout=True, capture_stderr=True, check=False)
-    assert (ended.returncode == 0) == check, ended.stderr
-    return (ended.stdout if check else ended.stderr).decode()
+    process = _subprocess.start("-m", "actors.cli", *map(str, arguments), cwd=Path.cwd())
+    status, output, errors = await trio.to_thread.run_sync(_subprocess.collect, process)
+    assert (status == 0) == check, errors
+    return output if check else errors
 
 
 def notes(folder="."):

@@ -12,6 +12,12 @@ import pytest
 
 from tests._subprocess import Child, environment
 
+DJANGO = (
+    "psycopg",
+    *(f"django.{name}" for name in ("core.management", "db.migrations", "db.models", "forms", "views.generic")),
+)
+"""Modules that take long to import and read no setting."""
+
 
 def database_settings(url):
     parts = urlsplit(url)
@@ -27,11 +33,14 @@ class Project:
         )
         self.settings = {"DATABASES": {"default": self.database}}
         self.variables = {"TENURE_STORE": ""}
+        self.fork = True
 
     def start(self, *arguments):
         variables = environment() | self.variables | {"SHOP_SETTINGS": json.dumps(self.settings)}
         # Django and the backport use functions that newer versions of Python deprecate.
-        return Child("-W", "default", "manage.py", *arguments, cwd=self.folder, env=variables)
+        return Child(
+            "-W", "default", "manage.py", *arguments, cwd=self.folder, env=variables, fork=self.fork, preload=DJANGO
+        )
 
     def manage(self, *arguments, status=0):
         """Return the output of a command, or its errors if it is expected to fail."""

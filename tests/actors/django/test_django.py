@@ -76,6 +76,7 @@ def test_tasks_and_jobs_join_the_transaction(project, postgres, setup):
     options = {"options": {"isolation_level": 4, "server_side_binding": True, "assume_role": "tenure"}}
     project.database["OPTIONS"] = {**options, "pool": {"pool": True}}.get(setup, {})
     if setup == "psycopg2":  # Django prefers psycopg 3, which Tenure's own connections need.
+        project.fork = False
         with (project.folder / "shop/settings.py").open("a") as file:
             module = "django.db.backends.postgresql.base"
             file.write(f"import sys; sys.modules['psycopg'] = None; import {module}; del sys.modules['psycopg']\n")

@@ -12,7 +12,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from tests._polling import wait_for
-from tests._subprocess import TIMEOUT, environment
+from tests._subprocess import TIMEOUT, collect, environment, start
 
 JOBS = dict.fromkeys(
     ["running", "delayed", "retrying", "failed", "cancelled", "undelivered", "dead-letter", "reminder", "result"], 1
@@ -53,6 +53,16 @@ class Deployment(ExitStack):
         assert done.returncode == 0, done.stderr
         return done
 
+    def python(self, *arguments, timeout=TIMEOUT):
+        """Run a short program that must succeed, and return its output. It starts much faster than under `shell`."""
+        process = start(*arguments, cwd=self.folder, env=self.variables, fork=True, preload=("psycopg",))
+        status, output, errors = collect(process, timeout)
+        assert status == 0, errors
+        return output
+
+    def tenure(self, arguments):
+        return self.python("-m", "actors.cli", *arguments.split())
+
     def spawn(self, *command):
         with (self.folder / "log").open("a") as log:
             process = subprocess.Popen(command, cwd=self.folder, env=self.variables, stdout=log, stderr=log)
@@ -79,12 +89,12 @@ class Deployment(ExitStack):
         self.spawn("python", "-c", BEGIN, *(key for key in JOBS if key != "request"), "request")
         files = [self.folder / f"reached-{key}" for key in JOBS if key not in ("delayed", "reminder", "dead-letter")]
         wait_for(lambda: all(each.exists() for each in files), describe=self.log)
-        wait_for(lambda: "dead-letter" in self.shell("tenure entities list shop:app --dead-letters").stdout, poll=0.5)
+        wait_for(lambda: "dead-letter" in self.tenure("entities list shop:app --dead-letters"), poll=0.5)
 
     def cancel(self):
         """Cancel the running job of the workflow `cancelled`."""
-        shown = json.loads(self.shell("tenure entities show shop:app Order cancelled --json").stdout)
-        self.shell(f"tenure jobs shop:app --cancel {shown['state']['ids'][0]}")
+        shown = json.loads(self.tenure("entities show shop:app Order cancelled --json"))
+        self.tenure(f"jobs shop:app --cancel {shown['state']['ids'][0]}")
 
     def effects(self):
         return [json.loads(line) for line in (self.folder / "effects").read_text().splitlines()]
@@ -94,9 +104,10 @@ class Deployment(ExitStack):
         (self.folder / "open").touch()
         if not self.processes:
             self.start()
-        self.shell("tenure jobs shop:app --retry all; tenure entities redrive shop:app")
+        self.tenure("jobs shop:app --retry all")
+        self.tenure("entities redrive shop:app")
         (self.folder / "await_ends.py").write_text(AWAIT_ENDS)
-        found = json.loads(self.shell("python await_ends.py", 3 * TIMEOUT).stdout)
+        found = json.loads(self.python("await_ends.py", timeout=3 * TIMEOUT))
         ends = {key: ["succeeded"] * (count + 1) for key, count in JOBS.items()}
         ends |= {"failed": ["failed", "succeeded", "succeeded"], "cancelled": ["cancelled", "succeeded"]}
         assert {key: each["ends"] for key, each in found.items()} == ends, self.log()

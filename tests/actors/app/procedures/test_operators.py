@@ -76,10 +76,10 @@ class Operator:
         self.deployment, self.workflow, self.folder = deployment, workflow, deployment.folder
 
     def jobs(self, arguments):
-        return json.loads(self.deployment.shell(f"tenure jobs {self.workflow.target} {arguments} --json").stdout)
+        return json.loads(self.deployment.tenure(f"jobs {self.workflow.target} {arguments} --json"))
 
     def evaluate(self, expression):
-        return self.deployment.shell(f'python -c "{self.workflow.imports}; print({expression})"').stdout.strip()
+        return self.deployment.python("-c", f"{self.workflow.imports}; print({expression})").strip()
 
     def begin(self, *broken):
         for name in broken:
@@ -109,7 +109,7 @@ def operator(request, url, tmp_path):
     with Deployment(tmp_path, url) as deployment:
         request.param.write(tmp_path)
         deployment.variables |= {"SHOP_CHECK_INTERVAL": "1", "SHOP_REPORT_CRON": "0 0 1 1 *"}
-        deployment.shell(f"tenure migrate {request.param.target}")
+        deployment.tenure(f"migrate {request.param.target}")
         deployment.spawn("tenure", "run", request.param.target)
         yield Operator(deployment, request.param)
 
