@@ -5,6 +5,8 @@
 PYTHON ?= /usr/bin/python3 python3 python3.14 python3.13 python3.12 python3.11
 # Extra arguments of the program that the target runs: `make test ARGS="-k mailbox"`.
 ARGS ?=
+# The sample of `make test-sample`. Consecutive commits get consecutive samples.
+SEED ?= $(shell git rev-list --count HEAD)
 # What `make bench` runs, and the folder for its results.
 BENCHMARKS := actors savina lifecycle leases channels jobs postgres tubes links entities simulation start metrics page
 RESULTS := build/bench/$(shell date +%Y%m%d-%H%M%S)
@@ -24,7 +26,7 @@ BIN := $(VENV)/bin
 IS_SUPPORTED := 'import sys; sys.exit(sys.version_info < (3, 11))'
 TIMEOUT := --timeout=400
 PYTEST := $(BIN)/python -m pytest $(TIMEOUT)
-# `make test-all` records its results here for `make rerun`.
+# The latest test run records its results here for `make rerun`.
 TEST_RESULTS := build/test-results.jsonl
 SCENARIOS := tests/acceptance/test_scenarios.py
 # Disabled rules: 9xx requires a checkpoint in every function, but the docstrings say which functions have one. 124 forbids
@@ -39,15 +41,16 @@ SOURCES := lifecycle leases transport actors _tenure examples benchmarks
 COMPILE := { $(BIN)/python -W ignore -m compileall -qq -j 0 $(VENV)/lib $(SOURCES) || true; }
 ASYNCHRONOUS := $(shell grep -rlwsE --include='*.py' 'async|await|trio|BaseException' $(SOURCES))
 
-.PHONY: help demo servers test test-system test-all rerun coverage check check-fast check-slow sql bench soak docs clean
+.PHONY: help demo servers test test-system test-sample test-all rerun coverage check check-fast check-slow sql bench soak docs clean
 .NOTPARALLEL:
 
 help:
 	@echo "make demo         run the demonstration"
 	@echo "make test         run the tests, with real etcd, Redis, PostgreSQL and beanstalkd"
 	@echo "make test-system  run the acceptance, browser, network namespace and long real-time tests"
-	@echo "make test-all     run both sets of tests, with all seeds, examples and sweep points"
-	@echo "make rerun        rerun the failures of make test-all alone, and label them repeatable or intermittent"
+	@echo "make test-sample  run the scenarios, the compatibility and mutation tests, and a tenth of make test-all"
+	@echo "make test-all     run every test, with all seeds, examples and sweep points"
+	@echo "make rerun        rerun the failures of the latest run alone, and label them repeatable or intermittent"
 	@echo "make coverage     measure the branch coverage of make test, with all parameter sets"
 	@echo "make check        run make check-fast, then flake8-async, the type checkers and the conformance check"
 	@echo "make check-fast   run Ruff, the import rules and the consistency checks"
@@ -66,15 +69,17 @@ servers:
 test: SELECT := -m "not system and not consistency" --parameter-sets=4
 coverage: SELECT := -m "not system and not consistency" --cov --cov-report=term --cov-report=html
 test-system: SELECT := -m system
-test-all: PYTEST += -p tools.rerun --record-results=$(TEST_RESULTS)
-test-all rerun: export TENURE_TEST_FULL := 1
-test test-system test-all rerun coverage: export XDG_CACHE_HOME := $(CURDIR)/build/cache
-test test-system test-all rerun coverage: export npm_config_cache := $(CURDIR)/build/cache/npm
+test-sample: SELECT = --sample=$(SEED)
+test test-system test-sample test-all coverage: PYTEST += -p tools.rerun --record-results=$(TEST_RESULTS)
+test-sample test-all rerun: export TENURE_TEST_FULL := 1
+test test-system test-sample test-all rerun coverage: export XDG_CACHE_HOME := $(CURDIR)/build/cache
+test test-system test-sample test-all rerun coverage: export npm_config_cache := $(CURDIR)/build/cache/npm
 test coverage: $(VENV)/.test servers
+	@rm -f $(TEST_RESULTS)
 	$(PYTEST) $(SELECT) $(WORKERS) $(ARGS)
 
 # The acceptance scenarios start about a hundred processes and check delays, so they do not run beside other tests.
-test-system test-all: $(VENV)/.test servers
+test-system test-sample test-all: $(VENV)/.test servers
 	@rm -f $(TEST_RESULTS)
 ifeq ($(ARGS),)
 	status=0; $(PYTEST) $(SCENARIOS) || status=$$?; \
@@ -117,6 +122,7 @@ soak: $(VENV)/.test servers
 	$(BIN)/python -m tests.actors.app.model --count 1000
 	$(BIN)/python -m tests.actors.app.model --entities --count 300
 	TENURE_TEST_FULL=1 TENURE_TEST_JOB_SEEDS=100 $(BIN)/python -m pytest -q tests/leases/jobs/test_model.py
+	TENURE_TEST_SOAK=1 $(PYTEST) -q $(WORKERS) $$(grep -rl --include='test_*.py' 'soak=' tests)
 	$(BIN)/python -m tests.actors.testing.simulation --seeds 2000
 	$(BIN)/python -m tests.soak --full-size
 	$(BIN)/python -m tests.soak --tubes $(ARGS)

@@ -1,4 +1,4 @@
-"""Shared configuration: markers, the selection of system tests, and Hypothesis profiles."""
+"""Shared fixtures, Hypothesis profiles and the `row` mark. `_selection.py` chooses the tests of each run."""
 
 from __future__ import annotations
 
@@ -9,7 +9,6 @@ import secrets
 import signal
 import zlib
 from contextlib import suppress
-from hashlib import sha256
 from importlib import import_module
 from typing import TYPE_CHECKING
 
@@ -37,64 +36,13 @@ hypothesis.settings.load_profile("fixed")
 # Servers that `make test` unpacked are also found when pytest is run directly.
 os.environ["PATH"] += f"{os.pathsep}{ROOT / '.servers' / 'bin'}"
 
-# `make test-system` runs the tests in these paths, those that use these fixtures, and those marked `slow` or `system`.
-SYSTEM_PATHS = (
-    # These need a browser, root, or downloads.
-    "tests/actors/page/test_browser.py",
-    "tests/actors/node/cluster/test_network_faults.py",
-    "tests/actors/tubes/suites",
-    # These wait in real time for leases to expire or processes to restart.
-    "tests/actors/node/cluster/test_fencing.py",
-    "tests/actors/mq/processes",
-    "tests/actors/tubes/server/test_multiprocess.py",
-    "tests/actors/demo/test_interrupted.py",
-    "tests/project/test_tutorial.py",
-    "tests/leases/claims/test_processes.py",
-    "tests/leases/etcd/test_fault_recovery.py",
-    "tests/leases/watch/test_hub_etcd.py",
-    "tests/leases/keepalive/test_keepalive_stores.py",
-    "tests/actors/tubes/server/test_claim.py",
-    "tests/examples/test_examples.py::test_leases_live_as_long_as_they_are_held",
-    "tests/leases/etcd/test_store.py::test_a_cluster_that_loses_its_leader_and_then_its_quorum",
-    # These are stress tests.
-    "tests/soak",
-    "tests/actors/core/test_tree.py::test_trees_may_be_4096_levels_deep",
-    "tests/actors/core/test_tree.py::test_a_deep_tree_is_dumped_and_reported_on",
-    # These run Sphinx, pip, make, the type checkers or the benchmark commands.
-    "tests/project/test_docs_build.py",
-    "tests/project/test_packaging.py",
-    "tests/project/test_benchmarks.py",
-    "tests/project/test_tooling.py",
-    "tests/project/test_ci.py",
-    "tests/typing",
-)
-SYSTEM_FIXTURES = frozenset({"installed_wheel", "tiny_disk"})
-
-# Most parameter sets here repeat a test on another store or server, and cost several times as much as those elsewhere.
-# `--parameter-sets` keeps one of each function, or of each of its groups if they are marked `parameter_group`.
-COSTLY_PATHS = (
-    *(f"tests/actors/{name}/" for name in ("app", "cli", "django", "entities", "mq", "tubes", "workers")),
-    "tests/leases/",
-)
-
-# Parameters that repeat a test on a second etcd version; see tests/leases/_etcd.py.
-ALTERNATE_ETCD = frozenset({"alternate", "etcd-alternate", "etcd_alternate"})
-
-
-def pytest_addoption(parser: pytest.Parser) -> None:
-    text = "run at most N parameter sets of each test function, and one of a costly function; 0 runs all"
-    parser.addoption("--parameter-sets", type=int, default=0, metavar="N", help=text)
+pytest_plugins = ["tests._selection"]
 
 
 def pytest_configure(config: pytest.Config) -> None:
     if signal.getsignal(signal.SIGINT) == signal.SIG_IGN:  # A shell ignores it in background jobs.
         signal.signal(signal.SIGINT, signal.default_int_handler)
     config.addinivalue_line("markers", 'row("suite:ID"): the row of a conformance suite that the test proves')
-    config.addinivalue_line("markers", "consistency: quick, and runs in `make check` instead of `make test`")
-    config.addinivalue_line("markers", "parameter_group(*key): `--parameter-sets` samples each group separately")
-    config.addinivalue_line("markers", "slow: takes many seconds; starts first, and implies `system`")
-    config.addinivalue_line("markers", "smoke: a system test that `.ci/smoke` also runs, if it lists the file")
-    config.addinivalue_line("markers", "system: runs in `make test-system` instead of `make test`")
 
 
 @pytest.hookimpl(wrapper=True)
@@ -153,53 +101,13 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
         return (yield)
 
 
-def pytest_itemcollected(item: pytest.Item) -> None:
-    if item.get_closest_marker("consistency"):
-        if not item.nodeid.startswith("tests/project/"):
-            raise pytest.UsageError(f"{item.nodeid}: `make check` runs consistency tests only in tests/project")
-    elif (
-        item.nodeid.startswith(SYSTEM_PATHS)
-        or item.get_closest_marker("slow")
-        or SYSTEM_FIXTURES.intersection(getattr(item, "fixturenames", ()))
-    ):
-        item.add_marker("system")
-
-
-def _repeats_on_alternate_etcd(item: pytest.Item) -> bool:
-    parameters = item.callspec.params.values() if hasattr(item, "callspec") else ()
-    return any(isinstance(value, str) and value in ALTERNATE_ETCD for value in parameters)
-
-
-def _surplus_parameter_sets(items: list[pytest.Item], limit: int) -> set[pytest.Item]:
-    """Choose by a hash, so that the choice is stable, and different functions keep different stores and inputs."""
-    functions: dict[tuple[str, object], list[pytest.Item]] = {}
-    for item in sorted(items, key=lambda item: sha256(ascii(item.nodeid).encode()).digest()):
-        mark = item.get_closest_marker("parameter_group")
-        functions.setdefault((item.nodeid.partition("[")[0], mark and mark.args), []).append(item)
-    surplus: set[pytest.Item] = set()
-    for (name, _), group in functions.items():
-        kept = 1 if name.startswith(COSTLY_PATHS) else limit
-        surplus.update(group[kept:])
-    return surplus
-
-
-@pytest.hookimpl(trylast=True)
-def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    if not os.environ.get("TENURE_TEST_ETCD_ALTERNATE"):
-        config.hook.pytest_deselected(items=list(filter(_repeats_on_alternate_etcd, items)))
-        items[:] = [item for item in items if not _repeats_on_alternate_etcd(item)]
-    if limit := config.getoption("--parameter-sets"):
-        surplus = _surplus_parameter_sets(items, limit)
-        config.hook.pytest_deselected(items=[item for item in items if item in surplus])
-        items[:] = [item for item in items if item not in surplus]
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     for item in items:
         for mark in item.iter_markers("row"):
             try:
                 row_of(mark)
             except MalformedRow as error:
                 raise pytest.UsageError(f"{item.nodeid}: {error}") from None
-    if hasattr(config, "workerinput"):  # start slow tests first; idle xdist workers steal the rest
-        items.sort(key=lambda item: item.get_closest_marker("slow") is None)
 
 
 # A conformance test that skips at run time fails the run if its suite is in COMPLETE or CI is set.

@@ -19,6 +19,7 @@ def is_first(name):
     return first
 """
 SUMMARY = r"=+ .+ in [0-9.]+s.* =+"
+CHECKS = ".ci/programs", ".ci/servers", "make .venv/.made", "make .venv/.dev", "make check-fast", "make check-slow"
 
 
 def write(path, text):
@@ -38,8 +39,11 @@ def project(tmp_path, monkeypatch):
     copy(tmp_path, "Makefile", ".ci/run", "tools/__init__.py", "tools/rerun.py")
     write(tmp_path / "pyproject.toml", '[tool.pytest.ini_options]\nmarkers = ["consistency"]\n')
     write(tmp_path / ".venv/bin/python", f'#!/bin/sh\nexec "{sys.executable}" "$@"\n')
-    for name in "programs", "servers", "smoke":
+    for name in "programs", "servers":
         write(tmp_path / ".ci" / name, "#!/bin/sh\n")
+    write_smoke(tmp_path, 'touch "smoke-$1.ran"')
+    options = "for name in '--parameter-sets', '--sample': parser.addoption(name)"
+    write(tmp_path / "conftest.py", f"def pytest_addoption(parser):\n    {options}\n")
     for name in "ruff", "lint-imports", "mypy", "basedpyright":
         write(tmp_path / ".venv/bin" / name, f"#!/bin/sh\ntouch {name}.ran\n")
     for name in "postgres_scripts", "conformance":
@@ -51,6 +55,10 @@ def project(tmp_path, monkeypatch):
     return tmp_path
 
 
+def write_smoke(project, script):
+    write(project / ".ci/smoke", f'#!/bin/sh\n[ "$1" != list ] || exec printf "%s\\n" newest lowest 3.12\n{script}\n')
+
+
 def plant(project, name, source):
     write(project / "tests" / name, f"{PRELUDE}\n{source}\n")
 
@@ -59,8 +67,12 @@ def labels(output):
     return {test: label for label, test in re.findall(r"^(repeatable|intermittent|unknown): (.*)", output, re.M)}
 
 
-def ci(project):
-    result = run("bash", "-c", ".ci/run 2>&1", cwd=project)
+def stages(output):
+    return {name for name in re.findall(r"^ +\d+:\d\d  (.*)", output, re.M) if not name.startswith("in all")}
+
+
+def ci(project, arguments="--full"):
+    result = run("bash", "-c", f".ci/run {arguments} 2>&1", cwd=project)
     print(result.stdout)
     return result.returncode, result.stdout
 
@@ -77,6 +89,36 @@ def test_a_run_that_passes_reruns_nothing(project):
     assert status == 0
     assert "Rerunning" not in output
     assert re.fullmatch(SUMMARY, output.splitlines()[-1])
+    assert stages(output) == {*CHECKS, ".ci/smoke newest", ".ci/smoke lowest", ".ci/smoke 3.12", "make test-all"}
+    assert len(list(project.glob("smoke-*.ran"))) == 3
+
+
+@pytest.mark.parametrize(("arguments", "seed", "smoke"), [("", 2, "3.12"), ("--seed 010", 10, "lowest")])
+def test_the_short_run_takes_its_sample_from_the_seed(project, arguments, seed, smoke):
+    commit = "git -c user.name=test -c user.email=test@example.com -c commit.gpgsign=false commit --allow-empty -m test"
+    assert run("sh", "-c", f"git init && {commit} && {commit}", cwd=project).returncode == 0
+    source = "def test_it(request): is_first(f\"{request.config.option.sample}-{os.getenv('TENURE_TEST_FULL')}\")"
+    plant(project, "test_a.py", source)
+    status, output = ci(project, arguments)
+    assert status == 0
+    assert stages(output) == {*CHECKS, f".ci/smoke {smoke}", "make test", f"make test-sample SEED={seed}"}
+    assert f"Repeat this run with: .ci/run --seed {seed}\n" in output
+    assert {path.stem for path in project.glob("*.ran")} >= {"None-None", f"{seed}-1", "scenario", f"smoke-{smoke}"}
+
+
+def test_a_failure_of_make_test_is_rerun_at_its_own_scale_and_fails_the_short_run(project):
+    plant(project, "test_a.py", "def test_it(): assert os.environ.get('TENURE_TEST_FULL') == '1'")
+    status, output = ci(project, "--seed=0")
+    assert (status, labels(output)) == (1, {"tests/test_a.py::test_it": "repeatable"})
+    assert re.findall(r"^Failed: .*", output, re.M) == ["Failed: make test"] * 2
+    assert "make test-sample SEED=0" in stages(output)
+
+
+@pytest.mark.parametrize("arguments", ["--ful", "--seed", "--seed x", "--full --seed 1"])
+def test_invalid_arguments_run_nothing(project, arguments):
+    status, output = ci(project, arguments)
+    assert (status, list(project.glob("*.ran"))) == (2, [])
+    assert "Usage: .ci/run [--full | --seed N]" in output
 
 
 def test_failures_of_both_pytest_runs_are_labeled(project):
@@ -127,11 +169,10 @@ def test_collection_errors_are_labeled(project):
 
 
 def test_a_failed_smoke_test_is_named_before_the_summary(project):
-    script = 'echo "Smoke test: $1"; [ "$1" != lowest ] || { echo "intermittent: test_it"; exit 1; }'
-    write(project / ".ci/smoke", f"#!/bin/sh\n{script}\n")
+    write_smoke(project, '[ "$1" != lowest ] || { echo "intermittent: test_it"; exit 1; }')
     status, output = ci(project)
     assert status == 1
-    assert output.splitlines()[-5:-2] == ["Smoke test: lowest", "intermittent: test_it", "Failed: .ci/smoke lowest"]
+    assert output.splitlines()[-5:-2] == [".ci/smoke lowest:", "intermittent: test_it", "Failed: .ci/smoke lowest"]
     assert re.fullmatch(SUMMARY, output.splitlines()[-1])
 
 
@@ -140,7 +181,7 @@ def test_a_failed_consistency_test_ends_the_run_before_the_type_checkers(project
     status, output = ci(project)
     assert (status, output.splitlines()[-1]) == (1, "Failed: make check-fast")
     assert run("make", "check", cwd=project).returncode != 0
-    assert {path.stem for path in project.glob("*.ran")} == {"ruff", "lint-imports"}
+    assert {path.stem for path in project.glob("*.ran") if "smoke" not in path.stem} == {"ruff", "lint-imports"}
 
 
 def test_a_failed_type_checker_ends_the_run_before_the_tests(project):
@@ -151,7 +192,6 @@ def test_a_failed_type_checker_ends_the_run_before_the_tests(project):
 
 
 def test_make_test_leaves_out_the_consistency_tests(project):
-    write(project / "conftest.py", "def pytest_addoption(parser): parser.addoption('--parameter-sets')")
     assert run("make", "test", "WORKERS=", cwd=project).returncode == 0
     assert {path.stem for path in project.glob("*.ran")} == {"scenario"}
 

@@ -7,11 +7,12 @@ import re
 import shutil
 import subprocess
 import sys
+from collections import Counter
 from pathlib import Path
 
 import pytest
 
-from tests.conftest import SYSTEM_PATHS
+from tests._selection import COMPATIBILITY_PATHS, SAMPLES, SYSTEM_PATHS
 from tools.conformance import ROOT, SUITES, MalformedRow, row_of
 
 PACKAGES = ("lifecycle", "leases", "transport", "actors")
@@ -151,6 +152,18 @@ def test_system_test_paths_exist() -> None:
     assert [path for path in SYSTEM_PATHS if not (ROOT / path.partition("::")[0]).exists()] == []
 
 
+@pytest.mark.consistency
+def test_compatibility_paths_exist_and_cover_each_use_of_a_release() -> None:
+    for path, _, name in (each.partition("::") for each in COMPATIBILITY_PATHS):
+        assert (ROOT / path).exists()
+        assert not name or f"def {name}" in (ROOT / path).read_text()
+    listed = tuple(each.partition("::")[0] for each in COMPATIBILITY_PATHS)
+    uses_release = re.compile(r"""_releases import|["/]formats["/]""")
+    users = {path for path in ROOT.glob("tests/**/test_*.py") if uses_release.search(path.read_text())}
+    names = [str(path.relative_to(ROOT)) for path in users - {Path(__file__).resolve()}]
+    assert [name for name in names if not name.startswith(listed)] == [], "add them to COMPATIBILITY_PATHS"
+
+
 @pytest.mark.parametrize(("mark", "is_system"), [("slow", True), ("system", True), ("row('runtime:R1')", False)])
 def test_markers_select_system_tests(tmp_path: Path, mark: str, is_system: bool) -> None:
     result = run(sys.executable, "-m", "pytest", "-m", "system", "tests", cwd=with_test(tmp_path, mark))
@@ -178,6 +191,7 @@ def with_test(place: Path, mark: str, body: str = "pass", complete: str = "") ->
     """Create a minimal project with one marked test. `complete` lists the suites that need full coverage."""
     copy(place, "pyproject.toml", "tests/__init__.py", "tests/conftest.py", "tools/__init__.py", "tools/conformance.py")
     copy(place, "tools/conformance.toml", "tests/_scale.py", "tests/_clocks.py")
+    copy(place, "tests/_selection.py", "tools/mutations.py")
     script = place / "tools" / "conformance.py"
     text = script.read_text()
     declared = re.search(r"^COMPLETE: .* = (.*)$", text, re.MULTILINE)
@@ -232,6 +246,30 @@ def test_a_short_run_keeps_fewer_parameter_sets_of_costly_tests(tmp_path, limit,
     shutil.copy(planted, place / "tests" / "leases" / "test_costly.py")
     result = run(sys.executable, "-m", "pytest", "--collect-only", "-q", f"--parameter-sets={limit}", cwd=place)
     assert (result.stdout.count("test_planted.py::"), result.stdout.count("test_costly.py::")) == (cheap, costly)
+
+
+def with_mutation(place, test):
+    (place / "tools/mutations.toml").write_text(f'[fence]\nfile = ""\nold = ""\nnew = ""\ntest = "{test}"\n')
+    return place
+
+
+def test_consecutive_samples_cover_each_test_once_and_all_have_the_required_tests(tmp_path):
+    place = with_mutation(with_test(tmp_path, "system"), "tests/test_planted.py::test_it[2]")
+    many = "import pytest\n@pytest.mark.parametrize('n', range(25))\ndef test_many(n): pass\n"
+    (place / "tests/test_many.py").write_text(many + "".join(f"def test_{n}(): pass\n" for n in range(25)))
+    (place / "tests/transport/wire").mkdir(parents=True)
+    (place / "tests/transport/wire/test_format.py").write_text("def test_format(): pass\n")
+    program = f"import pytest\nfor n in range({SAMPLES}): pytest.main(['--collect-only', '-q', f'--sample={{n + 7}}'])"
+    counts = Counter(re.findall(r"^tests/\S+::(\S+)$", run(sys.executable, "-c", program, cwd=place).stdout, re.M))
+    sampled = ["test_it[1]", *(name for n in range(25) for name in (f"test_many[{n}]", f"test_{n}"))]
+    assert counts == dict.fromkeys(sampled, 1) | {"test_it[2]": SAMPLES, "test_format": SAMPLES}
+
+
+def test_a_sample_fails_if_it_lacks_a_test_of_the_mutation_table(tmp_path):
+    place = with_mutation(with_test(tmp_path, "system"), "tests/test_planted.py::test_it[3]")
+    result = run(sys.executable, "-m", "pytest", "--sample=0", cwd=place)
+    assert result.returncode == pytest.ExitCode.USAGE_ERROR
+    assert "tests/test_planted.py::test_it[3]" in result.stderr
 
 
 def test_the_conformance_page_shows_each_row_with_its_tests(tmp_path: Path) -> None:

@@ -1,0 +1,201 @@
+"""A pytest plugin that chooses the tests of `make test`, `make test-system` and `make test-sample`."""
+
+from __future__ import annotations
+
+import os
+import zlib
+from collections import Counter
+from hashlib import sha256
+
+import pytest
+
+from tools import mutations
+
+# `make test-system` runs the tests in these paths, those that use these fixtures, and those marked `slow` or `system`.
+SYSTEM_PATHS = (
+    # These need a browser, root, or downloads.
+    "tests/actors/page/test_browser.py",
+    "tests/actors/node/cluster/test_network_faults.py",
+    "tests/actors/tubes/suites",
+    # These wait in real time for leases to expire or processes to restart.
+    "tests/actors/node/cluster/test_fencing.py",
+    "tests/actors/mq/processes",
+    "tests/actors/tubes/server/test_multiprocess.py",
+    "tests/actors/demo/test_interrupted.py",
+    "tests/project/test_tutorial.py",
+    "tests/leases/claims/test_processes.py",
+    "tests/leases/etcd/test_fault_recovery.py",
+    "tests/leases/watch/test_hub_etcd.py",
+    "tests/leases/keepalive/test_keepalive_stores.py",
+    "tests/actors/tubes/server/test_claim.py",
+    "tests/examples/test_examples.py::test_leases_live_as_long_as_they_are_held",
+    "tests/leases/etcd/test_store.py::test_a_cluster_that_loses_its_leader_and_then_its_quorum",
+    # These are stress tests.
+    "tests/soak",
+    "tests/actors/core/test_tree.py::test_trees_may_be_4096_levels_deep",
+    "tests/actors/core/test_tree.py::test_a_deep_tree_is_dumped_and_reported_on",
+    # These run Sphinx, pip, make, the type checkers or the benchmark harness.
+    "tests/project/test_docs_build.py",
+    "tests/project/test_packaging.py",
+    "tests/project/test_benchmarks.py",
+    "tests/project/test_tooling.py",
+    "tests/project/test_ci.py",
+    "tests/typing",
+)
+SYSTEM_FIXTURES = frozenset({"installed_wheel", "tiny_disk"})
+
+# Most parameter sets here repeat a test on another store, server, node or process, or simulate another fault. They cost
+# several times as much as those elsewhere.
+# `--parameter-sets` keeps one of each function, or of each of its groups if they are marked `parameter_group`.
+COSTLY_PATHS = (
+    *(f"tests/actors/{name}/" for name in ("aio", "app", "cli", "demo", "django", "entities", "mq", "node", "page")),
+    *(f"tests/actors/{name}/" for name in ("testing", "tubes", "workers")),
+    *(f"tests/lifecycle/{name}/" for name in ("files", "runtime", "schedules")),
+    "tests/acceptance/test_simulated.py",
+    "tests/actors/core/test_open_system.py",
+    "tests/actors/core/test_scaling.py",
+    "tests/actors/test_",
+    "tests/examples/",
+    "tests/leases/",
+    "tests/project/test_connection_secrets.py",
+    "tests/project/test_docs_snippets.py",
+)
+
+# Parameters that repeat a test on a second etcd version; see tests/leases/_etcd.py.
+ALTERNATE_ETCD = frozenset({"alternate", "etcd-alternate", "etcd_alternate"})
+
+# The tests whose IDs begin with these open what an earlier release has stored, or run beside its code. Every sample
+# includes them.
+COMPATIBILITY_PATHS = (
+    "tests/actors/app/procedures/test_exports.py::test_the_last_release_imports",
+    "tests/actors/app/released/",
+    "tests/actors/app/test_fatal_requests.py::test_beside_a_released_host",
+    "tests/actors/app/test_fatal_requests.py::test_the_fatal_request_of_a_released_caller",
+    "tests/actors/app/test_format.py",
+    "tests/actors/app/test_job_table_format.py",
+    "tests/actors/app/test_workflow_format.py",
+    "tests/actors/cli/test_copy.py::test_a_channel_of_the_first_release",
+    "tests/actors/cli/test_postgres.py::test_migrate_gives_the_job_tables_the_privileges",
+    "tests/actors/django/test_linked_database.py",
+    "tests/actors/entities/stores/test_cli.py::test_format_",
+    "tests/actors/entities/stores/test_cli.py::test_only_migrate_changes_the_format",
+    "tests/actors/entities/stores/test_durability.py::test_no_partition_is_acquired_during_an_import",
+    "tests/actors/entities/stores/test_formats.py",
+    "tests/actors/entities/stores/test_postgres_migration.py",
+    "tests/actors/entities/stores/test_sqlite.py::test_a_running_process_of_format_1",
+    "tests/actors/entities/test_class_changes.py::test_stored_schemas_of_format_2",
+    "tests/actors/entities/test_formats.py",
+    "tests/actors/mq/channel/test_records.py",
+    "tests/actors/mq/payload/test_typed_messages.py::test_format_2_fixtures",
+    "tests/actors/mq/processes/test_configure_upgrade.py",
+    "tests/actors/mq/processes/test_dead_consumers.py::test_released_processes",
+    "tests/actors/mq/processes/test_upgrade.py",
+    "tests/actors/node/test_released_names.py",
+    "tests/actors/node/test_rolling_upgrade.py",
+    "tests/actors/tubes/datadir/test_topology_file.py::test_the_files_of_the_first_format",
+    "tests/actors/tubes/wal/test_format.py",
+    "tests/actors/values/test_changed_types.py::test_releases_read",
+    "tests/actors/workers/test_rolling_deploy.py",
+    "tests/leases/ids/test_block.py::test_counters_of_format_1",
+    "tests/leases/ids/test_cache.py::test_a_file_of_format_1",
+    "tests/leases/membership/test_member.py::test_records_of_the_first_format",
+    "tests/leases/postgres/test_cutover.py::test_a_release_without_the_check",
+    "tests/leases/postgres/test_format.py",
+    "tests/leases/postgres/test_server_settings.py::test_the_migration_script",
+    "tests/leases/sqlite/test_format.py",
+    "tests/lifecycle/files/test_envelope.py::test_version_1_envelope",
+    "tests/project/test_release_history.py",
+    "tests/transport/link/test_handshake.py::test_released_hellos",
+    "tests/transport/wire/test_format.py",
+)
+
+SAMPLES = 10
+"""How many consecutive values of `--sample` it takes to run every test."""
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    text = "run at most N parameter sets of each test function, and one of a costly function; 0 runs all"
+    parser.addoption("--parameter-sets", type=int, default=0, metavar="N", help=text)
+    text = f"run the compatibility tests, the tests of the mutation table, and one in {SAMPLES} of the others"
+    parser.addoption("--sample", type=int, metavar="SEED", help=text)
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    config.addinivalue_line("markers", "consistency: quick, and runs in `make check` instead of `make test`")
+    config.addinivalue_line("markers", "parameter_group(*key): `--parameter-sets` samples each group separately")
+    config.addinivalue_line("markers", "slow: takes many seconds; starts first, and implies `system`")
+    config.addinivalue_line("markers", "smoke: a system test that `.ci/smoke` also runs, if it lists the file")
+    config.addinivalue_line("markers", "system: runs in `make test-system` instead of `make test`")
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    if item.get_closest_marker("consistency"):
+        if not item.nodeid.startswith("tests/project/"):
+            raise pytest.UsageError(f"{item.nodeid}: `make check` runs consistency tests only in tests/project")
+    elif (
+        item.nodeid.startswith(SYSTEM_PATHS)
+        or item.get_closest_marker("slow")
+        or SYSTEM_FIXTURES.intersection(getattr(item, "fixturenames", ()))
+    ):
+        item.add_marker("system")
+
+
+def _repeats_on_alternate_etcd(item: pytest.Item) -> bool:
+    parameters = item.callspec.params.values() if hasattr(item, "callspec") else ()
+    return any(isinstance(value, str) and value in ALTERNATE_ETCD for value in parameters)
+
+
+def _surplus_parameter_sets(items: list[pytest.Item], limit: int) -> set[pytest.Item]:
+    """Choose by a hash, so that the choice is stable, and different functions keep different stores and inputs."""
+    functions: dict[tuple[str, object], list[pytest.Item]] = {}
+    for item in sorted(items, key=lambda item: sha256(ascii(item.nodeid).encode()).digest()):
+        mark = item.get_closest_marker("parameter_group")
+        functions.setdefault((_function_of(item), mark and mark.args), []).append(item)
+    surplus: set[pytest.Item] = set()
+    for (name, _), group in functions.items():
+        kept = 1 if name.startswith(COSTLY_PATHS) else limit
+        surplus.update(group[kept:])
+    return surplus
+
+
+def _outside_sample(items: list[pytest.Item], seed: int, named: set[str]) -> set[pytest.Item]:
+    """Assign each function's parameter sets to the samples in turn, so that each sample reaches many functions."""
+    outside, dealt = set(), Counter[str]()
+    for item in items:
+        function = _function_of(item)
+        dealt[function] += 1
+        is_required = item.nodeid.startswith(COMPATIBILITY_PATHS) or named & {item.nodeid, function}
+        if not is_required and (zlib.crc32(function.encode()) + dealt[function] - seed) % SAMPLES:
+            outside.add(item)
+    return outside
+
+
+def _function_of(item: pytest.Item) -> str:
+    return item.nodeid.partition("[")[0]
+
+
+def _tests_of_mutations(config: pytest.Config, items: list[pytest.Item]) -> set[str]:
+    """Return the tests that the mutation table names. In a run of the whole suite, each must exist."""
+    named = {each.test for each in mutations.load() if each.test}
+    missing = named - {item.nodeid for item in items} - set(map(_function_of, items))
+    if missing and config.args_source is config.ArgsSource.TESTPATHS:
+        raise pytest.UsageError(f"tools/mutations.toml names tests that were not collected: {sorted(missing)}")
+    return named
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]):
+    def deselect(unwanted: set[pytest.Item]) -> None:
+        config.hook.pytest_deselected(items=[item for item in items if item in unwanted])
+        items[:] = [item for item in items if item not in unwanted]
+
+    if not os.environ.get("TENURE_TEST_ETCD_ALTERNATE"):
+        deselect(set(filter(_repeats_on_alternate_etcd, items)))
+    # Before `-k` and `-m` apply, so that they select part of the same sample.
+    if (seed := config.getoption("--sample")) is not None:
+        deselect(_outside_sample(items, seed, _tests_of_mutations(config, items)))
+    yield
+    if limit := config.getoption("--parameter-sets"):
+        deselect(_surplus_parameter_sets(items, limit))
+    if hasattr(config, "workerinput"):  # start slow tests first; idle xdist workers steal the rest
+        items.sort(key=lambda item: item.get_closest_marker("slow") is None)
