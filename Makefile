@@ -6,7 +6,7 @@ PYTHON ?= /usr/bin/python3 python3 python3.14 python3.13 python3.12 python3.11
 # Extra arguments of the program that the target runs: `make test ARGS="-k mailbox"`.
 ARGS ?=
 # The sample of `make test-sample`. Consecutive commits get consecutive samples.
-SEED ?= $(shell git rev-list --count HEAD)
+SEED ?= $(shell git rev-list --count --first-parent HEAD)
 # What `make bench` runs, and the folder for its results.
 BENCHMARKS := actors savina lifecycle leases channels jobs postgres tubes links entities simulation start metrics page
 RESULTS := build/bench/$(shell date +%Y%m%d-%H%M%S)
@@ -48,7 +48,7 @@ help:
 	@echo "make demo         run the demonstration"
 	@echo "make test         run the tests, with real etcd, Redis, PostgreSQL and beanstalkd"
 	@echo "make test-system  run the acceptance, browser, network namespace and long real-time tests"
-	@echo "make test-sample  run the scenarios, the compatibility and mutation tests, and a tenth of make test-all"
+	@echo "make test-sample  run the scenarios, the compatibility tests, those that the mutation table names, and a tenth of the rest"
 	@echo "make test-all     run every test, with all seeds, examples and sweep points"
 	@echo "make rerun        rerun the failures of the latest run alone, and label them repeatable or intermittent"
 	@echo "make coverage     measure the branch coverage of make test, with all parameter sets"
