@@ -3,8 +3,9 @@
 Imports are most of the cost of a short program. The server forks twice, and this process adopts the second fork, so
 that it can signal and wait for the program as for any other child.
 
-A fork cannot show what a program imports, or what happens during its imports. `can_fork` excludes the programs that
-would get other modules or interpreter settings, and those whose text shows that they inspect or control their imports.
+A fork cannot show what a program imports or what happens during its imports, and all forks share a hash seed.
+`can_fork` excludes the programs that would get other modules or interpreter settings, and those whose text shows that
+they depend on their imports.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ ROOT = Path(__file__).resolve().parent.parent
 _PACKAGES = ("lifecycle", "leases", "transport.link", "actors")
 _COMPONENTS = ("actors.app", "actors.entities", "actors.mq", "actors.node")
 _COMMANDS = tuple(f"actors.cli._commands.{name}" for name in ("_entities_actions", "_jobs_actions", "_run"))
-_CONTROLS_IMPORTS = ("sys.modules", "sys.meta_path", "gevent")
+_DEPENDS_ON_IMPORTS = ("sys.modules", "sys.meta_path", "atexit", "gevent")
 _OPTIONS = frozenset({"cwd", "env", "stdin", "stdout", "stderr"})
 _PR_SET_CHILD_SUBREAPER = 36
 _MAX_MESSAGE = 1 << 17
@@ -76,7 +77,7 @@ def can_fork(arguments, options, preload=()) -> bool:
     ):
         return False
     source = words[1] if words[0] in ("-c", "-m") else Path(cwd, words[0]).read_text(errors="replace")
-    if any(word in source for word in _CONTROLS_IMPORTS):
+    if any(word in source for word in _DEPENDS_ON_IMPORTS):
         return False
     folders = {Path(cwd, each).resolve() for each in _search_path(words, cwd, variables)} - {ROOT}
     names = {path.name.removesuffix(".py") for folder in folders for path in folder.glob("*")}
@@ -175,6 +176,7 @@ def _run(streams, words, cwd, variables):
     for descriptor, stream in enumerate(streams):
         os.dup2(stream, descriptor)
         os.close(stream)
+    sys.modules["trio._core._run"]._r.seed()  # Otherwise all programs would run their tasks in the same order.
     os.chdir(cwd)
     os.environ.clear()
     os.environ.update(variables)

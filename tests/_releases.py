@@ -24,14 +24,15 @@ def extract_release(commit, folder):
 
     All tests share the files, so that Python compiles each only once. Do not change them.
     """
-    shared = filled_once(ROOT / "build" / "releases" / commit, partial(_extract, commit))
+    shared = filled_once(ROOT / "build" / "releases" / commit, partial(write_release, commit))
     folder.mkdir(parents=True, exist_ok=True)
     for package in shared.iterdir():
         (folder / package.name).symlink_to(package)
     return folder
 
 
-def _extract(commit, folder):
+def write_release(commit, folder):
+    """Write a release's packages from the history into `folder`."""
     packages = ["actors", "leases", "lifecycle", "transport", *(["_tenure"] if commit != "859bd7e" else [])]
     try:
         command = ["git", "archive", "--format=zip", commit, *packages]

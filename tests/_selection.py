@@ -160,12 +160,12 @@ def _surplus_parameter_sets(items: list[pytest.Item], limit: int) -> set[pytest.
 
 def _outside_sample(items: list[pytest.Item], seed: int, named: set[str]) -> set[pytest.Item]:
     """Assign each function's parameter sets to the samples in turn, so that each sample reaches many functions."""
-    outside, dealt = set(), Counter[str]()
+    outside, counts = set(), Counter[str]()
     for item in items:
         function = _function_of(item)
-        dealt[function] += 1
+        counts[function] += 1
         is_required = item.nodeid.startswith(COMPATIBILITY_PATHS) or named & {item.nodeid, function}
-        if not is_required and (zlib.crc32(function.encode()) + dealt[function] - seed) % SAMPLES:
+        if not is_required and (zlib.crc32(function.encode()) + counts[function] - seed) % SAMPLES:
             outside.add(item)
     return outside
 

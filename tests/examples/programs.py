@@ -14,6 +14,7 @@ from typing import Any
 
 from tests._polling import wait_for
 from tests._ports import free_port
+from tests._scale import FULL
 from tests._subprocess import TIMEOUT, collect, environment, start
 from tools.conformance import ROOT
 
@@ -49,9 +50,14 @@ def python(*arguments: str | Path, folder: Path = ROOT, fork: bool | None = None
     return collect(start(*arguments, cwd=folder, fork=fork))
 
 
-def demo(*arguments: str | Path) -> tuple[int, str, str]:
+def example(*arguments: str | Path, folder: Path = ROOT) -> tuple[int, str, str]:
+    """Run a program that users copy. A full run does not fork it, because that could hide a missing import."""
+    return python(*arguments, folder=folder, fork=not FULL)
+
+
+def demo(*arguments: str | Path, fork: bool | None = None) -> tuple[int, str, str]:
     """Run `tenure demo ARGUMENTS` to completion."""
-    return python("-m", "actors.cli", "demo", *arguments)
+    return python("-m", "actors.cli", "demo", *arguments, fork=fork)
 
 
 def until(condition: Callable[[], object], process: subprocess.Popen[str]) -> None:

@@ -18,7 +18,7 @@ from actors.tubes import GetAddresses, TubeServer, TubeSettings
 from examples import everything
 from lifecycle import RuntimeConfig, leaves, open_runtime
 from tests._subprocess import TIMEOUT, Child
-from tests.examples.programs import python
+from tests.examples.programs import example
 
 CRASHED = [
     "/shop/keepalive",
@@ -36,7 +36,7 @@ def final_counts(output):
 
 
 def test_no_order_is_lost_when_each_of_six_components_crashes() -> None:
-    status, output, errors = python("-m", "examples.everything", "--seconds", "1.5")
+    status, output, errors = example("-m", "examples.everything", "--seconds", "1.5")
     assert (status, errors) == (0, "")
     assert re.findall(r"crashed and recovered: (.+?), \w+: Injected crash", output) == CRASHED
     assert "the restarted keepalive renewed the lease\n" in output
@@ -90,7 +90,7 @@ async def test_shutdown_under_load_leaves_each_order_on_disk_or_queued(tmp_path,
 @pytest.mark.parametrize("share_of_timeout", [0.6, 100])
 def test_sigterm_with_a_slow_consumer_loses_no_order(share_of_timeout) -> None:
     longest_delay = str(share_of_timeout * everything.SHUTDOWN_TIMEOUT)
-    _, output, errors = python("-m", "tests.examples._slow_shop", longest_delay)
+    _, output, errors = example("-m", "tests.examples._slow_shop", longest_delay)
     assert errors == ""
     accepted, stored, queued, lost = final_counts(output)
     assert (stored + queued, lost) == (accepted, 0)

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from tests._subprocess import ROOT, Child
-from tests.examples.programs import many_files, plain_count, python, run
+from tests.examples.programs import example, many_files, plain_count, run
 from tests.leases._etcd import require_etcd
 from tests.leases.payload._redis import require_redis
 
@@ -28,18 +28,18 @@ def test_readme_has_a_command_and_a_drawing_for_each_example() -> None:
 
 
 def test_hello_greets_and_ends_healthy() -> None:
-    status, output, errors = python("-m", "examples.hello")
+    status, output, errors = example("-m", "examples.hello")
     assert (status, errors) == (0, "")
     assert output.startswith("Hello, world!\nshutdown of hello: healthy, completed in ")
     assert "greeter-1  drained" in output
 
 
 def test_jobs_retries_and_returns_the_result() -> None:
-    assert python("-m", "examples.jobs") == (0, "resized cat.jpg in attempt 2\n", "")
+    assert example("-m", "examples.jobs") == (0, "resized cat.jpg in attempt 2\n", "")
 
 
 def test_supervision_shows_restarts_choices_and_escalation() -> None:
-    status, output, errors = python("-m", "examples.supervision")
+    status, output, errors = example("-m", "examples.supervision")
     assert status == 0, errors
     shown = [re.sub(r"^ +[\d.]+ s  ", "", line) for line in output.splitlines()]
 
@@ -59,14 +59,14 @@ def test_supervision_shows_restarts_choices_and_escalation() -> None:
 
 
 def test_supervision_waits_longer_before_each_restart_in_a_row() -> None:
-    _, output, _ = python("-m", "examples.supervision")
+    _, output, _ = example("-m", "examples.supervision")
     starts = [float(time) for time in re.findall(r"([\d.]+) s  /till starts", output)]
     waits = [round(later - earlier, 2) for earlier, later in pairwise(starts)]
     assert all(wait >= 0.99 * wanted for wait, wanted in zip(waits, (0.1, 0.2, 0.4), strict=True))
 
 
 def test_dashboard_example_starts_and_stops() -> None:
-    status, output, errors = python("-m", "examples.page", "--seconds", "0.5")
+    status, output, errors = example("-m", "examples.page", "--seconds", "0.5")
     assert (status, errors) == (0, "")
     assert re.fullmatch(r"The shop is open at http://127\.0\.0\.1:\d+\n", output)
 
@@ -79,7 +79,7 @@ def test_dashboard_example_ends_without_a_warning_at_sigint() -> None:
 
 
 def test_remote_asks_watches_and_finds_again() -> None:
-    status, output, errors = python("-m", "examples.remote")
+    status, output, errors = example("-m", "examples.remote")
     assert status == 0
     # The first bank is killed, which warns. The second one shuts down gracefully, which must not.
     assert errors == "Disconnected from node 'bank' (the connection broke). Messages in flight may be lost.\n"
@@ -99,7 +99,7 @@ def test_remote_asks_watches_and_finds_again() -> None:
 
 def test_pipeline_counts_a_directory_and_heals(tmp_path: Path) -> None:
     root = many_files(tmp_path)
-    status, output, errors = python("-m", "examples.pipeline", root)
+    status, output, errors = example("-m", "examples.pipeline", root)
     assert (status, errors) == (0, "")
     kinds, _ = plain_count(root)
     assert re.search(rf"^all +120 .* {sum(kind['words'] for kind in kinds.values()):,} +\d", output, re.MULTILINE)
@@ -111,14 +111,14 @@ def test_pipeline_counts_a_directory_and_heals(tmp_path: Path) -> None:
 
 
 def test_pipeline_reports_a_missing_directory_in_one_line(tmp_path: Path) -> None:
-    status, _, errors = python("-m", "examples.pipeline", tmp_path / "missing")
+    status, _, errors = example("-m", "examples.pipeline", tmp_path / "missing")
     assert status == 1
     assert errors.startswith("examples.pipeline: ")
     assert errors.count("\n") == 1
 
 
 def test_leases_live_as_long_as_they_are_held() -> None:
-    status, output, errors = python("-m", "examples.leases")
+    status, output, errors = example("-m", "examples.leases")
     assert (status, errors) == (0, "")
     assert "ada+cleo" in output
     assert output.endswith("each lease lived as long as it was held, and then expired\n")
@@ -129,7 +129,7 @@ def test_leases_live_as_long_as_they_are_held() -> None:
 def test_leader_failover_increases_the_fencing_token(options: list[str]) -> None:
     if not options:
         require_etcd("alternate")
-    status, output, errors = python("-m", "examples.leader", *options)
+    status, output, errors = example("-m", "examples.leader", *options)
     assert (status, errors) == (0, "")
     tokens = [int(token) for token in re.findall(r"leads with token (\d+)", output)]
     assert len(tokens) == 3
@@ -144,12 +144,12 @@ def test_an_example_logs_nothing_while_its_etcd_starts_slowly(tmp_path: Path, mo
     slow.write_text(f'#!/bin/sh\nsleep 2\nexec {shlex.quote(str(require_etcd("alternate")))} "$@"\n')
     slow.chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
-    status, _, errors = python("-m", "examples.leader")
+    status, _, errors = example("-m", "examples.leader")
     assert (status, errors) == (0, "")
 
 
 def test_a_channel_loses_nothing_when_a_consumer_crashes() -> None:
-    status, output, errors = python("-m", "examples.channel", "--messages", "500")
+    status, output, errors = example("-m", "examples.channel", "--messages", "500")
     assert (status, errors) == (0, "")
     assert re.search(r"^cleo processed \d+ messages, and died with [1-9]\d* in flight$", output, re.MULTILINE)
     assert "put 1000, done 1000, lost 0, done twice 0\n" in output
@@ -159,7 +159,7 @@ def test_a_channel_loses_nothing_when_a_consumer_crashes() -> None:
 def test_cluster_example_loses_no_frames_when_processes_are_killed() -> None:
     require_etcd("alternate")
     require_redis()
-    status, output, errors = python("-m", "examples.cluster", "--frames", "300")
+    status, output, errors = example("-m", "examples.cluster", "--frames", "300")
     assert status == 0, errors
     assert "consumer c1 is killed, and replaced by c3\n" in output
     assert "producer p1 is killed, and replaced by p3\n" in output
@@ -198,14 +198,14 @@ def test_example_names_all_that_it_lacks_in_one_line(tmp_path: Path, arguments: 
 
 
 def test_cpu_pool_refuses_a_single_process() -> None:
-    status, _, errors = python("-m", "examples.cpu_pool", "1")
+    status, _, errors = example("-m", "examples.cpu_pool", "1")
     assert status == 2
     assert errors.endswith("processes must be at least 2 (got 1)\n")
 
 
 @pytest.mark.system
 def test_cpu_pool_shares_work_and_replaces_a_killed_process() -> None:
-    status, output, errors = python("-m", "examples.cpu_pool", "2")
+    status, output, errors = example("-m", "examples.cpu_pool", "2")
     assert (status, errors) == (0, "")
     counts = re.findall(r"^(\d+) primes", output, re.MULTILINE)
     assert len(counts) == 3

@@ -11,7 +11,7 @@ import trio
 from examples.maintenance import PERIOD, plan_compaction, show_schedule
 from lifecycle import RuntimeConfig, open_runtime
 from tests._subprocess import collect, start
-from tests.examples.programs import python
+from tests.examples.programs import example
 
 pytestmark = pytest.mark.system
 
@@ -74,6 +74,6 @@ def test_report_shows_the_stack_of_a_stuck_call() -> None:
 
 @pytest.mark.parametrize("option", ["--seconds=0.3"])
 def test_seconds_option_requests_shutdown(option: str) -> None:
-    status, output, errors = python("-m", "examples.maintenance", option)
+    status, output, errors = example("-m", "examples.maintenance", option)
     assert (status, errors) == (0, "")
     assert "(reason: asked)" in output

@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from tests._scale import FULL, sample
-from tests.examples.programs import python, tube_server
+from tests._scale import sample
+from tests.examples.programs import example, tube_server
 from tests.project._snapshot import cli_flags
 from tests.project.tutorial_runner import BLOCK, DATABASE_URL, FILE, MARKER, PAGES, TASKS, TUTORIAL
 from tools.conformance import ROOT
@@ -58,9 +58,9 @@ def test_snippet_runs(program, output, tmp_path, request) -> None:
     if "11300" in program:  # use a private tube server, because the default port may be taken
         with tube_server() as port:
             file.write_text(program.replace("11300", str(port)))
-            status, shown, errors = python(file, folder=tmp_path, fork=not FULL)
+            status, shown, errors = example(file, folder=tmp_path)
     else:
-        status, shown, errors = python(file, folder=tmp_path, fork=not FULL)
+        status, shown, errors = example(file, folder=tmp_path)
     assert status == 0, errors
     assert shown == output or not output
 

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests._ports import free_port
-from tests.examples.programs import python, run
+from tests.examples.programs import example, run
 from tests.project.tutorial_runner import PORTS, File, follow, steps
 from tools.conformance import ROOT
 
@@ -41,7 +41,7 @@ def test_drawing_shows_the_same_tree_as_that_of_the_examples() -> None:
 
 def test_first_program_prints_the_documented_output(tmp_path) -> None:
     (file := tmp_path / "program.py").write_text(HELLO)
-    assert python(file, folder=tmp_path) == (0, HELLO_OUTPUT, "")
+    assert example(file, folder=tmp_path) == (0, HELLO_OUTPUT, "")
 
 
 def follow_with_free_ports(page, folder, programs, **options):

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from tests._releases import RELEASES, extract_release
+from tests._releases import RELEASES, extract_release, write_release
 
 
 @pytest.mark.consistency
 @pytest.mark.parametrize("commit", RELEASES)
 def test_every_release_is_in_the_history(commit, tmp_path):
-    assert (extract_release(commit, tmp_path) / "actors" / "__init__.py").is_file()
+    write_release(commit, tmp_path)
+    assert (tmp_path / "actors" / "__init__.py").is_file()
 
 
 @pytest.mark.parametrize(("ci", "outcome"), [("", pytest.skip.Exception), ("true", pytest.fail.Exception)])

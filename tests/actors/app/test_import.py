@@ -93,7 +93,7 @@ def interrupt_at(simulation, host, point, fault):
 
 
 def interruptions(points, successors):
-    """Interrupt three of the points in every way. A full run adds each other point, with the ways in turn."""
+    """Test three points with every successor and fault. A full run adds the rest, each with one pair, in rotation."""
     ways = list(product(successors, ["crash", "pause"]))
     every = [(point, *way) for point in points for way in ways]
     three = [each for each in every if each[0] in (points[0], points[(len(points) - 1) // 2], points[-1])]

@@ -50,7 +50,8 @@ def test_totals_match_reference_count(tmp_path: Path) -> None:
 def test_seed_determines_crashes(tmp_path: Path) -> None:
     root = many_files(tmp_path / "root")
     options = (root, "--json", "--checkpoint", tmp_path / "c", "--fault-rate", "0.2")
-    crashes = [json.loads(demo(*options, "--seed", seed)[1])["repairs"]["crashes"] for seed in ("1", "1", "2")]
+    outputs = [demo(*options, "--seed", seed, fork=False)[1] for seed in ("1", "1", "2")]  # each with its own hash seed
+    crashes = [json.loads(output)["repairs"]["crashes"] for output in outputs]
     assert crashes[0] == crashes[1] != crashes[2]
 
 

@@ -26,6 +26,7 @@ def wait_for_error(child, text):
 
 
 def test_the_backend_keeps_its_contract_and_tests_reach_no_real_store(project):
+    project.fork = False  # This also checks the order of imports during `django.setup()`.
     project.variables["TENURE_STORE"] = "sqlite:variable.tenure.db"
     project.manage("test", "shop.contract")
     assert [*project.folder.glob("*.tenure.*")] == []
@@ -301,6 +302,7 @@ def test_task_finished_is_sent_once_however_a_task_ends(project):
 @on_sqlite
 @pytest.mark.system
 def test_mistakes_are_named(project):
+    project.fork = False
     assert "['default', 'retried']" in project.manage("tenure_worker", "--queues", "mail", status=2)
     assert "--within" in project.manage("tenure_worker", "--within", "soon", status=2)
     project.settings["INSTALLED_APPS"] = ["django.contrib.contenttypes", "shop", "django_tasks"]

@@ -13,4 +13,4 @@ from tests.project.test_docstring_examples import example_of
 def test_docstring_example_runs_as_a_script(tmp_path) -> None:
     script = tmp_path / "example.py"
     script.write_text(example_of(in_process))
-    assert collect(start(str(script))) == (0, "", "")
+    assert collect(start(str(script), fork=False)) == (0, "", "")

@@ -58,7 +58,7 @@ async def test_a_test_can_run_with_inline_dispatch_and_without(
     assert await (await actor_system_both.spawn(Three)).ask(Get()) == 3
 
 
-def test_both_dispatch_modes_ran(request) -> None:
+def test_both_dispatch_modes_are_collected(request) -> None:
     name = test_a_test_can_run_with_inline_dispatch_and_without.__name__
     tests = [each for each in request.node.parent.collect() if getattr(each, "originalname", None) == name]
     assert [each.callspec.params["inline_dispatch"] for each in tests] == [True, False]
