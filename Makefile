@@ -49,7 +49,7 @@ help:
 	@echo "make test         run the tests, with real etcd, Redis, PostgreSQL and beanstalkd"
 	@echo "make test-system  run the acceptance, browser, network namespace and long real-time tests"
 	@echo "make test-sample  run the scenarios, the compatibility tests, those that the mutation table names, and a tenth of the rest"
-	@echo "make test-all     run every test, with all seeds, examples and sweep points"
+	@echo "make test-all     run every test, with all parameter sets and more seeds, examples and sweep points"
 	@echo "make rerun        rerun the failures of the latest run alone, and label them repeatable or intermittent"
 	@echo "make coverage     measure the branch coverage of make test, with all parameter sets"
 	@echo "make check        run make check-fast, then flake8-async, the type checkers and the conformance check"

@@ -110,7 +110,7 @@ COMPATIBILITY_PATHS = (
 )
 
 SAMPLES = 10
-"""How many consecutive values of `--sample` it takes to run every test."""
+"""The number of consecutive `--sample` values that together run every test."""
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
