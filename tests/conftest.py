@@ -5,6 +5,7 @@ from __future__ import annotations
 import gc
 import logging
 import os
+import random
 import secrets
 import signal
 import zlib
@@ -96,8 +97,10 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
-    """Seed Trio's scheduler, so that a test sees the same task order in every run."""
-    with seeded_scheduler(zlib.crc32(f"{os.environ.get('TENURE_TEST_SEED', '')}{item.nodeid}".encode())):
+    """Seed Trio's scheduler and `random`, so that a test sees the same task order and delays in every run."""
+    seed = zlib.crc32(f"{os.environ.get('TENURE_TEST_SEED', '')}{item.nodeid}".encode())
+    random.seed(seed)
+    with seeded_scheduler(seed):
         return (yield)
 
 

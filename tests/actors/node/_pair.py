@@ -27,7 +27,7 @@ class ControlledConnection:
         self.streams: list[trio.abc.Stream] = []
 
     def plug(self, *, turned: bool = False, max_delay: float = 0) -> None:
-        """Connect the nodes. With `turned`, `b` dials. Each write takes up to `max_delay` seconds."""
+        """Connect the nodes. With `turned`, `b` dials. Each write takes 2% to 100% of `max_delay` seconds."""
         self.streams = list(_narrow_sockets() if self._sockets else trio.testing.memory_stream_pair())
         a, b = self._ends
         for node, stream in zip((a, b), self.streams, strict=True):
@@ -52,7 +52,7 @@ def _delay_writes(stream: trio.testing.MemorySendStream, max_delay: float) -> No
     deliver = stream.send_all_hook
 
     async def deliver_later() -> None:
-        await trio.sleep(random.uniform(0, max_delay))
+        await trio.sleep(random.uniform(max_delay / 50, max_delay))
         await deliver()
 
     stream.send_all_hook = deliver_later
