@@ -23,7 +23,7 @@ from _tenure.shadowing import explain_shadowing
 from ._core._actor import Actor
 from ._core._handlers import handles
 from ._core._message import Request
-from ._core._shutdown_order import wait_for_other_actors
+from ._stopping._infrastructure import wait_for_other_actors
 
 with explain_shadowing():
     from leases import HubSnapshot, LeaseManagerSnapshot

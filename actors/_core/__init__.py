@@ -4,6 +4,6 @@ Each actor is one `Cell` and one Trio task. The cell holds what survives a resta
 (`_runner`) runs a series of *incarnations*, each created from the actor's `Body`. Messages are processed by `_loop` or
 `_inbox`, or *inline* on the caller's stack when `Ref.ask` finds an idle actor with a synchronous handler.
 
-`_core`, `_mailbox`, `_supervision` and `_telemetry` form one layer and import each other. On public classes, a trailing
-underscore marks a member that is internal to Tenure.
+`_core`, `_mailbox`, `_stopping`, `_supervision` and `_telemetry` form one layer and import each other. On public
+classes, a trailing underscore marks a member that is internal to Tenure.
 """

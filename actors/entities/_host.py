@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, ClassVar, Final, Never, final
 import trio
 
 from actors._core._actor import Actor
-from actors._core._shutdown_order import wait_for_other_actors
 from actors._errors import ActorStopped
+from actors._stopping._infrastructure import wait_for_other_actors
 from actors._supervision._policy import one_for_one
 from lifecycle import leaves
 

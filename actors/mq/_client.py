@@ -11,7 +11,7 @@ from weakref import WeakSet
 import trio
 
 from actors._core._current import current_cell
-from actors._core._shutdown_order import SHUTDOWN_POLL_INTERVAL, wait_for_other_actors
+from actors._stopping._infrastructure import SHUTDOWN_POLL_INTERVAL, wait_for_other_actors
 from actors._supervision._child import Child
 from lifecycle import scope_until
 from lifecycle._util._durations import to_seconds

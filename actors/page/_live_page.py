@@ -10,7 +10,7 @@ import trio
 from actors._core._actor import Actor
 from actors._core._handlers import handles
 from actors._core._message import Request
-from actors._core._shutdown_order import wait_for_other_actors
+from actors._stopping._infrastructure import wait_for_other_actors
 from transport import HttpFile, HttpServer, HttpSettings, HttpSite, ProbeServer, SocketClosed
 
 from ._api import JsonApi

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, Never, final
 
 import trio
 
-from actors._core._shutdown_order import SHUTDOWN_POLL_INTERVAL
+from actors._stopping._infrastructure import SHUTDOWN_POLL_INTERVAL
 from actors._store_retry import CallRetry
 from actors._supervision._backoff import Backoff
 from actors._supervision._child import Child
