@@ -8,7 +8,7 @@ with which `describe_error` goes straight to the root cause.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from typing import TYPE_CHECKING, Literal, Self, TypeAlias, TypeVar, cast, overload
+from typing import TYPE_CHECKING, Any, Literal, Self, TypeAlias, TypeVar, cast, overload
 
 import attrs
 
@@ -126,8 +126,10 @@ class ActorStopped(ActorError):
         origin_: Callable[[], object] | None = attrs.field(init=False)
         """A weak reference to the cell of a local actor."""
         progress_: Progress = attrs.field(init=False)
+        drained_: Callable[[], Any] | None = attrs.field(init=False)
+        """A weak reference to the cell that a graceful shutdown has drained, if that is why the actor stopped."""
     else:
-        origin_, progress_ = None, "unknown"
+        origin_, progress_, drained_ = None, "unknown", None
 
     def is_from_(self, cell: object) -> bool:
         """Return whether the error is about this local actor. Its path is not unique across systems."""
@@ -149,10 +151,14 @@ class ActorStopped(ActorError):
             how = f"has terminated ({self.exit.kind})"
         else:
             how = f"has terminated ({self.exit.kind}: {describe_error(self.exit.cause)})"
-        return (
-            f"Actor {self.path} {how} and no longer accepts messages. Spawn it again, or use watch() to detect "
-            "termination."
-        )
+        if self.drained_ is None:
+            remedy = "Spawn it again, or use watch() to detect termination."
+        else:
+            remedy = (
+                "The system is shutting down. To keep it open for another actor, list it in that one's needs=, or start"
+                " it first under the same supervisor."
+            )
+        return f"Actor {self.path} {how} and no longer accepts messages. {remedy}"
 
 
 @attrs.define(eq=False)

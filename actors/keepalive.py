@@ -66,6 +66,7 @@ class LeaseKeepalive(Actor[GetSnapshot]):
     keeps all leases. If the manager is already running, the start fails with `ManagerAlreadyRunning`.
     """
 
+    is_internal_: ClassVar[bool] = True
     outlasts_: ClassVar[int] = 2
 
     def __init__(self, manager: LeaseManager, shared_: bool = False) -> None:
@@ -96,6 +97,7 @@ class WatchFollower(Actor[GetHubSnapshot]):
     running, the start fails with `HubAlreadyRunning`.
     """
 
+    is_internal_: ClassVar[bool] = True
     outlasts_: ClassVar[int] = 2
 
     def __init__(self, hub: WatchHub, shared_: bool = False) -> None:

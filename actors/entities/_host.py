@@ -46,6 +46,7 @@ DRAIN_POLL_INTERVAL: Final = 0.05
 class EntityHost(Actor[Never]):
     """Serves this process's partitions. A restart reloads them from the store, while requests wait in the router."""
 
+    is_internal_: ClassVar[bool] = True
     outlasts_: ClassVar[float] = 0.5
     """It stops after application actors, but before the cluster membership and channel clients that it uses."""
 

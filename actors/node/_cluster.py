@@ -458,6 +458,7 @@ class ClusterActor(Actor[GetMembers]):
     member while other actors are stopping, then leaves. After a crash the node rejoins, and peers see it as restarted.
     """
 
+    is_internal_: ClassVar[bool] = True
     outlasts_: ClassVar[int] = 1
 
     def __init__(self, cluster: Cluster) -> None:

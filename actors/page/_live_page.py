@@ -69,6 +69,7 @@ class LivePage(Actor[GetAddress]):
         pages: Additional routes on the same port, such as `{"/metrics": metrics.page}`.
     """
 
+    is_internal_: ClassVar[bool] = True
     outlasts_: ClassVar[int] = 3
 
     has_login_: ClassVar[bool] = False

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Generic, TypeVar
+from typing import TYPE_CHECKING, ClassVar, Generic, TypeVar
 
 from actors._core._actor import Actor
 from lifecycle._metrics._discovery import observed, observer_variable
@@ -20,6 +20,8 @@ class ServerBase(Actor[M_contra], Generic[M_contra]):
 
     Subclasses implement `_begin` and `_end`, and record what they start in `_supervisors` and `_helpers`.
     """
+
+    is_internal_: ClassVar[bool] = True
 
     def __init__(self) -> None:
         self._supervisors: list[Supervision] = []

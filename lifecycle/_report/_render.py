@@ -7,16 +7,22 @@ from collections.abc import Iterator
 
 import attrs
 
-from lifecycle._util._text import printable_with_cause
+from lifecycle._util._text import counted, printable_with_cause
 
 from ._outcomes import Outcomes
-from ._report import RemainingTask, ShutdownReport
+from ._report import CAUSE, RemainingTask, ShutdownReport
 
 MAX_INDENT = 24
 """Maximum indentation levels. Deeper nodes show their depth as a number."""
 
 MAX_TEXT = 400
 """Maximum characters of a name, detail or stack line."""
+
+MAX_CAUSES = 2
+"""Maximum causes in the first line."""
+
+MAX_CAUSE_TEXT = 160
+"""Maximum characters of each."""
 
 MAX_FRAMES = 40
 """Maximum frames per stack. The innermost are kept."""
@@ -36,11 +42,40 @@ def render_report(report: ShutdownReport, max_lines: int) -> str:
 
 def summary_line(report: ShutdownReport) -> str:
     """Format the first line of a report."""
-    health = "healthy" if report.is_healthy() else "NOT HEALTHY"
+    name, outcome = _sanitize(report.name), _sanitize(report.outcome)
     reason = "" if report.reason is None else f" (reason: {_sanitize(report.reason)})"
-    return (
-        f"shutdown of {_sanitize(report.name)}: {health}, {_sanitize(report.outcome)} in {report.elapsed:.3f} s{reason}"
-    )
+    if report.is_healthy():
+        return f"shutdown of {name}: healthy, {outcome} in {report.elapsed:.3f} s{reason}"
+    causes = list(dict.fromkeys(_causes(report)))
+    more = f"; and {len(causes) - MAX_CAUSES} more" if len(causes) > MAX_CAUSES else ""
+    shown = "; ".join(printable_with_cause(cause, MAX_CAUSE_TEXT) for cause in causes[:MAX_CAUSES])
+    outcome = "ended" if outcome == "completed" else outcome
+    return f"shutdown of {name}: NOT HEALTHY, {outcome} in {report.elapsed:.3f} s{reason}: {shown}{more}"
+
+
+def _causes(report: ShutdownReport) -> Iterator[str]:
+    """Yield a phrase for each fault. A node that only waited for an unhealthy child has none."""
+    todo = [(report, "")]
+    while todo:
+        node, path = todo.pop()
+        unhealthy = [child for child in node.children if not child.is_healthy()]
+        todo += [(child, f"{path[-MAX_CAUSE_TEXT:]}/{child.name}") for child in reversed(unhealthy)]
+        noted = [note.removeprefix(CAUSE) for note in node.annotations if note.startswith(CAUSE)]
+        yield from noted
+        yield from (f"the blocking call {call.name} had not returned" for call in node.blocking)
+        outcomes, subject = node.outcomes, path or "a task"
+        if node is report and node.outcome == "failed":
+            yield "the main function raised an exception"
+        elif noted or (unhealthy and not (outcomes.failed or outcomes.panicked)):
+            continue
+        elif node.remaining:
+            yield from (
+                f"{'the main function' if task.path == '/' else task.path} was still running" for task in node.remaining
+            )
+        elif outcomes.failed or outcomes.panicked:
+            yield f"{subject} failed"
+        elif not outcomes.is_healthy():
+            yield f"{subject} was cancelled at the deadline"
 
 
 def _remaining_lines(report: ShutdownReport) -> Iterator[str]:
@@ -132,8 +167,18 @@ def _node_line(node: ShutdownReport) -> str:
 
 
 def _counts(outcomes: Outcomes) -> str:
-    counts = outcomes.nonzero()
-    return ", ".join(f"{count} {name.replace('_', ' ')}" for name, count in counts.items()) or "no tasks"
+    """Count each task once, although `timed_out` overlaps `aborted` and `leaked`."""
+    timed_out = max(0, outcomes.timed_out - outcomes.leaked)
+    counts = {
+        "completed": outcomes.completed,
+        "cancelled": outcomes.cancelled,
+        "failed": outcomes.failed,
+        "crashed": outcomes.panicked,
+        "timed out": timed_out,
+        "aborted": outcomes.aborted - timed_out,
+        "still running": outcomes.leaked,
+    }
+    return ", ".join(f"{counted(count, 'task')} {what}" for what, count in counts.items() if count > 0) or "no tasks"
 
 
 def _longer_than(report: ShutdownReport, lines: int) -> bool:

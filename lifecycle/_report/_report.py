@@ -12,6 +12,9 @@ from ._outcomes import NO_OUTCOMES, Outcomes
 MAX_REMAINING = 64
 """How many remaining tasks one node lists; the others are counted in `remaining_omitted`."""
 
+CAUSE = "cause: "
+"""The prefix of a note that says why its node is not healthy."""
+
 
 @attrs.frozen
 class RemainingTask:

@@ -41,7 +41,7 @@ class ShutdownDeadline:
     pass the current time as `now`.
     """
 
-    __slots__ = ("_end", "_forced_at", "_killed", "_next", "_reason", "_subscribers", "_work")
+    __slots__ = ("_end", "_forced_at", "_killed", "_next", "_reason", "_subscribers", "_work", "frozen_at_")
 
     def __init__(self) -> None:
         self._end = inf
@@ -49,6 +49,8 @@ class ShutdownDeadline:
         self._forced_at = inf
         self._killed = False
         self._reason: str | None = None
+        self.frozen_at_: float = inf
+        """The time of the first `freeze`."""
         self._next = 0
         self._subscribers: dict[int, Callable[[], object]] = {}
 
@@ -97,7 +99,7 @@ class ShutdownDeadline:
         _refuse_nan(now, within, end)
         first = self._reason is None
         if first:
-            self._reason = reason
+            self._reason, self.frozen_at_ = reason, now
         self._move(end - cleanup_reserve(within), end)
         return first
 

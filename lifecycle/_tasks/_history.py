@@ -9,11 +9,13 @@ import itertools
 from typing import TYPE_CHECKING, final
 
 from lifecycle._report._outcomes import Outcome, OutcomeCounts, Outcomes
-from lifecycle._report._report import MAX_REMAINING, RemainingTask, ShutdownReport
+from lifecycle._report._report import CAUSE, MAX_REMAINING, RemainingTask, ShutdownReport
 
 from ._stack import task_stack
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
+
     from ._group import TaskGroup
     from ._task import TaskRecord
 
@@ -72,18 +74,27 @@ class CompletionHistory:
             self.counts.merge(report.totals())
 
     def note_task(
-        self, name: str, outcome: Outcome, timed_out: bool, own: CompletionHistory | None, end: str, took: float
-    ) -> None:
+        self, name: str, outcome: Outcome, timed_out: bool, own: CompletionHistory | None, end: str, took: float,
+        *, causes: Iterable[str] = (),
+    ) -> None:  # fmt: skip
         """Add an entry for a task that failed or finished during shutdown. `own` is the history of its own group."""
         counts = own.counts if own is not None else OutcomeCounts()
         counts.add(outcome, timed_out)
-        self._note(name, counts, own, end, took)
+        self._note(name, counts, own, end, took, tuple(f"{CAUSE}{cause}" for cause in causes))
 
     def note_group(self, name: str, ended: CompletionHistory, took: float) -> None:
         """Add an entry for a child group that finished during shutdown."""
-        self._note(name, ended.counts, ended, "closed", took)
+        self._note(name, ended.counts, ended, "closed", took, ())
 
-    def _note(self, name: str, counts: OutcomeCounts, ended: CompletionHistory | None, end: str, took: float) -> None:
+    def _note(
+        self,
+        name: str,
+        counts: OutcomeCounts,
+        ended: CompletionHistory | None,
+        end: str,
+        took: float,
+        causes: tuple[str, ...],
+    ) -> None:
         # Past the limit, keep only totals. Unhealthy entries have a higher limit.
         healthy = counts.is_healthy() and (ended is None or all(note.is_healthy() for note in ended.notes))
         room = MAX_NOTES if healthy else MAX_NOTES + MAX_REMAINING
@@ -101,7 +112,7 @@ class CompletionHistory:
                 outcomes=counts.snapshot(),
                 children=tuple(ended.notes) if ended is not None else (),
                 children_omitted=ended.omitted if ended is not None else 0,
-                annotations=ended.annotations() if ended is not None else (),
+                annotations=causes + (ended.annotations() if ended is not None else ()),
             )
         )
 
@@ -127,7 +138,7 @@ def _node(group: TaskGroup, below: list[ShutdownReport], reason: str | None) -> 
         name=group.name,
         reason=reason,
         outcome=group.state,
-        elapsed=group.closing_for(),
+        elapsed=group.stopping_for_(),
         outcomes=counts + Outcomes(leaked=running, timed_out=running),
         children=tuple(children[: 2 * MAX_NOTES]),
         children_omitted=group.ended.omitted + max(0, len(children) - 2 * MAX_NOTES),

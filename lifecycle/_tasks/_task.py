@@ -78,6 +78,10 @@ class TaskRecord:
         """Return a short description of the task's activity for the report, or an empty string."""
         return ""
 
+    def causes_(self) -> list[str]:
+        """Return why the finished task makes the report unhealthy, as far as it knows."""
+        return []
+
 
 class GroupTask(TaskRecord):
     """A task without a handle. It can be cancelled only with its group."""

@@ -55,6 +55,11 @@ def printable_lines(text: str, limit: int = MAX_TEXT) -> str:
     return "\n".join(printable(line.expandtabs(4)) for line in lines.split("\n"))
 
 
+def counted(count: int, noun: str) -> str:
+    """Return a count with its unit, such as "1 task" or "2 tasks"."""
+    return f"{count} {noun}{'' if count == 1 else 's'}"
+
+
 def try_format(formatter: Callable[[Any], str], value: object) -> str | None:
     """Return `formatter(value)`, or None if the application's `__str__`, `__repr__` or the like fails."""
     try:

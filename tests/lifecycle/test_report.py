@@ -193,8 +193,8 @@ def test_text_report_lists_remaining_tasks_and_their_locations() -> None:
         annotations=("3 components were asked for after the close",),
     )
     assert report.render().splitlines() == [
-        "shutdown of shop: NOT HEALTHY, overrun in 2.000 s (reason: signal)",
-        "  total: 3 completed, 1 timed out, 1 leaked",
+        "shutdown of shop: NOT HEALTHY, overrun in 2.000 s (reason: signal): /pipeline/reader was still running",
+        "  total: 3 tasks completed, 1 task still running",
         "  note: 3 components were asked for after the close",
         "still running: 1",
         "  /pipeline/reader: handling Line(7)",
@@ -203,8 +203,8 @@ def test_text_report_lists_remaining_tasks_and_their_locations() -> None:
         "",
         "shop  overrun, 2.000 s, no tasks",
         "├── pipeline  completed, 0.000 s, no tasks",
-        "│   └── reader  overrun, 0.000 s, 1 timed out, 1 leaked  <-- not healthy",
-        "└── till  completed, 0.000 s, 3 completed",
+        "│   └── reader  overrun, 0.000 s, 1 task still running  <-- not healthy",
+        "└── till  completed, 0.000 s, 3 tasks completed",
     ]
     assert str(report) == report.render()
 

@@ -37,6 +37,7 @@ MAX_REMEMBERED: Final = 10_000
 class Gateway(Actor[Invoke | AtStake | MessagesDue | PartitionsMoved]):
     """The source of forwarded calls. It never holds one: a call that cannot run here goes back to its sender."""
 
+    is_internal_: ClassVar[bool] = True
     inline: ClassVar[bool] = False
 
     def __init__(

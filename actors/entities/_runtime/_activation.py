@@ -36,7 +36,7 @@ from __future__ import annotations
 from collections import deque
 from contextlib import AbstractContextManager, nullcontext
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, final
+from typing import TYPE_CHECKING, Any, ClassVar, Final, final
 
 import attrs
 import trio
@@ -86,6 +86,8 @@ RECHECK_INTERVAL: Final = 0.1
 
 class EntityActor(Actor[Call], PubliclyNamed):
     """The supervised actor of one activation. Its mailbox orders the turns."""
+
+    is_internal_: ClassVar[bool] = True
 
     def __init__(self, activation: Activation) -> None:
         self.activation = activation

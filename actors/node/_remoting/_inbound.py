@@ -8,12 +8,12 @@ from typing import TYPE_CHECKING, Final, final
 import msgspec
 from trio.lowlevel import current_task, reschedule
 
-from actors._core._cell import note_discarded
 from actors._core._inline import PENDING, run_inline
 from actors._core._links import links_of
 from actors._core._open_scopes import innermost_scope
 from actors._errors import ActorError, ActorStopped, MailboxFull, MessageRefused
 from actors._mailbox._queue import is_loss
+from actors._stopping._losses import note_late
 from actors.node._errors import NotSerializable
 from transport.wire import ClassNotAdded, Frame, NamesReceived, Operation, Refused, read_frame
 
@@ -273,7 +273,7 @@ class FrameDispatcher:
         reason: DeadReason = "stopped" if isinstance(error, ActorStopped) else "refused"
         path = recipient if isinstance(recipient, str) else recipient.path
         if reason == "stopped" and local.system.is_shutting_down_ and is_loss((message, sender, None)):
-            note_discarded(local.system, path, sender)
+            note_late(local.system, recipient, sender)
         if isinstance(error, Refused):
             local.warn_undecodable(self._session.node, path, error)
             # Dead letters are retained. A copy has no traceback, which would keep the frame's body alive.

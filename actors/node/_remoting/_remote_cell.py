@@ -243,6 +243,10 @@ class RemoteCell(Cell):
     def place(self) -> str:
         return self._path
 
+    @property
+    def local_actor(self) -> Cell | None:
+        return self.session.local.proxy
+
     def load(self) -> int:
         if not self.is_observed:
             self.is_observed = True

@@ -62,6 +62,7 @@ class Frontend(Actor[Connect]):
     A crash closes its sessions. The restarted frontend reuses the listeners, so clients in the backlog are unaffected.
     """
 
+    is_internal_: ClassVar[bool] = True
     interrupt_on_stop_: ClassVar[bool] = True
 
     owns_thread: ClassVar[bool] = False

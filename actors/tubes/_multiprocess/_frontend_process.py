@@ -91,6 +91,7 @@ class Settle(Request[None]):
 class FrontendProcess(Actor[Settle]):
     """The root actor of a frontend process. It is ready once it accepts clients on the shared listeners."""
 
+    is_internal_: ClassVar[bool] = True
     interrupt_on_stop_: ClassVar[bool] = True
 
     def __init__(self, config: WorkerConfig, number: int) -> None:

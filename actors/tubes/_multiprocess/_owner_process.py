@@ -6,7 +6,7 @@ import signal
 import socket
 from collections import deque
 from itertools import takewhile
-from typing import TYPE_CHECKING, Any, Final, cast, final
+from typing import TYPE_CHECKING, Any, ClassVar, Final, cast, final
 
 import attrs
 import trio
@@ -180,6 +180,8 @@ class GetSlot(Request[int]):
 
 class OwnerProcess(Actor[GetSlot]):
     """The root actor of an owner process. It is ready once the owner has recovered its jobs."""
+
+    is_internal_: ClassVar[bool] = True
 
     def __init__(self, config: WorkerConfig, number: int) -> None:
         self._config = config

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, TypeAlias, final
+from typing import TYPE_CHECKING, Any, ClassVar, Final, TypeAlias, final
 
 import trio
 from trio.lowlevel import checkpoint, checkpoint_if_cancelled
@@ -136,6 +136,8 @@ class Owner(Actor[Batch]):
     actor loses no jobs: its successor recovers them from the log or, without one, from the `Slot`. As after a server
     restart, reserved jobs become ready, and the sessions that held them are closed.
     """
+
+    is_internal_: ClassVar[bool] = True
 
     def __init__(self, slot: Slot) -> None:
         self._slot = slot

@@ -91,15 +91,16 @@ async def test_restart_removes_queued_ticks_and_keeps_other_messages(system, tic
 async def test_shutdown_reports_and_logs_dropped_messages(autojump_clock, caplog):
     async def forward(inbox, target):
         async for msg in inbox:
-            await trio.sleep(1)
+            await trio.sleep(8)
             target.tell(msg)
 
     async with open_system() as system:
         first = await system.spawn(forward, await system.spawn(Recorder, [], name="last"), name="first")
         for n in range(3):
             first.tell(Note(n))
-    note = "messages to /last dropped because it stopped before their sender /first (order them with needs=): 3"
-    assert system.report.is_healthy()
+    reason = "because it stopped before their sender /first"
+    note = f"messages to /last dropped {reason} (start /first with needs=[the recipient]): 3"
+    assert not system.report.is_healthy()
     assert system.report.annotations == (note,)
     assert [note in record.getMessage() for record in caplog.records if record.levelname == "WARNING"] == [True]
 
@@ -128,7 +129,7 @@ async def test_the_advice_for_a_slow_supervised_sender_prevents_the_loss(autojum
 async def test_shutdown_reports_the_broadcasts_that_stopped_actors_miss(autojump_clock, kind, is_needed):
     async def forward(inbox, send):
         async for msg in inbox:
-            await trio.sleep(1)
+            await trio.sleep(8)
             send(msg)
 
     topic, group, log = Topic("news"), Group("news"), []
@@ -141,12 +142,13 @@ async def test_shutdown_reports_the_broadcasts_that_stopped_actors_miss(autojump
             await refs.pop().stop()
             send = topic.publish if kind == "topic" else group.broadcast
             first = await system.spawn(forward, send, name="first", needs=refs if is_needed else [])
-            for n in range(3):
+            for n in range(2):
                 first.tell(Note(n))
-        reason = "because it stopped before their sender /first (order them with needs=)"
-        note = f"messages to a recipient of {kind} 'news' dropped {reason}: 6"
+        reason = "because it stopped before their sender /first (start /first with needs=[the recipient])"
+        note = f"messages to a recipient of {kind} 'news' dropped {reason}: 4"
         assert system.report.annotations == (() if is_needed else (note,))
-    assert len(log) == (12 if is_needed else 0)
+        assert system.report.is_healthy() == is_needed
+    assert len(log) == (8 if is_needed else 0)
 
 
 @pytest.mark.parametrize("start", ["start_soon", "start_service"])

@@ -194,7 +194,42 @@ class Job:
     to: Ref[Note]
 
 
-async def after_the_end(inbox: Inbox[Job]) -> None:
-    async for job in inbox:
-        await job.to.wait_stopped()
-        job.to.tell(Note("too late"))
+async def flushes(inbox: Inbox[Square], to: Ref[Note]) -> None:
+    count = 0
+    async for msg in inbox:
+        count += 1
+        inbox.reply(msg, count)
+    for _ in range(count):
+        to.tell(Note("too late"))
+
+
+async def relays(inbox: Inbox[Note], to: Ref[Note]) -> None:
+    async for note in inbox:
+        await trio.sleep(0.02)
+        to.tell(note)
+
+
+async def polls(inbox: Inbox[Note]) -> None:
+    async for _ in inbox:
+        await eventually(lambda: inbox.context.stopping, within=3600)
+
+
+async def senses(inbox: Inbox[Note], to: Ref[Note]) -> None:
+    inbox.ready()
+    await eventually(lambda: inbox.context.stopping, within=3600)
+    to.tell(Note("the last reading"))
+
+
+class Delegator(Worker):
+    """Has a child that begins to report when the shutdown does."""
+
+    async def started(self) -> None:
+        async def reports(inbox: Inbox[Note]) -> None:
+            async for note in inbox:
+                await self.context.system.stopping.wait()
+                await trio.sleep(0.02)
+                self.context.ref.tell(note)
+
+        child = await self.context.spawn(reports)
+        for number in range(5):
+            child.tell(Note(str(number)))

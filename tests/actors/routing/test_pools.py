@@ -79,7 +79,7 @@ async def test_member_cannot_wait_for_its_own_pool(system, method):
 async def test_shutdown_stops_a_needed_pool_last_or_reports_the_loss(autojump_clock, caplog, is_needed):
     async def forward(inbox, pool):
         async for n in inbox:
-            await trio.sleep(0.1)
+            await trio.sleep(0.1 if n else 8)
             pool.tell(Note(n))
 
     log = []

@@ -12,7 +12,7 @@ import trio
 from actors import Actor, Child, Supervisor, handles, one_for_all, one_for_one, open_system
 from tests._scale import scaled
 
-from ._actors import Store, Worker, idle, transaction
+from ._actors import Save, Store, Worker, idle, transaction
 
 
 @attrs.define
@@ -62,6 +62,8 @@ class Tree:
         self.names = (f"actor{number}" for number in itertools.count())
         self.stores, self.ledgers, self.disk, self.expected = [], [], [], set()
         self.has_stuck_actor = False
+        self.has_careful_sender = False
+        """Whether a worker catches the refusal of its result, which the report then does not count."""
         self.children = [self.store(""), *self.level("", (), 3)]
 
     def store(self, path):
@@ -83,6 +85,7 @@ class Tree:
                     count = self.random.randint(1, int(20 / seconds))
                     self.expected.update((name, number) for number in range(count))
                     how = choice(["tell", "send", "ask"])
+                    self.has_careful_sender |= how != "tell"
                     children.append(Child(Accountant, ledgers, count, seconds, choice(self.stores), how, name=name))
                 case "stuck":
                     self.has_stuck_actor = True
@@ -127,6 +130,62 @@ async def test_stop_keeps_results_that_fit_and_rolls_back_the_rest(autojump_cloc
         assert system.report.is_healthy() != tree.has_stuck_actor
     if not tree.has_stuck_actor:
         assert all(ledger.outcomes == ["commit"] for ledger in tree.ledgers)
+
+
+SLOW = (0.1, 0.7, 2.5, 6, 10, 18)
+"""The durations of handlers. No rule can tell the longest from stuck ones."""
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("how", ["shutdown", "drain"])
+async def test_slow_handlers_finish_and_any_loss_is_reported(autojump_clock, how, seed):
+    tree = Tree(seed, durations=SLOW)
+    async with open_system() as system:
+        supervision = await system.supervise(one_for_one(), *tree.children)
+        if how == "drain":
+            await supervision.ref.drain()
+    tree.check_transactions()
+    is_lost = bool(tree.expected - set(tree.disk))
+    assert not (is_lost and how == "drain")
+    assert not (is_lost and system.report.is_healthy() and not tree.has_careful_sender)
+    assert is_lost or tree.has_stuck_actor or system.report.is_healthy()
+
+
+async def stage(inbox, recipient, seconds, how):
+    async for msg in inbox:
+        await trio.sleep(seconds)
+        await recipient.send(msg) if how == "send" else recipient.tell(msg)
+
+
+@pytest.mark.parametrize("seed", range(scaled(40, 300)))
+async def test_separately_started_actors_deliver_their_results_or_report_the_loss(autojump_clock, seed):
+    rng, disk, expected, slowest = random.Random(seed), [], set(), 0
+
+    async def start(*args):
+        match rng.choice(["spawn", "pool", "supervise"]):
+            case "spawn":
+                return await system.spawn(*args)
+            case "pool":
+                return await system.pool(*args, size=3)
+        return await (await system.supervise(one_for_one())).start(Child(*args))
+
+    async with open_system() as system:
+        # Each recipient has the time that a message takes from there to its store.
+        recipients = [(await start(Store, disk, rng.choice([0, 0.5, 2])), 0) for _ in range(rng.randint(1, 3))]
+        for source in range(rng.randint(1, 4)):
+            (recipient, latency), seconds = rng.choice(recipients), rng.choice(SLOW)
+            ref = await start(
+                stage, recipient, seconds, "tell" if seconds + latency > 7 else rng.choice(["tell", "send"])
+            )
+            for number in range(rng.randint(1, max(1, int(5 / (seconds + latency))))):
+                ref.tell(Save((source, number)))
+                expected.add((source, number))
+            slowest = max(slowest, seconds + latency)
+            if seconds < 1:
+                recipients.append((ref, latency + seconds))
+    assert system.report.is_healthy() == (set(disk) == expected)
+    assert set(disk) == expected or slowest > 7
+    assert len(disk) == len(set(disk))
 
 
 @pytest.mark.parametrize("seed", SEEDS)

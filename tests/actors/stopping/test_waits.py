@@ -168,12 +168,36 @@ async def spawns_forever(inbox):
         await (await inbox.context.spawn(Worker, 2, 0.4, None)).drain()
 
 
-@pytest.mark.parametrize("child", [stuck(), Child(retries_forever), Child(spawns_forever)], ids=repr)
-async def test_drain_without_a_deadline_ends_a_child_that_makes_no_progress(autojump_clock, child):
+@pytest.mark.parametrize(
+    ("child", "seconds"), [(stuck(), 30), (Child(retries_forever), 5), (Child(spawns_forever), 5)], ids=repr
+)
+async def test_drain_without_a_deadline_ends_a_child_that_makes_no_progress(autojump_clock, child, seconds):
     async with open_system() as system:
         supervision = await system.supervise(one_for_one(), child)
         await supervision.ref.drain()
-        assert 5 <= trio.current_time() <= 6
+        assert seconds <= trio.current_time() <= seconds + 1
+
+
+@pytest.mark.parametrize("depth", [0, 2])
+@pytest.mark.parametrize(("seconds", "within", "saved"), [(6, 30, 3), (29, 30, 3), (50, 60, 3), (11, 10, 0)])
+async def test_drain_without_a_deadline_lets_each_handler_take_the_shutdown_timeout(
+    autojump_clock, depth, seconds, within, saved
+):
+    disk = []
+    async with open_system(shutdown_within=within) as system:
+        store, worker = Child(Store, disk, name="store"), Child(Worker, 3, seconds)
+        await (await system.supervise(one_for_one(), store, nested(worker, depth))).ref.drain()
+        assert trio.current_time() == pytest.approx(3 * seconds if saved else within, abs=0.6)
+    assert (len(disk), system.report.is_healthy()) == (saved, bool(saved))
+
+
+@pytest.mark.parametrize(("how", "options", "seconds"), [("stop", {}, 5), ("drain", {"shutdown": 2}, 2)])
+async def test_stop_and_explicit_timeout_do_not_wait_for_a_slow_handler(autojump_clock, how, options, seconds):
+    async with open_system() as system:
+        supervision = await system.supervise(one_for_one(), Child(Worker, 1, 20, None, **options))
+        await trio.sleep(1)
+        await getattr(supervision.ref, how)()
+        assert trio.current_time() == 1 + seconds
 
 
 async def enters_claim(inbox, leases):

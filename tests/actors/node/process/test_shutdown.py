@@ -17,17 +17,20 @@ from actors import open_system
 from actors.node import in_process
 from actors.testing import eventually
 from tests.actors.node._process_actors import (
-    Job,
+    Delegator,
     Note,
     Sleep,
     Spin,
     Square,
     WhoAreYou,
     Worker,
-    after_the_end,
     echo,
+    flushes,
     has_ended,
     lines,
+    polls,
+    relays,
+    senses,
 )
 from tools.conformance import ROOT
 
@@ -169,10 +172,43 @@ async def test_a_drain_follows_large_messages_to_the_child(tmp_path: Path) -> No
 async def test_tells_of_the_child_to_a_stopped_actor_are_reported(caplog: pytest.LogCaptureFixture) -> None:
     async with open_system(shutdown_within=LONG) as system:
         collector = await system.spawn(Worker, name="collector")
-        worker = await system.spawn(in_process(after_the_end), name="worker")
-        for _ in range(20):
-            worker.tell(Job(collector))
-    note = "messages to /collector dropped because it stopped before their sender /worker (order them with needs=): 20"
-    assert note in system.report.render()
-    assert note in caplog.text
+        worker = await system.spawn(in_process(flushes), collector, name="worker")
+        for number in range(20):
+            await worker.ask(Square(number))
+    assert "/collector dropped because it stopped before their sender /worker (start /worker with needs" in caplog.text
+    assert str(system.report).splitlines()[0].endswith("/worker lost 20 messages to /collector, which had stopped")
     assert system.dead_letters.count == 20
+
+
+@pytest.mark.parametrize("in_children", [(True, False), (False, True), (True, True)], ids=repr)
+async def test_results_reach_an_idle_actor_in_or_from_a_child_process(tmp_path, in_children):
+    log = tmp_path / "log"
+    sender, recipient = (in_process(body) if x else body for body, x in zip((relays, Worker), in_children, strict=True))
+    async with open_system(shutdown_within=LONG) as system:
+        first = await system.spawn(sender, await system.spawn(recipient, str(log)))
+        for number in range(10):
+            first.tell(Note(str(number)))
+    assert lines(log) == [*map(str, range(10)), "ends: drained"]
+    assert system.report.is_healthy()
+
+
+async def test_actors_within_a_child_process_deliver_their_results(tmp_path):
+    log = tmp_path / "log"
+    async with open_system(shutdown_within=LONG) as system:
+        await system.spawn(in_process(Delegator), str(log))
+    assert lines(log) == [*map(str, range(5)), "ends: drained"]
+
+
+async def test_handler_in_a_child_process_gets_the_stop_signal_at_once():
+    async with open_system(shutdown_within=3600) as system:
+        (await system.pool(in_process(polls), size=2)).broadcast(Note(""))
+        began = trio.current_time()
+    assert trio.current_time() - began < LONG
+    assert system.report.is_healthy()
+
+
+async def test_background_work_in_a_child_process_raises_no_alarm():
+    async with open_system(shutdown_within=LONG) as system:
+        await system.spawn(in_process(senses), await system.spawn(Worker, "/dev/null"))
+    assert system.dead_letters.count > 0
+    assert system.report.is_healthy()

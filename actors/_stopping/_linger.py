@@ -1,0 +1,315 @@
+"""Keep idle actors open in a shutdown, for the messages that handlers still send. `_linger_policy` says for how long.
+
+An actor lingers for the work in its *scope*, which is normally the whole system. If another actor stops only after it,
+such as an earlier sibling or one that it needs, its scope is its own subtree. The other one waits for that work anyway.
+
+A lingering actor's background tasks and children keep running, although it would have stopped them when it was first
+idle. They may take new items from outside. Refusing their messages would lose those items, and accepting them without a
+limit would refill mailboxes. So the messages are accepted, and the actor stops lingering when it is next idle.
+
+Invariants:
+
+- Lingering refuses no message that a closed mailbox would accept, and adds no wait if no actor has work.
+- Timers and senders outside the system find a lingering actor closed, and so do its own handlers.
+"""
+
+from __future__ import annotations
+
+from math import inf
+from typing import TYPE_CHECKING, Never, cast, final
+
+from actors._core._body import inbox_protocol
+from actors._mailbox._queue import INLINE, timer_of
+
+from ._linger_policy import LingerPolicy, Workload
+from ._origin import origin_of, running_jobs
+from ._policy import StopPolicy
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from trio.lowlevel import Task
+
+    from actors._core._cell import Cell
+    from actors._core._system import System
+    from actors._mailbox._queue import MessageEnvelope
+
+
+@final
+class Scope:
+    """A subtree, or the whole system, in which some actor had work at the request to drain."""
+
+    __slots__ = ("check_at", "outer", "policy")
+
+    def __init__(self, policy: LingerPolicy[Cell], outer: Scope | None) -> None:
+        self.policy = policy
+        self.outer = outer
+        self.check_at = inf
+
+
+@final
+class Linger:
+    """The lingering actors of one system."""
+
+    def __init__(self, system: System) -> None:
+        self._system = system
+        self._began = inf
+        self._scopes: dict[Cell | None, Scope | None] = {}
+        """The scope of the children of each draining actor. The key of the top level is None."""
+        self._lingering: dict[Cell, Scope] = {}
+        self._idle: set[Cell] = set()
+        """The lingering actors that have been idle, and so would have stopped."""
+        self._leaving: set[Cell] = set()
+        """The lingering actors that stop when they are next idle."""
+        self.is_tracking: bool = False
+        """Whether a shutdown has found any work."""
+        self.endless: set[Cell] = set()
+        """The actors whose exchange was cut off."""
+        self.signaled: Cell | None = None
+        """In a child process, the actor whose proxy is lingering."""
+
+    def __contains__(self, cell: Cell) -> bool:
+        return cell in self._lingering
+
+    @property
+    def _times(self) -> StopPolicy:
+        return StopPolicy(self._began, self._system.deadline.work)
+
+    # -- beginning and ending
+
+    def begin(self, cell: Cell) -> None:
+        """Let an actor linger if it may. Call this when the shutdown asks it to drain, before its mailbox closes."""
+        system = self._system
+        if self._began == inf:
+            self._began = system.now() - system.group.closing_for()
+            tasks = (task for group in system.group.walk() for task in group.scan_tasks())
+            actors = cast("list[Cell]", [task for task in tasks if task.kind == "actor"])
+            self._scopes[None] = self._open_scope([actor for actor in actors if actor.system is system], None)
+        has_children = cell.children is not None and cell.children.task_group is not None
+        if not (self.is_tracking or has_children):
+            return
+        scope = outer = self._scopes.get(cell.namespace.cell)
+        if _is_waited_for(cell):
+            scope = self._open_scope(cell.subtree(), outer) if has_children else None
+        self._scopes[cell] = scope
+        if scope is None or scope.policy.is_over or not _takes_messages(cell):
+            return
+        policy, times, now = scope.policy, self._times, system.now()
+        for sender in cell.mailbox.senders or ():  # One that has finished must not tie it to unrelated work.
+            if policy.has_work(sender, times, now):
+                policy.note_use(cell, sender)
+        if policy.begin(cell, times, now):
+            self._lingering[cell] = scope
+            if _unfinished(cell):
+                policy.add_work(cell, 0)
+            else:
+                self._note_idle(cell)
+            self._schedule(scope)
+
+    def _open_scope(self, actors: list[Cell], outer: Scope | None) -> Scope | None:
+        busy = [actor for actor in actors if _unfinished(actor)]
+        if not busy:
+            return None
+        self.is_tracking = True
+        for actor in actors:
+            actor.mailbox.record_senders()  # This makes each message pass through `note`.
+        return Scope(LingerPolicy(actors, busy, _sample, self._system.now()), outer)
+
+    def spawned(self, cell: Cell) -> None:
+        """Track an actor that was spawned during the shutdown."""
+        parent = cell.namespace.cell
+        is_draining = parent is not None and parent.is_drained_by_shutdown and parent.current is not None
+        if parent is not None and is_draining and self._scopes.get(parent) is None:
+            self.begin(parent)  # It may have had no child to linger for.
+        if self.is_tracking:
+            cell.mailbox.record_senders()
+
+    def keeps(self, cell: Cell) -> bool:
+        """Return whether a draining actor still lingers. It calls this between messages."""
+        if self.is_tracking:
+            self.check(cell)
+        if cell in self._lingering and not (cell.mailbox.depth or cell.in_flight):
+            if cell in self._leaving:
+                self.release(cell)
+            elif cell not in self._idle:
+                self._note_idle(cell)
+        return cell in self._lingering
+
+    def _note_idle(self, cell: Cell) -> None:
+        self._idle.add(cell)
+        for below in cell.subtree():  # Consumers and schedules must not begin new jobs while the actor lingers.
+            if below is not cell and _takes_jobs(below):
+                below.end("drain", after_dependents=True)
+
+    def release(self, cell: Cell) -> None:
+        """Close the mailbox of an actor that lingers, so that it stops when that is empty."""
+        if (scope := self._lingering.pop(cell, None)) is not None:
+            scope.policy.end(cell)
+            self._idle.discard(cell)
+            self._leaving.discard(cell)
+            cell.close_mailbox()
+            cell.mailbox.wake()
+
+    def ended(self, cell: Cell) -> None:
+        """Forget an actor that has terminated."""
+        if self.is_tracking:
+            self.check(cell)
+        self._scopes.pop(cell, None)
+
+    # -- work
+
+    def check(self, cell: Cell) -> None:
+        """Release the actors that have waited for the work of `cell`, if that was the last."""
+        for scope in self._scopes_around(cell):
+            self._advance(scope)
+
+    def _scopes_around(self, cell: Cell) -> Iterator[Scope]:
+        """Yield the scopes that contain the actor and are not over, innermost first."""
+        above: Cell | None = cell
+        while above is not None and self._scopes.get(above) is None:
+            above = above.namespace.cell
+        scope = self._scopes.get(above)
+        while scope is not None:
+            if not scope.policy.is_over:
+                yield scope
+            scope = scope.outer
+
+    def _advance(self, scope: Scope) -> None:
+        for cell in scope.policy.advance(self._times, self._system.now()):
+            self.release(cell)
+        if scope.policy.is_over:
+            self.endless |= scope.policy.endless
+        self._schedule(scope)
+
+    def _schedule(self, scope: Scope) -> None:
+        due = scope.policy.next_check(self._times, self._system.now())
+
+        def check() -> None:
+            if scope.check_at == due and not scope.policy.is_over:
+                scope.check_at = inf
+                self._advance(scope)
+
+        if due < scope.check_at:
+            scope.check_at = due
+            self._system.timers.add(due, check)
+
+    def give_up(self, root: Cell) -> None:
+        """Stop waiting for the work in and below an actor that has exceeded its `Child.shutdown`."""
+        if self.is_tracking:
+            for cell in root.subtree():
+                for scope in self._scopes_around(cell):
+                    scope.policy.give_up(cell)
+            self.check(root)
+
+    def delays(self, root: Cell) -> bool:
+        """Return whether the actor has not stopped because of work that lingering waits for."""
+        if not self.is_tracking or root.exit is not None:
+            return False
+        times, now = self._times, self._system.now()
+        return any(above in self._lingering for above in root.lineage()) or any(
+            scope.policy.has_work(cell, times, now) for cell in root.subtree() for scope in self._scopes_around(cell)
+        )
+
+    # -- messages
+
+    def admits(self, cell: Cell, sender: Cell | None, task: Task | None = None) -> bool:
+        """Return whether the closed mailbox of `cell` accepts what `sender` sends in `task`, or in the running one."""
+        if cell not in self._lingering or sender is None:
+            return False
+        origin = origin_of(sender, self._system, task)
+        if origin == "task":  # An actor that still has its backlog must not get another.
+            return cell in self._idle or (sender is not cell and self._would_have_stopped(sender))
+        return origin != "outside" and sender is not cell
+
+    def note(self, cell: Cell, item: MessageEnvelope) -> None:
+        """Record that the mailbox of `cell` accepts a message."""
+        scopes = list(self._scopes_around(cell)) if self.is_tracking and timer_of(item) is None else ()
+        if not scopes:
+            return
+        _, sender, _ = item
+        origin = origin_of(sender, self._system)
+        if origin in ("task", "outside"):
+            is_late = self._leave_when_idle(sender if sender is not None and origin == "task" else cell)
+            if not (is_late or cell in self._lingering):
+                return
+        elif sender is cell and cell.current is not None and cell.current[1] is cell:
+            self.endless.add(cell)  # A loop of messages to itself, which ends when it is asked to stop.
+            return
+        for scope in scopes:
+            scope.policy.add_work(cell, 1)
+        if cell in self._lingering and sender is not None and (origin == "handler" or sender is cell):
+            self._lingering[cell].policy.note_use(cell, sender)
+
+    def note_request(self, cell: Cell, sender: Cell | None) -> None:
+        """Record a `send` or `ask` to `cell`, which would raise `ActorStopped` if that did not linger."""
+        if cell in self._lingering and sender is not None and sender.current is not None and cell in sender.lineage():
+            for scope in self._scopes_around(sender):
+                scope.policy.note_request_to_ancestor(sender, self._times, self._system.now())
+
+    def _would_have_stopped(self, cell: Cell) -> bool:
+        return any(above in self._idle for above in cell.lineage())
+
+    def _leave_when_idle(self, cell: Cell) -> bool:
+        """Let the actors go whose lingering keeps `cell` running. Return whether there are any."""
+        keepers = [above for above in cell.lineage() if above in self._idle]
+        for keeper in keepers:
+            self._leaving.add(keeper)
+            keeper.mailbox.wake()
+        return bool(keepers)
+
+    def signals(self, cell: Cell) -> bool:
+        """Return whether an actor that was not asked to stop must see `context.stopping`. Thread-safe.
+
+        A handler that runs until it sees that signal would otherwise wait for an ancestor that waits for the handler.
+        """
+        item = cell.current
+        if item is None or not self._idle or item[1] is INLINE or type(item[0]) in cell.sync_handlers:
+            return cell is self.signaled
+        _, sender, _ = item
+        is_in_use = sender is not None and sender is not cell and _unfinished(sender) > 0
+        is_long = self._system.clock_() - cell.since >= self._times.exchange_timeout
+        return cell is self.signaled or (is_long and not is_in_use and self._would_have_stopped(cell))
+
+
+def _unfinished(cell: Cell) -> int:
+    """Return the number of the actor's messages and jobs that a drain lets it finish."""
+    if cell.exit is not None or cell.body.interrupt_on_stop:
+        return 0
+    return cell.mailbox.depth + (running_jobs(cell) or cell.current is not None)
+
+
+def _sample(cell: Cell) -> Workload:
+    unfinished = _unfinished(cell)
+    if cell.exit is not None:
+        return Workload(cell.handled, 0)
+    postponed = len(cell.mailbox.waiting or ()) + (0 if cell.deferred is None else len(cell.deferred.stashed))
+    if cell.waits is None:
+        return Workload(cell.handled, unfinished, postponed, cell.current)
+    asks = cell.waits.asks
+    deferred_reply = next(iter(asks), None) if all(ask.deferred and not ask.done for ask in asks) else None
+    awaits_stop = any(wait.is_for_stop for wait in cell.waits.tracked or ())
+    return Workload(cell.handled, unfinished, postponed, cell.current, deferred_reply, awaits_stop)
+
+
+def _is_waited_for(cell: Cell) -> bool:
+    """Return whether an actor that is not its ancestor, or a parent that collects, stops only after this one."""
+    if cell.needs is not None and (cell.needs.needed or cell.needs.delegate_of is not None):
+        return True
+    return cell.supervisor is not None and cell.supervisor.has_children_to_stop_
+
+
+def _takes_jobs(cell: Cell) -> bool:
+    """Return whether this is a worker or a schedule."""
+    return cell.activities is not None or (cell.target is not None and cell.target.active_runs_() is not None)
+
+
+def _takes_messages(cell: Cell) -> bool:
+    """Return whether this is an application's actor that can still handle messages."""
+    if cell.state == "stopping" or cell.instance == "inbox_ended" or cell.body.interrupt_on_stop or _takes_jobs(cell):
+        return False
+    target = cell.target
+    if target is not None and not target.may_linger_():
+        return False
+    if target is None or "__call__" in target.hooks_:  # Such an actor may read its inbox only to wait for the stop.
+        return cell.accepts is not None or inbox_protocol(cell.body.factory if target is None else target) is not Never
+    return bool(cell.sync_handlers or cell.async_handlers or cell.behaviors)

@@ -1,0 +1,210 @@
+"""How long actors linger in a shutdown. Sans-I/O: callers pass in times, and a function that samples an actor.
+
+An actor that *lingers* was asked to drain, but still accepts messages from other actors, and its inbox does not end. It
+lingers while any actor has *work*: the messages and jobs that it had at the request, and the messages that it has
+accepted since. The wait is limited to the first quarter of the timeout, or to three quarters for an actor that a
+handler has *used* by sending it a message.
+
+Two actors that answer each other's messages always have work. To detect that, work is taken in *rounds*: a round is the
+work that exists when the previous round has ended. A pipeline empties from its source to its sink, so each round has
+new actors or fewer messages. If two rounds in a row have neither, the exchange counts as endless and lingering ends.
+
+Design: Work is a goal for the actor's count of handled messages. So envelopes carry no mark, and nothing is recorded
+outside a shutdown.
+
+Rejected:
+
+- Three quarters for every actor. One stuck handler would postpone every `stopping` hook to 22 s, which is after a
+  container's usual grace period of 10 s, and a hook of 8 s would no longer fit.
+- Lingering within a supervisor's order. It delays the earlier siblings, and breaks programs with slow hooks.
+- Waiting until all mailboxes are empty. Timers, background tasks and endless exchanges would prevent that.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Hashable
+from math import inf
+from typing import TYPE_CHECKING, Final, Generic, NamedTuple, TypeVar, final
+
+from ._policy import Progress
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable
+
+    from ._policy import StopPolicy
+
+A = TypeVar("A", bound=Hashable)
+
+MAX_REPEATED_ROUNDS: Final = 20
+"""Ends an exchange that takes no time, as on a virtual clock."""
+
+MAX_REQUESTS_TO_ANCESTOR: Final = 3
+"""A handler that makes more may be a loop that ends only when its `send` or `ask` is refused."""
+
+FIRST_POLL_INTERVAL: Final = 0.005
+
+
+class Workload(NamedTuple):
+    """A sample of one actor."""
+
+    handled: int
+    """The number of messages and jobs that it has finished."""
+    unfinished: int
+    """The number of those that are running or queued."""
+    postponed: int = 0
+    """The number of messages that are stashed or wait for mailbox space."""
+    handler: object = None
+    """The identity of the running handler call."""
+    deferred_reply: object = None
+    """The identity of a deferred reply, if the handler waits only for such replies."""
+    awaits_stop: bool = False
+    """Whether the handler waits for another actor to stop, which lingering would only delay."""
+
+
+@final
+class LingerPolicy(Generic[A]):
+    """The work and the lingering actors among `actors`, of which those in `busy` have work at the time `since`."""
+
+    def __init__(self, actors: Iterable[A], busy: Iterable[A], sample: Callable[[A], Workload], since: float) -> None:
+        self._sample = sample
+        self._since = since
+        self._lingering: dict[A, None] = {}
+        self._used: set[A] = set()
+        self._overdue: set[A] = set()
+        self._goals: dict[A, int] = {}
+        """For each actor with work, the value of `handled` at which that work is done."""
+        self._round: dict[A, int] = {}
+        """The goals of the current round."""
+        self._rounds: RoundHistory[A] = RoundHistory(actors)
+        self._requests: dict[A, tuple[object, int]] = {}
+        """A handler call of each actor, and the number of its requests to a lingering ancestor."""
+        self._limits: dict[A, tuple[object, float]] = {}
+        """A handler call or reply of each actor that may never end, and until when it counts as work."""
+        self._has_released_unused = False
+        self.is_over: bool = False
+        self.endless: set[A] = set()
+        """The actors whose work was cut off, because it looked endless."""
+        for actor in busy:
+            self.add_work(actor, 0)
+
+    def begin(self, actor: A, times: StopPolicy, now: float) -> bool:
+        """Let an actor linger that is asked to drain now. Return False if it is too late for that."""
+        if self.is_over or now >= (times.cutoff if actor in self._used else times.order_ends(self._since)):
+            return False
+        self._lingering[actor] = None
+        return True
+
+    def end(self, actor: A) -> None:
+        """Forget an actor that has stopped lingering for another reason."""
+        self._lingering.pop(actor, None)
+
+    def add_work(self, actor: A, new: int) -> None:
+        """Count as work all that the actor has, and `new` messages that it is about to accept."""
+        if actor not in self._overdue:
+            load = self._sample(actor)
+            self._goals[actor] = load.handled + load.unfinished + load.postponed + new
+
+    def give_up(self, actor: A) -> None:
+        """Stop waiting for an actor that has exceeded a timeout of its own."""
+        self._overdue.add(actor)
+        self._goals.pop(actor, None)
+        self._round.pop(actor, None)
+
+    def note_use(self, actor: A, sender: A) -> None:
+        """Record that a handler of `sender` has sent the actor a message, and may send more."""
+        if sender not in self._overdue:
+            self._used.add(actor)
+
+    def note_request_to_ancestor(self, actor: A, times: StopPolicy, now: float) -> None:
+        """Record a `send` or `ask` from the actor's handler to an ancestor that lingers."""
+        handler = self._sample(actor).handler
+        earlier, count = self._requests.get(actor, (None, 0))
+        count = count + 1 if earlier is handler else 1
+        self._requests[actor] = handler, count
+        if count == MAX_REQUESTS_TO_ANCESTOR + 1:
+            self._limits[actor] = handler, now + times.exchange_timeout
+
+    def has_work(self, actor: A, times: StopPolicy, now: float) -> bool:
+        """Return whether the actor has work that lingering waits for."""
+        return not self.is_over and actor in self._goals and self._is_before(actor, self._goals[actor], times, now)
+
+    def _is_before(self, actor: A, goal: int, times: StopPolicy, now: float) -> bool:
+        load = self._sample(actor)
+        if load.handled >= goal or not load.unfinished or load.awaits_stop:
+            return False
+        subject, until = self._limits.get(actor, (None, inf))
+        if subject is not None and (subject is load.handler or subject is load.deferred_reply):
+            if now >= until and subject is load.handler:
+                self.endless.add(actor)
+            return now < until
+        if load.deferred_reply is not None:  # It may be a long poll.
+            self._limits[actor] = load.deferred_reply, now + times.reply_timeout
+        return True
+
+    def advance(self, times: StopPolicy, now: float) -> list[A]:
+        """Check the work, and return the actors that stop lingering now."""
+        while self._round and not self._is_before(*next(reversed(self._round.items())), times, now):
+            self._round.popitem()
+        if not self._round:
+            self._begin_round(times, now)
+        is_endless = bool(self._round) and self._rounds.is_endless(now)
+        if is_endless:
+            self.endless.update(self._goals, self._rounds.recent)
+        self.is_over = not self._round or is_endless or now >= times.cutoff
+        if self.is_over:
+            return list(self._lingering)
+        if self._has_released_unused or now < times.order_ends(self._since):
+            return []
+        self._has_released_unused = True
+        return [actor for actor in self._lingering if actor not in self._used]
+
+    def _begin_round(self, times: StopPolicy, now: float) -> None:
+        recent = list(self._goals)
+        left = {actor: goal - self._sample(actor).handled for actor, goal in self._goals.items()}
+        self._goals = {actor: goal for actor, goal in self._goals.items() if left[actor] > 0}
+        self._round = {actor: goal for actor, goal in self._goals.items() if self._is_before(actor, goal, times, now)}
+        self._rounds.add({actor: left[actor] for actor in self._round}, recent, now + times.exchange_timeout)
+
+    def next_check(self, times: StopPolicy, now: float) -> float:
+        """Return when to call `advance` if nothing else happens first. Not all work has an event at its end."""
+        if not self._lingering:
+            return inf
+        poll = min(now + max(FIRST_POLL_INTERVAL, (now - self._since) / 2), times.next_poll(now))
+        limit = times.cutoff if self._has_released_unused else min(times.cutoff, times.order_ends(self._since))
+        return min(poll, limit, self._rounds.ends_at)
+
+
+@final
+class RoundHistory(Generic[A]):
+    """Detects rounds of work that repeat. `actors` are those that exist at the beginning."""
+
+    def __init__(self, actors: Iterable[A]) -> None:
+        self._known = set(actors)  # A new actor is no progress, or a loop that spawns one would never end.
+        self._involved: set[A] = set()
+        self._combinations: set[frozenset[A]] = set()
+        self._messages = Progress()
+        self._repeats = 0
+        self.ends_at: float = inf
+        """When the exchange counts as endless, unless a round makes progress first."""
+        self.recent: list[A] = []
+        """The actors that have had work since the previous round began."""
+
+    def add(self, work: dict[A, int], recent: list[A], limit: float) -> None:
+        """Add a round with that many messages for each actor. If it is a repeat, the exchange may last to `limit`."""
+        self.recent = recent
+        combination = frozenset(self._known.intersection(work))
+        self._involved |= combination
+        # Work that flows one way cannot pass through more combinations than there are actors.
+        is_new = combination not in self._combinations and len(self._combinations) < len(self._involved)
+        if is_new:
+            self._combinations.add(combination)
+        if self._messages.advances("round", sum(work.values())) or is_new:
+            self._repeats, self.ends_at = 0, inf
+        else:
+            self._repeats += 1
+            if self._repeats > 1:  # The first repeat may be the replies to an earlier round.
+                self.ends_at = min(self.ends_at, limit)
+
+    def is_endless(self, now: float) -> bool:
+        """Return whether the rounds have repeated for too long."""
+        return self._repeats > MAX_REPEATED_ROUNDS or now >= self.ends_at

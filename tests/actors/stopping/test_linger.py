@@ -1,0 +1,371 @@
+"""An idle actor stays open in a shutdown for the messages that handlers still send, and for nothing else."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+import pytest
+import trio
+
+from actors import Actor, ActorStopped, Child, Group, Mailbox, Ref, Topic, handles, one_for_one, open_system
+from actors.scheduled import ScheduledTask
+from lifecycle import FixedRate, Schedule
+
+from ._actors import Save, Store, Worker, idle, stuck
+
+
+async def collect(inbox, rows):
+    async for msg in inbox:
+        rows.append(msg.row)
+
+
+async def forward(inbox, deliver, seconds=0.5):
+    async for msg in inbox:
+        await trio.sleep(seconds)
+        result = deliver(msg if isinstance(msg, Save) else Save(msg))
+        if hasattr(result, "__await__"):
+            await result
+
+
+def feed(ref, count):
+    for number in range(count):
+        ref.tell(number)
+
+
+STARTS = {
+    "spawn": lambda system, *args: system.spawn(*args),
+    "pool": lambda system, *args: system.pool(*args, size=3),
+    "supervise": lambda system, *args: _supervised(system, *args),
+}
+
+
+async def _supervised(system, *args):
+    return await (await system.supervise(one_for_one())).start(Child(*args))
+
+
+@pytest.mark.parametrize("how", ["tell", "send", "ask"])
+@pytest.mark.parametrize("sender", STARTS)
+@pytest.mark.parametrize("recipient", STARTS)
+async def test_results_reach_a_separately_started_actor(autojump_clock, how, sender, recipient):
+    disk = []
+    async with open_system() as system:
+        store = await STARTS[recipient](system, Store, disk)
+        feed(await STARTS[sender](system, forward, getattr(store, how), 1.5), 12)
+    assert sorted(disk) == list(range(12))
+    assert system.report.is_healthy()
+    assert trio.current_time() == (6 if sender == "pool" else 18)
+
+
+async def test_results_pass_through_a_pipeline_with_backpressure(autojump_clock):
+    rows = []
+    async with open_system() as system:
+        ref = await system.spawn(collect, rows)
+        for seconds in 0.1, 0.5, 0, 0.3:
+            ref = await system.spawn(forward, ref.send, seconds, mailbox=Mailbox(limit=2))
+        feed(await system.spawn(forward, ref.send, 0), 25)
+        await trio.sleep(0.2)  # The shutdown finds blocked sends.
+    assert (rows, system.report.is_healthy()) == (list(range(25)), True)
+
+
+@pytest.mark.parametrize("recipient", STARTS)
+@pytest.mark.parametrize("kind", ["topic", "broadcast", "router"])
+async def test_recipient_stays_in_its_groups_and_topics(autojump_clock, recipient, kind):
+    disk, topic, group = [], Topic("rows"), Group("rows")
+    async with open_system() as system:
+        topic.subscribe(store := await STARTS[recipient](system, Store, disk))
+        group.join(store)
+        deliver = {"topic": topic.publish, "broadcast": group.broadcast, "router": group.round_robin().send}[kind]
+        feed(await system.spawn(forward, deliver), 5)
+    assert (sorted(disk), system.report.annotations) == (list(range(5)), ())
+
+
+class Collector(Actor[int | Save]):
+    """Starts a child for each number, which reports `reports` times."""
+
+    def __init__(self, deliver, how="tell", reports=1):
+        self.deliver, self.how, self.reports = deliver, how, reports
+
+    async def work(self, inbox):
+        async for number in inbox:
+            for _ in range(self.reports):
+                await trio.sleep(1)
+                result = getattr(self.context.ref, self.how)(Save(number))
+                if result is not None:
+                    await result
+
+    @handles(int)
+    async def start(self, number):
+        (await self.context.spawn(self.work)).tell(number)
+
+    @handles(Save)
+    def collect(self, msg):
+        self.deliver(msg)
+
+
+@pytest.mark.parametrize(("how", "reports"), [("tell", 1), ("tell", 12), ("send", 3), ("ask", 3)])
+@pytest.mark.parametrize("place", ["spawned", "later sibling", "with needs"])
+async def test_parent_gets_the_results_of_its_children(autojump_clock, how, reports, place):
+    disk = []
+    async with open_system() as system:
+        supervision = await system.supervise(one_for_one())
+        store = await supervision.start(Child(Store, disk))
+        if place == "later sibling":
+            parent = await supervision.start(Child(Collector, store.tell, how, reports))
+        else:
+            needs = [store] if place == "with needs" else []
+            parent = await system.spawn(Collector, store.tell, how, reports, needs=needs)
+        feed(parent, 4)
+    assert (sorted(disk), system.report.is_healthy()) == (sorted(list(range(4)) * reports), True)
+    assert trio.current_time() == reports
+
+
+async def test_stashed_messages_count_as_work(autojump_clock):
+    async def gate(inbox, store):
+        is_open = False
+        async for msg in inbox:
+            if msg == "open":
+                is_open = True
+                inbox.context.unstash_all()
+            elif is_open:
+                await trio.sleep(0.5)
+                store.tell(Save(msg))
+            else:
+                inbox.context.stash()
+
+    disk = []
+    async with open_system() as system:
+        feed(ref := await system.spawn(gate, await system.spawn(Store, disk)), 8)
+        await trio.sleep(1)
+        ref.tell("open")
+    assert disk == list(range(8))
+
+
+async def test_result_of_a_scheduled_run_arrives_and_no_new_run_begins(autojump_clock):
+    runs = []
+
+    class Owner(Store):
+        async def started(self):
+            async def run():
+                runs.append(trio.current_time())
+                await trio.sleep(1.5)
+                self.context.ref.tell(Save("done"))
+
+            await self.context.spawn(ScheduledTask, Schedule("report", run, FixedRate(2)))
+
+    disk = []
+    async with open_system() as system:
+        await system.spawn(Owner, disk)
+        await system.spawn(Worker, 1, 6, None)
+        await trio.sleep(0.5)
+    assert (runs, disk, system.report.is_healthy()) == ([0], ["done"], True)
+
+
+async def test_shutdown_with_work_needs_no_clock(mock_clock):
+    class Parent(Store):
+        async def started(self):
+            feed(await self.context.spawn(forward, lambda msg: None, 0), 200)
+
+    async with open_system() as system:
+        await system.spawn(Parent, [])
+    assert (trio.current_time(), system.report.is_healthy()) == (0, True)
+
+
+# -- how long
+
+
+class Timed(Store):
+    async def stopping(self, reason):
+        self.disk.append(trio.current_time())
+
+
+@pytest.mark.parametrize(("messages", "stops_at"), [(0, 7.25), (1, 21.75)], ids=["unused", "used"])
+async def test_stuck_handler_delays_an_idle_actor_by_one_or_three_quarters(autojump_clock, messages, stops_at):
+    times = []
+    async with open_system() as system:
+        await system.spawn(Timed, times, name="store")
+        await system.spawn(Worker, messages, 1)
+        await system.spawn(Worker, 1, 1e6, None)
+    assert times == [stops_at]
+
+
+async def test_sibling_that_has_finished_does_not_tie_its_store_to_unrelated_work(autojump_clock):
+    disk = []
+    async with open_system() as system:
+        await system.supervise(one_for_one(), Child(Store, disk, 16, name="store"), Child(Worker, 2, 1))
+        await system.spawn(Worker, 1, 20, None)
+    assert (disk, system.report.is_healthy()) == ([0, 1], True)
+
+
+async def test_later_sibling_does_not_wait_for_unrelated_work(autojump_clock):
+    times = []
+    async with open_system() as system:
+        await system.supervise(one_for_one(), *idle(1), Child(Timed, times))
+        await system.supervise(one_for_one(), stuck())
+    assert times == [0]
+
+
+async def test_explicit_child_timeout_ends_the_wait_of_its_store(autojump_clock):
+    times = []
+    async with open_system() as system:
+        await system.supervise(one_for_one(), Child(Timed, times, name="store"), Child(Worker, 30, 0.9, shutdown=2))
+    assert times == [2]
+
+
+@pytest.mark.parametrize("how", ["stop", "drain"])
+async def test_explicit_request_ends_the_lingering(autojump_clock, how):
+    async with open_system() as system:
+        store = await system.spawn(Store, [])
+        await system.spawn(Worker, 1, 6, None)
+        system.drain()
+        await trio.sleep(1)
+        await getattr(store, how)()
+        assert trio.current_time() == 1
+
+
+async def test_handler_that_waits_for_a_stop_does_not_delay_it(autojump_clock):
+    async with open_system() as system:
+        store = await system.spawn(Store, [])
+        feed(await system.spawn(forward, lambda msg: store.wait_stopped(), 0), 1)
+    assert trio.current_time() < 0.1
+
+
+# -- what stops as before
+
+
+async def test_timers_and_outside_senders_are_refused(autojump_clock):
+    class Ticking(Store):
+        async def started(self):
+            self.context.send_every(1, Save("tick"))
+
+    disk = []
+    async with open_system() as system:
+        store = await system.spawn(Ticking, disk)
+        await system.spawn(Worker, 1, 5, None)
+        system.drain()
+        await trio.sleep(2)
+        assert store.alive
+        with pytest.raises(ActorStopped, match="needs="):
+            await store.send(Save("outside"))
+    assert (disk, system.report.is_healthy()) == ([], True)
+
+
+class Player(Actor[Ref]):
+    def __init__(self, seconds):
+        self.seconds = seconds
+
+    @handles(Ref)
+    async def play(self, other):
+        await trio.sleep(self.seconds)
+        other.tell(self.context.ref)
+
+
+@pytest.mark.parametrize("balls", [1, 5])
+@pytest.mark.parametrize("seconds", [0, 0.1, 0.3])
+async def test_endless_exchange_ends_promptly_and_healthily(autojump_clock, balls, seconds):
+    async with open_system() as system:
+        one, other = await system.spawn(Player, seconds), await system.spawn(Player, seconds)
+        for _ in range(balls):
+            one.tell(other)
+    assert trio.current_time() <= 0.5 + 5 * balls * seconds
+    assert system.report.is_healthy()
+
+
+async def polls(inbox, parent):
+    async for _ in inbox:
+        while not inbox.context.stopping:  # noqa: ASYNC110
+            await trio.sleep(0.1)
+        parent.tell(Save("interrupted"))
+
+
+async def streams(inbox, parent):
+    async for _ in inbox:
+        with suppress(ActorStopped):
+            while True:
+                await trio.sleep(0.1)
+                await parent.send(Save("row"))
+        parent.tell(Save("end"))
+
+
+async def loops(inbox, parent):
+    async for msg in inbox:
+        await trio.sleep(0.1)
+        parent.tell(Save("row"))
+        inbox.context.ref.tell(msg)
+
+
+async def ticks(inbox, parent):
+    inbox.context.send_every(0.05, "tick")
+    async for _ in inbox:
+        await trio.sleep(0.1)
+        parent.tell(Save("tick"))
+
+
+@pytest.mark.parametrize("child", [polls, streams, loops, ticks])
+@pytest.mark.parametrize("is_supervised", [False, True])
+async def test_child_that_never_finishes_does_not_keep_its_parent(autojump_clock, child, is_supervised):
+    class Parent(Store):
+        async def started(self):
+            (await self.context.spawn(child, self.context.ref)).tell("begin")
+
+    async with open_system() as system:
+        if is_supervised:
+            await system.supervise(one_for_one(), *idle(1), Child(Parent, []))
+        else:
+            await system.spawn(Parent, [])
+        await trio.sleep(1.03)
+    assert trio.current_time() < 2.1
+    assert system.report.is_healthy()
+
+
+@pytest.mark.parametrize("is_child", [False, True])
+@pytest.mark.parametrize("seconds", [0.1, 0.5, 5])
+async def test_task_of_a_lingering_actor_loses_nothing_that_it_takes(autojump_clock, is_child, seconds):
+    taken, disk = [], []
+
+    class Reader(Actor[int]):
+        async def started(self):
+            self.context.start_soon(self.read)
+
+        async def read(self):
+            while True:
+                await trio.sleep(0.35)
+                for _ in range(3):
+                    taken.append(len(taken))
+                    self.context.ref.tell(taken[-1])
+
+        @handles(int)
+        async def process(self, item):
+            await trio.sleep(0.05)
+            await store.send(Save(item))
+
+    class Parent(Store):
+        async def started(self):
+            await self.context.spawn(Reader)
+
+    async with open_system() as system:
+        store = await system.spawn(Store, disk)
+        await (system.spawn(Parent, []) if is_child else system.spawn(Reader))
+        await trio.sleep(1)
+        await system.spawn(Worker, 1, seconds, None)
+    assert (disk, system.report.is_healthy()) == (taken, True)
+    assert len(taken) <= (12 if is_child else 9)
+
+
+@pytest.mark.parametrize("own_work", [0, 10])
+async def test_task_does_not_refill_a_draining_mailbox(autojump_clock, own_work):
+    class Producer(Worker):
+        async def started(self):
+            await super().started()
+            self.context.start_soon(self.produce)
+
+        async def produce(self):
+            with suppress(ActorStopped):
+                while True:
+                    await slow.send(0)
+
+    async with open_system() as system:
+        slow = await system.spawn(Worker, 0, 0.18, None, mailbox=Mailbox(limit=100))
+        await system.spawn(Producer, own_work, 1, None)
+        await trio.sleep(1)
+    assert trio.current_time() < 20
+    assert system.report.is_healthy()
