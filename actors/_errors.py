@@ -599,6 +599,12 @@ class NoMembers(ActorError):
 
     name: str
 
+    if TYPE_CHECKING:  # At run time this is not a field, which would be public.
+        is_drained_: bool = attrs.field(init=False)
+        """Whether a graceful shutdown has stopped the members."""
+    else:
+        is_drained_ = False
+
     def __str__(self) -> str:
         return f"Cannot route the message: {self.name} has no members. Add one with join(), or wait for one to join."
 

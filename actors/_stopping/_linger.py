@@ -5,7 +5,9 @@ such as an earlier sibling or one that it needs, its scope is its own subtree. T
 
 A lingering actor's background tasks and children keep running, although it would have stopped them when it was first
 idle. They may take new items from outside. Refusing their messages would lose those items, and accepting them without a
-limit would refill mailboxes. So the messages are accepted, and the actor stops lingering when it is next idle.
+limit would refill mailboxes. So the messages are accepted, and the actor stops lingering when it is next idle. They may
+also outlive what they use, such as another actor or a connection of the main task. So their timers pause, children that
+wait for the stop signal get it, and a task's exception ends only that task.
 
 Invariants:
 
@@ -57,8 +59,8 @@ class Linger:
         self._scopes: dict[Cell | None, Scope | None] = {}
         """The scope of the children of each draining actor. The key of the top level is None."""
         self._lingering: dict[Cell, Scope] = {}
-        self._idle: set[Cell] = set()
-        """The lingering actors that have been idle, and so would have stopped."""
+        self._idle: dict[Cell, int] = {}
+        """The lingering actors that have been idle, and so would have stopped, with their `handled` at that time."""
         self._leaving: set[Cell] = set()
         """The lingering actors that stop when they are next idle."""
         self.is_tracking: bool = False
@@ -136,19 +138,33 @@ class Linger:
         return cell in self._lingering
 
     def _note_idle(self, cell: Cell) -> None:
-        self._idle.add(cell)
+        self._idle[cell] = cell.handled
         for below in cell.subtree():  # Consumers and schedules must not begin new jobs while the actor lingers.
             if below is not cell and _takes_jobs(below):
                 below.end("drain", after_dependents=True)
+        children = cell.child_actors()
+        for child in children:
+            if _unfinished(child) or child.as_supervisor is not None:
+                continue
+            if _waits_for_signal(child):
+                child.end("drain", after_dependents=True)
+            elif child.needs is None:
+                children += child.child_actors()
 
     def release(self, cell: Cell) -> None:
         """Close the mailbox of an actor that lingers, so that it stops when that is empty."""
         if (scope := self._lingering.pop(cell, None)) is not None:
             scope.policy.end(cell)
-            self._idle.discard(cell)
+            self._idle.pop(cell, None)
             self._leaving.discard(cell)
             cell.close_mailbox()
             cell.mailbox.wake()
+
+    def leave(self, cell: Cell) -> None:
+        """Release an actor that stops by its own decision. Like any explicit stop, that excuses later losses."""
+        if cell in self._lingering:
+            cell.stop_origin = "external"
+            self.release(cell)
 
     def ended(self, cell: Cell) -> None:
         """Forget an actor that has terminated."""
@@ -246,6 +262,23 @@ class Linger:
             for scope in self._scopes_around(sender):
                 scope.policy.note_request_to_ancestor(sender, self._times, self._system.now())
 
+    # -- code that runs only because an actor lingers
+
+    def pauses_timers(self, cell: Cell) -> bool:
+        """Return whether the actor would have stopped, and no other actor has needed it since."""
+        senders = cell.mailbox.senders or ()
+        return bool(self._idle) and all(sender is cell for sender in senders) and self._would_have_stopped(cell)
+
+    def excuses(self, cell: Cell, *, is_refusal: bool) -> bool:
+        """Return whether an exception ends only the background task of `cell` that has raised it.
+
+        Once the lingering actor has accepted a message, the task may be working on that. Then only a refusal by the
+        shutdown is excused.
+        """
+        keepers = [above for above in cell.lineage() if above in self._idle]
+        is_unused = all(each.handled == self._idle[each] and not _unfinished(each) for each in keepers)
+        return (is_refusal or is_unused) and self._leave_when_idle(cell)
+
     def _would_have_stopped(self, cell: Cell) -> bool:
         return any(above in self._idle for above in cell.lineage())
 
@@ -287,7 +320,8 @@ def _sample(cell: Cell) -> Workload:
         return Workload(cell.handled, unfinished, postponed, cell.current)
     asks = cell.waits.asks
     deferred_reply = next(iter(asks), None) if all(ask.deferred and not ask.done for ask in asks) else None
-    awaits_stop = any(wait.is_for_stop for wait in cell.waits.tracked or ())
+    stopping = [wait.stop_of for wait in cell.waits.tracked or () if wait.stop_of is not None]
+    awaits_stop = any(other.stop_origin != "external" and cell not in other.lineage() for other in stopping)
     return Workload(cell.handled, unfinished, postponed, cell.current, deferred_reply, awaits_stop)
 
 
@@ -301,6 +335,12 @@ def _is_waited_for(cell: Cell) -> bool:
 def _takes_jobs(cell: Cell) -> bool:
     """Return whether this is a worker or a schedule."""
     return cell.activities is not None or (cell.target is not None and cell.target.active_runs_() is not None)
+
+
+def _waits_for_signal(cell: Cell) -> bool:
+    """Return whether this is a function actor without work that does not wait for messages either."""
+    is_function = cell.target is None or "__call__" in cell.target.hooks_
+    return is_function and cell.state == "running" and not (cell.mailbox.waiter is not None and _takes_messages(cell))
 
 
 def _takes_messages(cell: Cell) -> bool:

@@ -58,7 +58,7 @@ class Workload(NamedTuple):
     deferred_reply: object = None
     """The identity of a deferred reply, if the handler waits only for such replies."""
     awaits_stop: bool = False
-    """Whether the handler waits for another actor to stop, which lingering would only delay."""
+    """Whether the handler waits for the shutdown to stop another actor, which lingering would only delay."""
 
 
 @final

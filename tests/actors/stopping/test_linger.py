@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from typing import Never
 
 import pytest
 import trio
 
-from actors import Actor, ActorStopped, Child, Group, Mailbox, Ref, Topic, handles, one_for_one, open_system
+from actors import Actor, ActorStopped, Child, Group, Inbox, Mailbox, Ref, Topic, handles, one_for_one, open_system
 from actors.scheduled import ScheduledTask
 from lifecycle import FixedRate, Schedule
 
@@ -369,3 +370,135 @@ async def test_task_does_not_refill_a_draining_mailbox(autojump_clock, own_work)
         await trio.sleep(1)
     assert trio.current_time() < 20
     assert system.report.is_healthy()
+
+
+# -- code that runs only because an actor lingers
+
+
+async def use_closed_file(context, peer):
+    raise ValueError("I/O operation on closed file")
+
+
+USES = {
+    "ask": lambda context, peer: peer.ask(Save("poll")),
+    "spawn": lambda context, peer: context.system.spawn(Store, []),
+    "find": lambda context, peer: context.system.find("/peer", Store).ask(Save("poll")),
+    "closed file": use_closed_file,
+}
+
+
+@pytest.mark.parametrize("use", USES)
+@pytest.mark.parametrize("place", ["task", "child's task", "child's timer", "polling child", "child's nursery"])
+async def test_idle_actor_does_not_crash_on_what_has_stopped_before_it(autojump_clock, use, place):
+    async def poll(context):
+        while True:
+            await trio.sleep(1)
+            await USES[use](context, peer)
+
+    class Poller(Store):
+        async def started(self):
+            self.context.start_soon(poll, self.context)
+
+    async def ticking(inbox):
+        inbox.context.send_after(1, "tick")
+        async for _ in inbox:
+            await USES[use](inbox.context, peer)
+
+    async def polling(inbox):
+        inbox.ready()
+        await trio.sleep(1)
+        while not inbox.context.stopping:
+            await USES[use](inbox.context, peer)
+
+    async def serving(inbox: Inbox[Never]):
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(poll, inbox.context)
+            async for _ in inbox:
+                pass
+            nursery.cancel_scope.cancel()
+
+    class Parent(Store):
+        async def started(self):
+            bodies = {"child's timer": ticking, "polling child": polling, "child's nursery": serving}
+            await (self.context.spawn(bodies[place]) if place in bodies else self.context.spawn(Poller, []))
+
+    disk = []
+    async with open_system() as system:
+        peer = await (await system.supervise(one_for_one(), *idle(1))).start(Child(Store, [], name="peer"))
+        await system.spawn(Poller if place == "task" else Parent, [])
+        await system.spawn(Store, disk, name="store")
+        await system.spawn(Worker, 5, 1)
+        await trio.sleep(0.5)
+    assert (disk, system.crashes, system.report.is_healthy()) == (list(range(5)), 0, True)
+
+
+async def test_task_that_fails_on_a_late_message_still_crashes_its_actor(autojump_clock):
+    class Writer(Actor[Save]):
+        async def started(self):
+            self.has_rows = trio.Event()
+            self.context.start_soon(self.write)
+
+        async def write(self):
+            await self.has_rows.wait()
+            raise OSError("disk full")
+
+        @handles(Save)
+        def save(self, msg):
+            self.has_rows.set()
+
+    with pytest.RaisesGroup(OSError, flatten_subgroups=True, allow_unwrapped=True):
+        async with open_system() as system:
+            await system.spawn(Writer, name="store")
+            await system.spawn(Worker, 2, 1)
+
+
+async def test_paused_timer_resumes_for_a_late_request(autojump_clock):
+    class Batcher(Actor[Save | str]):
+        async def started(self):
+            self.replies = []
+            self.context.send_every(0.2, "flush")
+
+        @handles(Save)
+        def save(self, msg):
+            self.replies.append(self.context.later(msg))
+            return self.replies[-1]
+
+        @handles(str)
+        def flush(self, msg):
+            while self.replies:
+                self.replies.pop().set(None)
+
+    class Front(Store):
+        async def started(self):
+            self.batcher = await self.context.spawn(Batcher)
+
+        @handles(Save)
+        async def save(self, msg):
+            await self.batcher.ask(msg)
+            self.rows.append(msg.row)
+
+    disk = []
+    async with open_system() as system:
+        await system.spawn(Front, disk, name="store")
+        await system.spawn(Worker, 3, 1)
+    assert (disk, system.report.is_healthy()) == ([0, 1, 2], True)
+
+
+@pytest.mark.parametrize("how", ["stop", "drain", "wait_stopped"])
+async def test_handler_that_waits_for_its_own_child_is_still_work(autojump_clock, how):
+    async def once(inbox):
+        async for _ in inbox:
+            await trio.sleep(1)
+            return
+
+    async def serve(inbox, store):
+        async for number in inbox:
+            (child := await inbox.context.spawn(once)).tell(number)
+            await trio.sleep(0.1)
+            await getattr(child, how)()
+            store.tell(Save(number))
+
+    disk = []
+    async with open_system() as system:
+        feed(await system.spawn(serve, await system.spawn(Store, disk)), 4)
+    assert (disk, system.report.is_healthy()) == (list(range(4)), True)

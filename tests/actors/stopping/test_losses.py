@@ -7,7 +7,7 @@ import logging
 import pytest
 import trio
 
-from actors import Actor, Child, Group, handles, one_for_one, open_system
+from actors import Actor, Child, Group, Topic, handles, one_for_one, open_system
 from actors.metadata_io import MetadataIo, SubmitNext
 from actors.testing import UncleanSystem, eventually, open_test_system
 from lifecycle import MetadataWriter, ShutdownReport
@@ -159,6 +159,56 @@ async def test_expected_loss_is_only_noted(autojump_clock, build):
         await build(system, await system.spawn(Store, []))
     assert system.report.is_healthy()
     assert any("dropped" in note for note in system.report.annotations)
+
+
+@pytest.mark.parametrize("how", ["return", "stop", "drain"])
+async def test_recipient_that_stops_itself_raises_no_alarm(autojump_clock, caplog, how):
+    async def first_wins(inbox):
+        async for _ in inbox:
+            if how == "return":
+                return
+            getattr(inbox.context, how)()
+
+    async with open_system() as system:
+
+        def deliver(msg):
+            collector.tell(msg)
+
+        collector, pool = await system.spawn(first_wins), await system.pool(forward, deliver, 1, size=1)
+        for number in range(3):
+            pool.tell(number)
+    assert (system.report.is_healthy(), "needs=" in caplog.text) == (True, False)
+
+
+async def test_group_that_never_had_members_is_no_loss_of_the_shutdown(autojump_clock):
+    async with open_system() as system:
+        (await system.pool(forward, Group("stores").round_robin().tell, 1, size=1)).tell(0)
+    assert (system.crashes, system.report.is_healthy()) == (1, True)
+
+
+async def test_remedy_for_a_subscriber_depends_on_its_position(autojump_clock, caplog):
+    topic = Topic("rows")
+
+    def publish(msg):
+        topic.publish(msg)
+
+    async with open_system() as system:
+        children = Child(forward, publish, 1, name="sender"), Child(Store, [], name="store")
+        sender, store = (await system.supervise(one_for_one(), *children)).children()
+        topic.subscribe(store)
+        sender.tell(0)
+    assert (system.report.is_healthy(), "start /store before /sender" in caplog.text) == (False, True)
+
+
+async def test_log_says_that_an_exchange_was_cut_off(autojump_clock, caplog):
+    async def play(inbox):
+        async for other in inbox:
+            await trio.sleep(0.1)
+            other.tell(inbox.context.ref)
+
+    async with open_system() as system:
+        (await system.spawn(play)).tell(await system.spawn(play))
+    assert (system.report.is_healthy(), "looked endless and was cut off" in caplog.text) == (True, True)
 
 
 @pytest.mark.parametrize("when", ["before", "during"])
