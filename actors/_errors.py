@@ -34,6 +34,13 @@ mailbox or stash, interrupted in its handler, or handled by a handler that propa
 MAX_CAUSES = 64
 """The maximum number of causes in a `RestartLimitExceeded`, unless `max_restarts + 1` is larger."""
 
+NEEDS_INBOX = (
+    "A function actor gets an Inbox as its first argument: `async def name(inbox, ...)`. To run a plain Trio task, use"
+    " context.start_soon() in an actor."
+)
+
+SEND_AN_INSTANCE = "Send an instance instead: add the parentheses."
+
 HOOK_PREFIX = "around_run hook "
 """The start of the `path` of a `StartFailed` that is about an app's hook."""
 
@@ -92,6 +99,8 @@ class MessageRefused(ActorError):
     message_type: type[object]
 
     def __str__(self) -> str:
+        if issubclass(self.message_type, type):
+            return f"Actor {self.path} was sent a class. {SEND_AN_INSTANCE}"
         return (
             f"Actor {self.path} does not accept {_named(self.message_type)}. Add a handler for it, or send it to"
             " another actor. A type checker can detect this error."
@@ -360,6 +369,7 @@ class StartFailed(ActorError):
 
     def __str__(self) -> str:
         text, place = f"{self.summary_()}: {describe_error(self.cause)}", raised_at(self.cause)
+        place += f" {NEEDS_INBOX}" if NEEDS_INBOX in vars(self.cause).get("__notes__", ()) else ""
         return f"{text.removesuffix('.')}.{place}" if place else text
 
 
@@ -372,7 +382,7 @@ class EndedBeforeReady(ActorError):
     def __str__(self) -> str:
         return (
             f"Actor {self.path} returned before it was ready. Read the inbox (async for message in inbox) or "
-            "call inbox.ready()."
+            "call inbox.ready(). To run a plain Trio task, use context.start_soon() in an actor."
         )
 
 

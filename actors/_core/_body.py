@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import inspect
+import logging
 from copy import copy
 from types import FunctionType, MethodType
 from typing import TYPE_CHECKING, Any, final, get_args, get_origin, get_type_hints
 
-from actors._errors import InvalidMailbox, NotABody
+from actors._errors import NEEDS_INBOX, InvalidMailbox, NotABody
 from actors._mailbox._settings import Mailbox
 from lifecycle._util._annotations import runtime_class, union_members
 from lifecycle._util._callables import (
@@ -31,7 +32,7 @@ from ._message import is_shielded
 from ._open_scopes import ScopeGuard
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
+    from collections.abc import Awaitable, Callable, Collection
 
     from actors._telemetry._tracing import Tracer
 
@@ -117,8 +118,13 @@ class FunctionBody(Body):
 
     async def run(self, cell: Cell, fresh: bool) -> None:
         cell.accepts = cell.system.accepted_by(self.factory)
-        async with ScopeGuard(cell, "The function"):
-            await _call_with_inbox(cell, True, self.factory, self.args)
+        try:
+            async with ScopeGuard(cell, "The function"):
+                await _call_with_inbox(cell, True, self.factory, self.args)
+        except (TypeError, AttributeError) as error:
+            if not cell.is_ready and wraps_async(self.factory) and not _starts_with_inbox(signature_of(self.factory)):
+                error.add_note(NEEDS_INBOX)
+            raise
 
 
 def _call_with_inbox(
@@ -170,16 +176,15 @@ class ClassBody(Body):
     def begin(self, cell: Cell) -> None:
         cell.generation += 1
         factory = self.factory
-        # A plain class always creates a new instance. Looking for its context would cost an `AttributeError`.
+        # Looking for the context costs an `AttributeError`, so of a plain class, only the first instance is checked.
         is_new = type(factory) is type and self.factory.__new__ is object.__new__
         target: object = self._make() if is_new or not is_actor(factory) else factory
         if not is_actor(target):
             if inspect.iscoroutine(target):
                 target.close()
             raise NotABody(repr(factory), repr(type(target)))
-        context = None if is_new else getattr(target, "context", None)
-        if context is not None and context.cell_ is not cell and context.cell_.exit is None:
-            raise NotABody(repr(target), f"an instance that is already running as {context.path}")
+        if not (is_new and target.handlers_.is_context_checked):
+            _check_context(cell, target)
         self.actor_class = type(target)
         bind(cell, target)
 
@@ -242,6 +247,18 @@ class ClassBody(Body):
         return type(self.factory) if is_actor(self.factory) else self.actor_class or call_target(self.factory)
 
 
+def _check_context(cell: Cell, target: Actor[Any]) -> None:
+    """Raise `NotABody` if the instance is running already, and warn if its `context` is the application's own."""
+    context: object = getattr(target, "context", None)
+    if isinstance(context, type(cell.context)):
+        if context.cell_ is not cell and context.cell_.exit is None:
+            raise NotABody(repr(target), f"an instance that is already running as {context.path}")
+    elif context is not None and not target.handlers_.is_context_checked:
+        text = "has its own attribute named context, which Tenure replaces with the ActorContext. Rename %s.context."
+        cell.system.log_(cell, logging.WARNING, text, type(target).__qualname__)
+    target.handlers_.is_context_checked = True
+
+
 def is_proxy(factory: object) -> bool:
     """Return whether `factory` creates proxies for actors in another process."""
     return original(factory) is not factory
@@ -263,6 +280,15 @@ def body_of(what: Any, args: tuple[Any, ...], inline: bool) -> Body:
     if callable(what):
         return ClassBody(what, args, inline)
     raise NotABody(repr(what), f"an instance of {type(what).__qualname__}")
+
+
+def keyword_error(caller: str, what: object, keywords: Collection[str]) -> TypeError:
+    """Return the error for keyword arguments of `caller` that were probably meant for the actor `what`."""
+    first = next(iter(keywords))
+    return TypeError(
+        f"{caller}() got an unexpected keyword argument {first!r}. Pass the actor's arguments by position, or use"
+        f" functools.partial({name_of(what)}, {first}=...)."
+    )
 
 
 def takes_inbox(what: Any, count: int | None = None) -> bool:

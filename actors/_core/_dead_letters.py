@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter, deque
 from typing import TYPE_CHECKING, final
 
+from actors._errors import SEND_AN_INSTANCE
 from lifecycle._util._logs import get_logger
 
 from ._links import links_of
@@ -87,6 +88,9 @@ class DeadLetters:
         if message_type in self._refused or len(self._refused) == MAX_RECENT:
             return
         self._refused.add(message_type)
+        if issubclass(message_type, type):
+            _log.warning("Actor %s was sent a class. %s (Logged once.)", path, SEND_AN_INSTANCE)
+            return
         _log.warning(
             "Actor %s does not accept %s. Add a handler for it, or send it to another actor. (Logged once per "
             "message class.)",

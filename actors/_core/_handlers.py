@@ -93,7 +93,7 @@ def handles(message_type: object, /) -> object:
     return _Handles[Any, Any](members[0])
 
 
-@attrs.frozen(eq=False)
+@attrs.define(eq=False)
 class HandlerTable:
     """The handlers of an actor class by message class, built when the class is defined."""
 
@@ -101,6 +101,8 @@ class HandlerTable:
     async_handlers: dict[type[object], Callable[[Any, Any], Coroutine[Any, Any, Any]]]
     declared: list[object] = attrs.field(factory=list[object])
     """The arguments of `@handles`, such as `Batch[int]`."""
+    is_context_checked: bool = False
+    """Whether an instance was checked for an attribute named `context` of its own."""
 
     def takes(self, message_type: type[object]) -> bool:
         """Return whether `message_type` or one of its bases has a handler."""

@@ -7,6 +7,7 @@ from datetime import timedelta
 from typing import TYPE_CHECKING, Generic, Never, TypeAlias, TypeVar, TypeVarTuple, final, overload
 
 from actors._core._actor import is_actor
+from actors._core._body import keyword_error
 from actors._core._namespace import check_name
 from actors._errors import InvalidStrategy, NotABody
 from lifecycle._util._callables import name_of
@@ -65,8 +66,10 @@ class Child(Generic[M_contra]):
     def __init__(
         self, body: Callable[..., object], /, *args: object, name: str | None = None,
         restart: RestartKind = "permanent", shutdown: float | timedelta | None = None, mailbox: Mailbox | None = None,
-        inline: bool | None = None,
+        inline: bool | None = None, **unknown: object,
     ) -> None:  # fmt: skip
+        if unknown:
+            raise keyword_error("Child", body, unknown)
         shutdown = to_optional_seconds(shutdown)
         if is_actor(body) and restart != "temporary":
             raise NotABody(repr(body), "an instance, which cannot be recreated on restart")

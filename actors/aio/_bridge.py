@@ -20,9 +20,10 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
     from datetime import timedelta
 
-    from actors._core._message import Asked
+    from actors._core._message import Asked, Exit
+    from lifecycle import StopMode
 
-M = TypeVar("M")
+M_contra = TypeVar("M_contra", contravariant=True)
 T = TypeVar("T")
 
 
@@ -114,12 +115,12 @@ class Bridge:
 
 
 @final
-class BridgedRef(Ref[M]):
-    """A ref whose `ask`, `send` and `tell` also work on asyncio and in other threads."""
+class BridgedRef(Ref[M_contra]):
+    """The ref of an app's actor. Its methods also work on asyncio and in other threads."""
 
     __slots__ = ("_bridge", "_ref")
 
-    def __init__(self, ref: Ref[M], bridge: Bridge, /) -> None:
+    def __init__(self, ref: Ref[M_contra], bridge: Bridge, /) -> None:
         super().__init__(ref.mailbox_)
         self._ref = ref
         self._bridge = bridge
@@ -130,7 +131,7 @@ class BridgedRef(Ref[M]):
     def __hash__(self) -> int:
         return hash(self._ref)
 
-    def tell(self, msg: M, /) -> None:
+    def tell(self, msg: M_contra, /) -> None:
         async def tell() -> None:
             self._ref.tell(msg)
 
@@ -139,8 +140,30 @@ class BridgedRef(Ref[M]):
         else:
             self._bridge.call_blocking(tell)
 
-    async def send(self, msg: M, /) -> None:
+    async def send(self, msg: M_contra, /) -> None:
         await self._bridge.call(partial(self._ref.send, msg))
 
-    async def ask(self, msg: Asked[M, T], /, *, timeout: float | timedelta | None = None) -> T:  # noqa: ASYNC109
+    async def ask(self, msg: Asked[M_contra, T], /, *, timeout: float | timedelta | None = None) -> T:  # noqa: ASYNC109
         return await self._bridge.call(lambda: self._ref.ask(msg, timeout=timeout))
+
+    def ask_sync(self, msg: Asked[M_contra, T], /, *, timeout: float | timedelta | None = None) -> T:
+        """Like `ask`, but block. Call it from any thread, such as that of a `def` endpoint or job.
+
+        Also raises `RuntimeError` in the thread that runs the actors, which it would block.
+        """
+        return self._call_blocking("ask", lambda: self._ref.ask(msg, timeout=timeout))
+
+    def send_sync(self, msg: M_contra, /) -> None:
+        """Like `send`, but block, as `ask_sync` does."""
+        self._call_blocking("send", partial(self._ref.send, msg))
+
+    def _call_blocking(self, method: str, function: Callable[[], Awaitable[T]]) -> T:
+        if self._bridge.is_own_thread:
+            raise RuntimeError(f"{method}_sync() would block the actors' event loop. Use `await ref.{method}(...)`.")
+        return self._bridge.call_blocking(function)
+
+    async def wait_stopped(self) -> Exit:
+        return await self._bridge.call(self._ref.wait_stopped)
+
+    async def _end(self, mode: StopMode) -> Exit:
+        return await self._bridge.call(partial(self._ref._end, mode))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import sys
 from typing import TYPE_CHECKING, Final, Generic, TypeVar, final
 
 import outcome
@@ -141,7 +142,8 @@ def _thread_loop() -> asyncio.AbstractEventLoop:
     """Return this Trio run's asyncio loop. It outlasts each call because connection pools are bound to one loop."""
     loop = _THREAD_LOOP.get()
     if loop is None:
-        loop = asyncio.new_event_loop()
+        # Importing trio-asyncio replaces `new_event_loop` with a function that fails in Trio's thread.
+        loop = asyncio.SelectorEventLoop() if "trio_asyncio" in sys.modules else asyncio.new_event_loop()
         _THREAD_LOOP.set(loop)
         trio.lowlevel.spawn_system_task(_run_in_thread, loop, name="asyncio loop")
     return loop

@@ -42,8 +42,9 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Iterator
     from contextlib import AbstractAsyncContextManager, AbstractContextManager
 
-    from actors import Ref, System, Tracer
+    from actors import System, Tracer
     from actors._supervision._handle import ActorType
+    from actors.aio._bridge import BridgedRef
     from actors.entities import Entity, EntityRef, EntitySettings
     from lifecycle import ServiceContext
 
@@ -370,12 +371,12 @@ class App:
     @overload
     def ref(self, target: type[Entity[M, Any]], key: str, /) -> EntityRef[M]: ...
     @overload
-    def ref(self, target: ActorType[M], key: str | None = None, /) -> Ref[M]: ...
-    def ref(self, target: Any, key: Any = None, /) -> EntityRef[Any] | Ref[Any]:
+    def ref(self, target: ActorType[M], key: str | None = None, /) -> BridgedRef[M]: ...
+    def ref(self, target: Any, key: Any = None, /) -> EntityRef[Any] | BridgedRef[Any]:
         """Return a ref to the entity with `key`, or to this process's instance of an actor. Does no I/O.
 
-        Its `ask` and `send` can be awaited on Trio and on asyncio, and an actor's `tell` works from any thread. If an
-        actor was registered several times, pass its name as `key`.
+        Its methods can be awaited on Trio and on asyncio. Synchronous code in another thread can call `ask_sync`,
+        `send_sync` and an actor's `tell`. If an actor was registered several times, pass its name as `key`.
 
         An entity's ref needs no running app. Its requests then go through the store to any process that runs the app.
 

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final, final
 import trio
 
 from actors import aio
+from actors._core._slow_start import SLOW_START
 from actors._errors import HOOK_PREFIX, StartFailed
 from lifecycle import scope_until
 from lifecycle._util._callables import name_of
@@ -71,7 +72,12 @@ class _Holder:
 
     async def enter(self, nursery: trio.Nursery) -> None:
         nursery.start_soon(self._run, name=self.name)
-        await self._entered.wait()
+        with trio.move_on_after(SLOW_START):
+            await self._entered.wait()
+        if not self._entered.is_set():
+            text = "The %s has not yielded after %g s, so the app has not started. Run a long-lived loop in a task."
+            _log.warning(text, self.name, SLOW_START)
+            await self._entered.wait()
 
     async def leave(self, system: System) -> None:
         if not self._has_entered:

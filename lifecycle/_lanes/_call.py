@@ -10,9 +10,9 @@ from contextvars import ContextVar
 from copy import copy
 from datetime import timedelta
 from functools import partial
-from math import isnan
+from math import inf, isnan
 from types import CoroutineType
-from typing import TYPE_CHECKING, Generic, TypeVar, TypeVarTuple, cast, final
+from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar, TypeVarTuple, cast, final
 
 import trio
 from outcome import Error, capture
@@ -32,6 +32,7 @@ from ._errors import LaneFull, LaneMisused, LongRunningRefused
 
 if TYPE_CHECKING:
     from collections.abc import Callable
+    from contextlib import AbstractContextManager
     from types import FrameType
 
     from outcome import Outcome
@@ -61,10 +62,26 @@ def _blocked_caller() -> Call[object] | None:
     return call if nursery is not None and nursery.parent_task is trio.lowlevel.current_root_task() else None
 
 
+class CallOwner(Protocol):
+    """The caller of one lane call, if it must not continue while the thread runs. Only actors are such callers."""
+
+    def postpones_cancellation(self) -> bool:
+        """Return whether the cancellation that has just reached the call's task must wait for the thread."""
+        ...
+
+    def waiting(self, until: float) -> AbstractContextManager[None]:
+        """Return a shielded scope for that wait, which ends no later than `until`."""
+        ...
+
+    def abandon(self, call: Call[Any]) -> None:
+        """Take over a running call whose task has been cancelled."""
+        ...
+
+
 class CallOptions:
     """The validated options of one call. Times are in seconds."""
 
-    __slots__ = ("caller", "deadline", "kind", "name", "queue_timeout", "task_timeout")
+    __slots__ = ("caller", "deadline", "kind", "name", "owner", "queue_timeout", "task_timeout", "waits")
 
     def __init__(
         self,
@@ -82,6 +99,9 @@ class CallOptions:
         self.task_timeout: float = policy.task_timeout if task_timeout is None else to_seconds(task_timeout)
         self.deadline: float = deadline
         self.caller: Call[object] | None = _blocked_caller()
+        self.owner: CallOwner | None = None
+        self.waits: bool = False
+        """Whether the call waits for a slot for as long as the lane is not stuck, even if the queue is full."""
         if not (self.queue_timeout > 0 and self.task_timeout > 0) or isnan(deadline):
             raise LaneMisused(
                 counters.name, "timeouts must be greater than 0 seconds, and the deadline must not be NaN"
@@ -120,6 +140,9 @@ class Call(LaneTicket, Generic[T]):
 
     __slots__ = (
         "_context",
+        "_is_postponing",
+        "_owner",
+        "_returned_event",
         "_work",
         "called_at",
         "called_at_monotonic",
@@ -141,6 +164,7 @@ class Call(LaneTicket, Generic[T]):
         "state",
         "task",
         "thread",
+        "times_out_at",
         "token",
     )
 
@@ -189,6 +213,12 @@ class Call(LaneTicket, Generic[T]):
         """The latest lane call that this closure has made, for deadlock detection."""
         self.late_failure: bool = False
         """Whether the closure raised after its caller had stopped waiting."""
+        self.times_out_at: float = inf
+        """When the caller stops waiting for the result. Known once the call has a slot."""
+        self._owner: CallOwner | None = None
+        self._is_postponing = False
+        """Whether the task was cancelled, but still takes the result."""
+        self._returned_event: trio.Event | None = None
         self._context = fresh_context()
         self._work: tuple[Callable[..., T], tuple[object, ...]] | None = (fn, args)
 
@@ -246,10 +276,11 @@ class Call(LaneTicket, Generic[T]):
 
     # -- Trio thread
 
-    async def in_thread(self) -> T:
+    async def in_thread(self, owner: CallOwner | None) -> T:
         """Run the function in a thread. The call must hold a slot.
 
-        This is a checkpoint. Cancellation before dispatch prevents the call; later it only abandons the wait.
+        This is a checkpoint. Cancellation before dispatch prevents the call; later it only abandons the wait, unless
+        `owner` postpones it.
         """
         await trio.lowlevel.checkpoint_if_cancelled()
         self.token = trio.lowlevel.current_trio_token()
@@ -262,26 +293,58 @@ class Call(LaneTicket, Generic[T]):
             self.pool.release(self)
             with on_thread_limit(partial(LaneFull, self.counters.name, self.name, self.counters.policy.max_queue)):
                 raise
-        return cast("T", await trio.lowlevel.wait_task_rescheduled(self._abort))
+        self._owner = owner
+        try:
+            return cast("T", await trio.lowlevel.wait_task_rescheduled(self._abort))
+        except trio.Cancelled:
+            if owner is None or not self._is_postponing:
+                raise
+            with owner.waiting(self.times_out_at):
+                if not self.released:
+                    self.task = trio.lowlevel.current_task()
+                    return cast("T", await trio.lowlevel.wait_task_rescheduled(self._abort))  # noqa: ASYNC102, ASYNC104
+                return self._take_result().unwrap()  # noqa: ASYNC104 (the next checkpoint is cancelled)
+            raise
+        finally:
+            self._owner = None
+
+    def _take_result(self) -> Outcome[T]:
+        result, self.result = self.result, None
+        return Error(RuntimeError("The end of the simulation has stopped the thread")) if result is None else result
 
     def _returned(self) -> None:
         # Drop an abandoned result before releasing the slot, so that slots also bound memory.
         task, self.task = self.task, None
-        result, self.result = self.result, None
-        if task is None:
+        if task is not None:
+            self.pool.release(self)
+            trio.lowlevel.reschedule(task, cast("Outcome[object]", self._take_result()))
+        elif self._is_postponing:  # The task is about to resume, and takes the result itself.
+            self.pool.release(self)
+        else:
+            result, self.result = self.result, None
             if isinstance(result, Error):  # the caller was cancelled between the failure and its delivery
                 self._log_late_failure(result.error)
             self.counters.failed += self.late_failure
             del result
             self.pool.release(self)
-        else:
-            self.pool.release(self)
-            trio.lowlevel.reschedule(task, cast("Outcome[object]", result))
+            if self._returned_event is not None:
+                self._returned_event.set()
 
     def _abort(self, _: object) -> trio.lowlevel.Abort:
         self.task = None
-        self.state = "timed_out_still_running"
+        owner = self._owner if trio.current_time() < self.times_out_at else None
+        self._is_postponing = owner is not None and not self._is_postponing and owner.postpones_cancellation()
+        if not self._is_postponing:
+            self.state = "timed_out_still_running"
+            if owner is not None:
+                owner.abandon(self)
         return trio.lowlevel.Abort.SUCCEEDED
+
+    async def wait_returned(self) -> None:
+        """Wait until an abandoned call that is still running has returned. This is a checkpoint."""
+        if self._returned_event is None:
+            self._returned_event = trio.Event()
+        await self._returned_event.wait()
 
     def drop(self) -> None:
         """Drop the references to the function and its arguments."""

@@ -26,7 +26,7 @@ class DrainingLane:
 
     def __init__(self, context: ServiceContext, lane: Lane, last_calls: int) -> None:
         self._group = context.group
-        self._lane = lane
+        self._lane = lane.without_owners_()
         self._lease = lane.drain_lease(inf, last_calls)
 
     async def __call__(self, fn: Callable[[*Ts], T], /, *args: *Ts) -> T:

@@ -90,7 +90,7 @@ class LaneClosed(LaneRefusal):
     def __str__(self) -> str:
         return (
             f"Lane {self.lane!r} did not run {self.call!r}: {self.scope!r} has stopped. To make calls during "
-            "shutdown, take a drain lease beforehand."
+            "shutdown, use trio.to_thread.run_sync, or take a drain lease beforehand."
         )
 
 

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from copy import copy
 from datetime import timedelta
 from math import inf
-from typing import TYPE_CHECKING, TypeVar, TypeVarTuple
+from typing import TYPE_CHECKING, Self, TypeVar, TypeVarTuple
 
 import trio
 
@@ -37,12 +38,19 @@ class Lane:
     raise `LaneClosed`, and running calls continue.
     """
 
-    __slots__ = ("_counters", "_pool", "_scope")
+    __slots__ = ("_counters", "_has_owners", "_pool", "_scope")
 
     def __init__(self, pool: LanePool, counters: LaneCounters, scope: TaskGroup, /) -> None:
         self._pool = pool
         self._counters = counters
         self._scope = scope
+        self._has_owners = True
+
+    def without_owners_(self) -> Self:
+        """Return a handle for a component that has its own rules for a full lane and for abandoned calls."""
+        other = copy(self)
+        other._has_owners = False
+        return other
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {self.name} of {self._scope.path}>"
@@ -89,6 +97,10 @@ class Lane:
 
         This is a checkpoint. Cancellation removes a queued call but does not stop a running one.
 
+        In an actor, a call without `queue_timeout` waits for a slot for as long as other calls finish in time, unless
+        the program has set the lane's limits. Until the function returns or `task_timeout` expires, the actor takes no
+        other message, and neither exits its resources nor restarts.
+
         A call from another Trio run is forwarded to a task of this scope, with the deadline converted to time
         remaining. It raises `LanesGone` if the runtime's event loop is not running.
         """
@@ -98,6 +110,8 @@ class Lane:
             forwarded = self._cross_thread_call(plan, trio.current_time(), fn, args)
             del fn, args
             return await forwarded.wait_in_trio(pool.owner)
+        plan.owner = self._scope.tree.owner_of_call() if self._has_owners else None
+        plan.waits = plan.owner is not None and queue_timeout is None and pool.has_default_limits
         call = make_call(pool, self._counters, plan, fn, args)
         del fn, args  # free the arguments when the function returns, not when the caller resumes
         return await pool.perform(call, self._scope, plan)

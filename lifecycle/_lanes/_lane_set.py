@@ -64,6 +64,10 @@ class Lanes:
         """Bind to the Trio run `owner`, by default the current one, unless already bound."""
         self._pool.attach(owner)
 
+    def use_default_limits_(self) -> None:
+        """Record that the program has not chosen the settings."""
+        self._pool.has_default_limits = True
+
     def bind(self, scope: TaskGroup) -> LaneSet:
         """Return lane handles that reject calls once `scope` stops. This is cheap and can be repeated."""
         return LaneSet(self, scope)

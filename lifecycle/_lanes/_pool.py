@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from itertools import islice
 from typing import TYPE_CHECKING, TypeVar, cast, final
 
 import trio
@@ -65,6 +66,7 @@ class LanePool:
         "_last_id",
         "admission",
         "calls",
+        "has_default_limits",
         "lane_counters",
         "name",
         "open_to_leases",
@@ -83,6 +85,8 @@ class LanePool:
             capacity, [LaneRule(policy.max_concurrency, policy.max_queue, policy.reserved) for _, policy in lanes]
         )
         self.calls: dict[Call[object], None] = {}
+        self.has_default_limits: bool = False
+        """Whether the program has not set the limits, so that they do not refuse the calls of actors."""
         self.stopped: bool = False
         self.open_to_leases: bool = True
         self.owner: trio.lowlevel.TrioToken | None = None
@@ -123,11 +127,11 @@ class LanePool:
             call.started_at = call.called_at
         else:
             await self.wait_for_slot(call, scope, plan)
-        until = min(call.started_at + plan.task_timeout, plan.deadline)
+        until = call.times_out_at = min(call.started_at + plan.task_timeout, plan.deadline)
         counters = call.counters
         try:
             with trio.CancelScope(deadline=until) as timer:
-                result = await call.in_thread()
+                result = await call.in_thread(plan.owner)
                 took = trio.current_time() - call.started_at
                 counters.run_times.add(took)
                 if took > counters.policy.warn_after:
@@ -154,7 +158,7 @@ class LanePool:
             call.counters.rejected += 1
             raise self._queue_timeout_error(call, by_deadline=True)
         call.leased = scope is None
-        ticket_state = self.admission.offer(call, call.called_at, overflow=call.leased)
+        ticket_state = self.admission.offer(call, call.called_at, overflow=call.leased or plan.waits)
         if ticket_state == "outside":
             call.counters.rejected += 1
             raise LaneFull(call.counters.name, call.name, call.counters.policy.max_queue)
@@ -178,30 +182,53 @@ class LanePool:
 
     async def wait_for_slot(self, call: Call[T], scope: TaskGroup | None, plan: CallOptions) -> None:
         """Wait until a queued call has a slot. Raises `LaneClosed` or `LaneQueueTimedOut`."""
-        until = min(call.called_at + plan.queue_timeout, plan.deadline)
-        await self._wait_until(call, scope, until, by_deadline=until >= plan.deadline)
+        await self._wait_in_queue(call, scope, plan)
         self._check_granted(call, scope)
         call.started_at = trio.current_time()
         call.counters.queue_waits.add(call.started_at - call.called_at)
 
-    async def _wait_until(self, call: Call[T], scope: TaskGroup | None, until: float, by_deadline: bool) -> None:
+    async def _wait_in_queue(self, call: Call[T], scope: TaskGroup | None, plan: CallOptions) -> None:
+        until = min(call.called_at + plan.queue_timeout, plan.deadline)
+
         def abort(_: object) -> trio.lowlevel.Abort:
             # Dequeue now. Otherwise the cancelled call could be granted a slot before its task resumes.
-            self.release(call)
+            if plan.waits and until <= trio.current_time() < plan.deadline and not self._is_stuck(call):
+                call.task = None
+            else:
+                self.release(call)
             return trio.lowlevel.Abort.SUCCEEDED
 
         unsubscribe = None if scope is None else scope.at_stop(lambda: self.refuse(call))
-        call.task = trio.lowlevel.current_task()
         try:
-            with trio.CancelScope(deadline=until):
-                await trio.lowlevel.wait_task_rescheduled(abort)
-                return  # a grant wins over a timeout that follows it
+            while True:
+                call.task = trio.lowlevel.current_task()
+                with trio.CancelScope(deadline=until):
+                    await trio.lowlevel.wait_task_rescheduled(abort)
+                    return  # a grant wins over a timeout that follows it
+                if call.ticket_state == "holding" or call.refused:  # after the timeout, while it kept its place
+                    return
+                if call.released:
+                    break
+                until = min(trio.current_time() + plan.queue_timeout, plan.deadline)
+        except BaseException:
+            self.release(call)
+            raise
         finally:
             call.task = None
             if unsubscribe is not None:
                 unsubscribe()
         call.counters.timed_out_queued += 1
-        raise self._queue_timeout_error(call, by_deadline)
+        raise self._queue_timeout_error(call, by_deadline=until >= plan.deadline)
+
+    def _is_stuck(self, waiter: Call[T]) -> bool:
+        """Return whether every slot that `waiter` could get is held by a call that has exceeded its timeout."""
+        usage, now = self.admission.usages[waiter.lane], trio.current_time()
+        any_lane = usage.running < usage.limit
+        holders = (
+            call for call in self.calls if call.ticket_state == "holding" and (any_lane or call.lane == waiter.lane)
+        )
+        count = self.admission.running if any_lane else usage.running  # They are the oldest, so this ends a long scan.
+        return all(call.times_out_at <= now for call in islice(holders, count))
 
     def _check_granted(self, call: Call[T], scope: TaskGroup | None) -> None:
         """Raise `LaneClosed` if the scope stopped between the grant and the task resuming."""
@@ -242,16 +269,16 @@ class LanePool:
 
     def refuse(self, call: Call[T]) -> None:
         """Fail `call` if it is waiting for a slot."""
-        if call.task is not None and call.ticket_state in ("queued", "overflow"):
+        if call.ticket_state in ("queued", "overflow"):
             call.refused = True
             self.release(call)
-            trio.lowlevel.reschedule(call.task)
+            self._wake(call)
 
     @staticmethod
     def _wake(ticket: LaneTicket) -> None:
         assert isinstance(ticket, Call)
-        assert ticket.task is not None, "every queued call has a waiting task"
-        trio.lowlevel.reschedule(ticket.task)
+        if ticket.task is not None:  # Otherwise it is awake already, between two periods of its wait.
+            trio.lowlevel.reschedule(ticket.task)
 
     # -- shutdown
 

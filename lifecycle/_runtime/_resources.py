@@ -27,6 +27,7 @@ class RuntimeResources:
 
     __slots__ = (
         "_budget",
+        "_has_default_lanes",
         "_key_capacity",
         "_lanes",
         "_owner",
@@ -49,6 +50,7 @@ class RuntimeResources:
             lanes = LaneSettings.for_parallelism(parallelism)
         self.lane_settings: LaneSettings = lanes
         """The limits of the thread pools."""
+        self._has_default_lanes = config.lanes is None
         self._key_capacity = config.budget_keys
         self._target_capacity = config.metadata_targets
         self._owner: trio.lowlevel.TrioToken | None = None
@@ -79,6 +81,8 @@ class RuntimeResources:
             from lifecycle._lanes._lane_set import Lanes
 
             self._lanes = Lanes(self.lane_settings)
+            if self._has_default_lanes:
+                self._lanes.use_default_limits_()
             if self._owner is not None:
                 self._lanes.attach(self._owner)
         return self._lanes

@@ -12,10 +12,12 @@ from lifecycle._util._error_observers import report_caught
 from lifecycle._util._exceptions import interrupted_error
 from lifecycle._util._logs import get_logger, place
 
-from ._deadline import ShutdownDeadline
+from ._deadline import ShutdownDeadline, cleanup_reserve
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator
+
+    from lifecycle._lanes._call import CallOwner
 
     from ._group import TaskGroup
     from ._task import TaskRecord
@@ -34,8 +36,11 @@ class TaskTreeState:
         "deadline",
         "interrupted_errors",
         "on_failure",
+        "owner_of_call",
         "shutdown_within",
     )
+
+    cleanup_reserve = staticmethod(cleanup_reserve)
 
     def __init__(self, shutdown_within: float, on_failure: Callable[[TaskRecord, Exception], None]) -> None:
         self.deadline: ShutdownDeadline = ShutdownDeadline()
@@ -43,6 +48,8 @@ class TaskTreeState:
         self.on_failure: Callable[[TaskRecord, Exception], None] = on_failure
         self.closed_component_requests: int = 0
         self.interrupted_errors: int = 0
+        self.owner_of_call: Callable[[], CallOwner | None] = lambda: None
+        """Returns the owner of a lane call that the running task makes. An actor system sets this."""
         self._last_id = 0
         self._cleanups: dict[trio.CancelScope, TaskGroup] = {}
         self.deadline.subscribe(self.tighten_cleanups)

@@ -38,6 +38,17 @@ def test_jobs_retries_and_returns_the_result() -> None:
     assert example("-m", "examples.jobs") == (0, "resized cat.jpg in attempt 2\n", "")
 
 
+def test_feed_client_retries_reconnects_and_outlasts_a_subscriber() -> None:
+    status, output, errors = example("-m", "examples.feed_client")
+    assert status == 0, errors
+    assert "server 1 received: a request that waited for the first connection" in output
+    assert re.findall(r"client received: server (\d), connection (\d), message (\d)", output) == [
+        ("1", "1", "1"), ("1", "1", "2"), ("2", "1", "1"), ("2", "2", "1"),
+    ]  # fmt: skip
+    assert set(re.findall(r"crashed: (\w+)", errors)) == {"HandshakeError", "ConnectionClosed", "TooSlowError"}
+    assert REPORT.findall(output)[-1][1] == "healthy"
+
+
 def test_supervision_shows_restarts_choices_and_escalation() -> None:
     status, output, errors = example("-m", "examples.supervision")
     assert status == 0, errors

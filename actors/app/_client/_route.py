@@ -31,7 +31,8 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Generator, Sequence
     from contextlib import AbstractContextManager
 
-    from actors import Ref, System
+    from actors import System
+    from actors.aio._bridge import BridgedRef
     from actors.app._queues import JobQueues, JobRequest
     from actors.app._registry._definition import Registry
     from actors.app._settings import AppSettings
@@ -61,7 +62,7 @@ class RunningApp(Client):
         self.entities: Entities | None = None
         self.feeds: dict[str, Any] = {}
         """The `TopicFeed` of each topic."""
-        self.actors: dict[str, Ref[Any]] = {}
+        self.actors: dict[str, BridgedRef[Any]] = {}
         self.declared: Registry = copy(registry)
         """A snapshot of the registry from the start of the app; see `Registry.detach`."""
 

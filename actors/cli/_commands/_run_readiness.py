@@ -12,7 +12,8 @@ from typing import TYPE_CHECKING
 import trio
 
 from actors import System
-from lifecycle._util._callables import layers, signature_of
+from actors._core._slow_start import SLOW_START
+from lifecycle._util._callables import layers, name_of, signature_of
 from lifecycle._util._logs import get_logger
 
 if TYPE_CHECKING:
@@ -44,6 +45,19 @@ class _Readiness:
 async def run_topology(function: Callable[..., Awaitable[object]], system: System, service: ServiceLifecycle) -> None:
     """Run `function(system)` and mark `service` ready when it has finished starting."""
     readiness = _Readiness(service)
+
+    async def warn_if_unready() -> None:
+        await trio.sleep(SLOW_START)
+        if service.state == "starting":
+            _log.warning(
+                "/readyz is not ready after %g s, because %s has not finished starting. When it has, it must await "
+                "system.wait_stopped() directly, or take a task_status parameter and call task_status.started().",
+                SLOW_START,
+                name_of(function),
+            )
+
+    if not system.stopping.is_set():
+        system.service.group.spawn_cancellable(warn_if_unready, name="readiness warning")
     if "task_status" in signature_of(function).parameters:
         await function(system, task_status=readiness)
         return

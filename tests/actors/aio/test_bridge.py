@@ -8,7 +8,9 @@ import inspect
 import math
 import random
 import signal
+import sys
 import threading
+from types import ModuleType
 
 import anyio
 import attrs
@@ -354,3 +356,12 @@ async def test_loop_of_inline_asks_can_time_out():
             async with asyncio.timeout(0.01):
                 while True:
                     await aio.ask(ref, Inline(lambda *_: None))
+
+
+async def test_call_asyncio_works_after_an_import_of_trio_asyncio(monkeypatch):
+    def new_event_loop():
+        raise RuntimeError("You're within a Trio environment.")
+
+    monkeypatch.setitem(sys.modules, "trio_asyncio", ModuleType("trio_asyncio"))
+    monkeypatch.setattr(asyncio, "new_event_loop", new_event_loop)
+    assert await aio.call_asyncio(asyncio.sleep(0, "result")) == "result"

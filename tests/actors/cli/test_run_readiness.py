@@ -54,6 +54,26 @@ async def test_ready_when_startup_has_finished(autojump_clock, topology, seconds
     assert [(step.next, round(step.at)) for step in steps] == [("ready", seconds)]
 
 
+async def waits_in_a_nursery(system):
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(system.wait_stopped)
+
+
+async def never_reports(system, task_status):
+    await trio.sleep_forever()
+
+
+@pytest.mark.parametrize("topology", [waits_in_a_nursery, never_reports, waits_stopped, reports])
+async def test_start_that_never_ends_is_logged_once(autojump_clock, caplog, topology):
+    service = ServiceLifecycle()
+    async with open_system() as system:
+        with trio.move_on_after(200):
+            await run_topology(topology, system, service)
+    assert caplog.text.count(f"/readyz is not ready after 30 s, because {topology.__name__} ") == (
+        topology in (waits_in_a_nursery, never_reports)
+    )
+
+
 def test_readyz_is_false_during_startup_and_the_drain_delay():
     options = ("--page", "0", "--drain-delay", "100", "--within", "200")
     process = start("-m", "actors.cli", "run", "tests.actors.cli._shop:slow_start", *options)
