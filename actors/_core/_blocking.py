@@ -3,7 +3,8 @@
 A thread cannot be cancelled. If the actor went on, its next message or a new instance would use the same state beside
 the thread, and a resource could close under it. Two rules prevent that:
 
-- A cancellation by Tenure, such as after a caller's timeout, waits for the call, as it would for `trio.to_thread`.
+- A cancellation by Tenure, such as after a caller's timeout, reaches the actor's code only when the call has returned.
+  The call's result is discarded, so the cancelled code does not go on.
 - The actor's own cancel scopes end its wait at once. The actor then waits for the call before its next message, a hook,
   the exit of its resources and a restart.
 
@@ -15,7 +16,7 @@ tells it to. So its task and the hook wait for it only briefly.
 
 from __future__ import annotations
 
-from contextlib import contextmanager
+import logging
 from math import inf
 from typing import TYPE_CHECKING, Protocol, final
 
@@ -28,14 +29,13 @@ from ._current import current_cell
 from ._deadlock import must_await, owns_task
 
 if TYPE_CHECKING:
-    from collections.abc import Generator
-
     from ._cell import Cell
 
 
 class LaneCall(Protocol):
     """The lane's side of a call whose thread has started."""
 
+    name: str
     times_out_at: float
 
     @property
@@ -52,46 +52,59 @@ class LaneCall(Protocol):
 class BlockingCall:
     """The actor's side of one lane call. See `lifecycle._lanes._call.CallOwner`."""
 
-    __slots__ = ("_cell", "_task", "blocks_messages", "hook_waits_until")
+    __slots__ = ("_brief_wait_ends", "_cell", "_task", "blocks_messages")
 
     def __init__(self, cell: Cell) -> None:
         self._cell = cell
         self._task = current_task()
         self.blocks_messages: bool = must_await(cell, self._task)
-        self.hook_waits_until: float = inf
+        self._brief_wait_ends = inf
+        """The end of the brief wait for the call of a background task, or -inf when that has been logged."""
 
-    def postpones_cancellation(self) -> bool:
-        """Return whether the cancellation that has just reached the call's task comes from Tenure."""
+    async def abandon(self, call: LaneCall) -> None:
+        """Take over `call`, which is still running although its task has been cancelled. Shielded."""
+        cell = self._cell
+        if self._is_cancelled_by_tenure():
+            await self.wait(call, briefly=True)
+        if cell.exit is None and not call.released:
+            calls = cell.system.abandoned_calls_
+            calls[cell] = [*(each for each in calls.get(cell, ()) if not each[0].released), (call, self)]
+            if self.blocks_messages:
+                cell.signal = cell.signal or "blocked"
+
+    def _is_cancelled_by_tenure(self) -> bool:
         cell = self._cell
         if owns_task(cell, self._task):
             return cell.scope is not None and cell.scope.cancel_called
         return cell.child_group is not None and cell.child_group.stop_requested
 
-    @contextmanager
-    def waiting(self, until: float, *, briefly: bool = True) -> Generator[None]:
-        """Open a shielded scope for a wait that ends at `until`. That for a task's call may end `briefly`."""
-        cell = self._cell
-        system, deadline = cell.system, cell.group.deadline
-        now = system.now()
-        if briefly and not self.blocks_messages:
-            self.hook_waits_until = min(self.hook_waits_until, now + policy_of(cell, now).stall_timeout)
-            until = min(until, self.hook_waits_until)
-        reserve = cell.group.tree.cleanup_reserve(system.within_)
+    async def wait(self, call: LaneCall, *, briefly: bool) -> None:
+        """Wait until `call` returns or times out. `briefly` shortens the wait for a task's call. Shielded."""
+        cell, now = self._cell, self._cell.system.now()
+        if not self.blocks_messages and self._brief_wait_ends > -inf:
+            self._brief_wait_ends = min(self._brief_wait_ends, now + policy_of(cell, now).stall_timeout)
+            await self._wait_until(call, min(call.times_out_at, self._brief_wait_ends))
+            self._brief_wait_ends = -inf
+            if not call.released:
+                text = (
+                    "has cancelled a background task, but its blocking call %s is still running. That delays a stop or"
+                    " restart for up to task_timeout. Run a call that must be woken with lanes.start_thread(wake=...)."
+                )
+                cell.system.log_(cell, logging.WARNING, text, call.name)
+        if self.blocks_messages or not briefly:
+            await self._wait_until(call, call.times_out_at)
+
+    async def _wait_until(self, call: LaneCall, until: float) -> None:
+        system, deadline = self._cell.system, self._cell.group.deadline
+        if call.released or until <= system.now():
+            return
+        reserve = system.group.tree.cleanup_reserve(system.within_)
         # A kill moves the work deadline to its own time, but leaves as long for the cleanup as a shutdown has.
         with (
-            system.cleanup(max(0.0, until - now)),
+            system.cleanup(max(0.0, until - system.now())),
             scope_until(deadline, lambda: max(deadline.work, deadline.end - reserve)),
         ):
-            yield
-
-    def abandon(self, call: LaneCall) -> None:
-        """Record that the task has stopped waiting for `call`, which is still running."""
-        cell = self._cell
-        if cell.exit is None:
-            calls = cell.system.abandoned_calls_
-            calls[cell] = [*(each for each in calls.get(cell, ()) if not each[0].released), (call, self)]
-            if self.blocks_messages:
-                cell.signal = cell.signal or "blocked"
+            await call.wait_returned()
 
 
 def owner_of_call() -> BlockingCall | None:
@@ -112,7 +125,7 @@ async def wait_before_message(cell: Cell) -> None:
     abandoned = cell.system.abandoned_calls_
     for call, owner in abandoned.get(cell, ()):
         if owner.blocks_messages:
-            await _wait(call, owner, briefly=False)
+            await owner.wait(call, briefly=False)
     abandoned[cell] = [(call, owner) for call, owner in abandoned.get(cell, ()) if not owner.blocks_messages]
     if cell.signal == "blocked":
         cell.signal = "leave" if cell.leave else None
@@ -121,10 +134,4 @@ async def wait_before_message(cell: Cell) -> None:
 async def wait_for_calls(cell: Cell, *, briefly: bool = False) -> None:
     """Wait for all abandoned calls, but with `briefly`, not long for those of background tasks. Shielded."""
     for call, owner in cell.system.abandoned_calls_.get(cell, ()):
-        await _wait(call, owner, briefly=briefly)
-
-
-async def _wait(call: LaneCall, owner: BlockingCall, *, briefly: bool) -> None:
-    if not call.released:
-        with owner.waiting(call.times_out_at, briefly=briefly):
-            await call.wait_returned()
+        await owner.wait(call, briefly=briefly)

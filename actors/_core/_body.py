@@ -122,7 +122,8 @@ class FunctionBody(Body):
             async with ScopeGuard(cell, "The function"):
                 await _call_with_inbox(cell, True, self.factory, self.args)
         except (TypeError, AttributeError) as error:
-            if not cell.is_ready and wraps_async(self.factory) and not _starts_with_inbox(signature_of(self.factory)):
+            is_about_inbox = "Inbox" in str(error) or f"{name_of(self.factory)}()" in str(error)
+            if is_about_inbox and not cell.is_ready and not _starts_with_inbox(signature_of(self.factory)):
                 error.add_note(NEEDS_INBOX)
             raise
 

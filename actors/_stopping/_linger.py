@@ -106,7 +106,8 @@ class Linger:
                 policy.add_work(cell, 0)
             else:
                 self._note_idle(cell)
-            self._schedule(scope)
+            if scope.check_at == inf:
+                self._schedule(scope)
 
     def _open_scope(self, actors: list[Cell], outer: Scope | None) -> Scope | None:
         busy = [actor for actor in actors if _unfinished(actor)]
@@ -137,8 +138,14 @@ class Linger:
                 self._note_idle(cell)
         return cell in self._lingering
 
+    def is_idle(self, cell: Cell) -> bool:
+        """Return whether the actor lingers without work, so that nothing needs to wake it."""
+        return cell in self._idle and cell not in self._leaving and cell.mailbox.waiter is not None
+
     def _note_idle(self, cell: Cell) -> None:
         self._idle[cell] = cell.handled
+        if cell.children is None:
+            return
         for below in cell.subtree():  # Consumers and schedules must not begin new jobs while the actor lingers.
             if below is not cell and _takes_jobs(below):
                 below.end("drain", after_dependents=True)
@@ -177,7 +184,8 @@ class Linger:
     def check(self, cell: Cell) -> None:
         """Release the actors that have waited for the work of `cell`, if that was the last."""
         for scope in self._scopes_around(cell):
-            self._advance(scope)
+            if scope.policy.waits_for(cell):
+                self._advance(scope)
 
     def _scopes_around(self, cell: Cell) -> Iterator[Scope]:
         """Yield the scopes that contain the actor and are not over, innermost first."""
@@ -215,7 +223,8 @@ class Linger:
             for cell in root.subtree():
                 for scope in self._scopes_around(cell):
                     scope.policy.give_up(cell)
-            self.check(root)
+            for scope in self._scopes_around(root):
+                self._advance(scope)
 
     def delays(self, root: Cell) -> bool:
         """Return whether the actor has not stopped because of work that lingering waits for."""

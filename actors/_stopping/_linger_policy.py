@@ -124,6 +124,10 @@ class LingerPolicy(Generic[A]):
         if count == MAX_REQUESTS_TO_ANCESTOR + 1:
             self._limits[actor] = handler, now + times.exchange_timeout
 
+    def waits_for(self, actor: A) -> bool:
+        """Return whether the actor had work at the last `advance`, or has accepted some since."""
+        return actor in self._goals
+
     def has_work(self, actor: A, times: StopPolicy, now: float) -> bool:
         """Return whether the actor has work that lingering waits for."""
         return not self.is_over and actor in self._goals and self._is_before(actor, self._goals[actor], times, now)

@@ -35,20 +35,22 @@ class LaneRule:
 class LaneTicket:
     """The admission state of one call in lane number `lane`. Valid for one `offer`."""
 
-    __slots__ = ("arrival", "lane", "since", "ticket_state")
+    __slots__ = ("arrival", "lane", "since", "ticket_state", "waits")
 
     def __init__(self, lane: int) -> None:
         self.lane: int = lane
         self.ticket_state: TicketState = "outside"
         self.arrival: int = 0
         self.since: float = 0.0
+        self.waits: bool = False
+        """Whether the ticket is never refused. Such tickets have queue space of their own, so they crowd out none."""
 
 
 @final
 class LaneUsage:
     """The slot usage and wait queues of one lane."""
 
-    __slots__ = ("depth", "limit", "overflow", "queue", "reserved", "running")
+    __slots__ = ("backlog", "depth", "limit", "overflow", "queue", "queued_waiters", "reserved", "running")
 
     def __init__(self, rule: LaneRule) -> None:
         self.limit = rule.limit
@@ -57,6 +59,31 @@ class LaneUsage:
         self.running: int = 0
         self.queue: OrderedDict[LaneTicket, None] = OrderedDict()
         self.overflow: OrderedDict[LaneTicket, None] = OrderedDict()
+        self.backlog: OrderedDict[LaneTicket, None] = OrderedDict()
+        """The overflow of the tickets with `waits`."""
+        self.queued_waiters: int = 0
+        """The number of tickets with `waits` in `queue`."""
+
+    def overflow_of(self, ticket: LaneTicket) -> OrderedDict[LaneTicket, None]:
+        """Return where the ticket waits for queue space."""
+        return self.backlog if ticket.waits else self.overflow
+
+    def has_space_for(self, ticket: LaneTicket) -> bool:
+        """Return whether the ticket fits in the queue."""
+        return (self.queued_waiters if ticket.waits else len(self.queue) - self.queued_waiters) < self.depth
+
+    def enqueue(self, ticket: LaneTicket) -> None:
+        """Add a ticket to the queue."""
+        self.queue[ticket] = None
+        self.queued_waiters += ticket.waits
+        ticket.ticket_state = "queued"
+
+    def dequeue(self, ticket: LaneTicket) -> None:
+        """Remove a ticket from the queue, and give its space to the oldest overflow ticket of its kind."""
+        del self.queue[ticket]
+        self.queued_waiters -= ticket.waits
+        if overflow := self.overflow_of(ticket):
+            self.enqueue(overflow.popitem(last=False)[0])
 
     @property
     def borrowed(self) -> int:
@@ -66,7 +93,7 @@ class LaneUsage:
     @property
     def waiting(self) -> int:
         """The number of queued and overflow tickets."""
-        return len(self.queue) + len(self.overflow)
+        return len(self.queue) + len(self.overflow) + len(self.backlog)
 
     def oldest_wait(self, now: float) -> float:
         """Return the seconds that the oldest ticket has been queued, or 0.0 if the queue is empty."""
@@ -101,11 +128,10 @@ class LaneAdmission:
             self.running += 1
             usage.running += 1
             ticket.ticket_state = "holding"
-        elif len(usage.queue) < usage.depth:
-            usage.queue[ticket] = None
-            ticket.ticket_state = "queued"
-        elif overflow:
-            usage.overflow[ticket] = None
+        elif usage.has_space_for(ticket):
+            usage.enqueue(ticket)
+        elif overflow or ticket.waits:
+            usage.overflow_of(ticket)[ticket] = None
             ticket.ticket_state = "overflow"
         return ticket.ticket_state
 
@@ -119,10 +145,9 @@ class LaneAdmission:
             usage.running -= 1
             return self._grant_next()
         if ticket_state == "queued":
-            del usage.queue[ticket]
-            self._refill(usage)
+            usage.dequeue(ticket)
         elif ticket_state == "overflow":
-            del usage.overflow[ticket]
+            del usage.overflow_of(ticket)[ticket]
         return None
 
     def _grant_next(self) -> LaneTicket | None:
@@ -137,17 +162,8 @@ class LaneAdmission:
                     best, best_rank = first, rank
         if best is not None:
             usage = self.usages[best.lane]
-            del usage.queue[best]
-            self._refill(usage)
+            usage.dequeue(best)
             self.running += 1
             usage.running += 1
             best.ticket_state = "holding"
         return best
-
-    @staticmethod
-    def _refill(usage: LaneUsage) -> None:
-        """Move the oldest overflow ticket into the queue."""
-        if usage.overflow:
-            ticket, _ = usage.overflow.popitem(last=False)
-            usage.queue[ticket] = None
-            ticket.ticket_state = "queued"

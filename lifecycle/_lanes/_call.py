@@ -32,7 +32,6 @@ from ._errors import LaneFull, LaneMisused, LongRunningRefused
 
 if TYPE_CHECKING:
     from collections.abc import Callable
-    from contextlib import AbstractContextManager
     from types import FrameType
 
     from outcome import Outcome
@@ -65,16 +64,8 @@ def _blocked_caller() -> Call[object] | None:
 class CallOwner(Protocol):
     """The caller of one lane call, if it must not continue while the thread runs. Only actors are such callers."""
 
-    def postpones_cancellation(self) -> bool:
-        """Return whether the cancellation that has just reached the call's task must wait for the thread."""
-        ...
-
-    def waiting(self, until: float) -> AbstractContextManager[None]:
-        """Return a shielded scope for that wait, which ends no later than `until`."""
-        ...
-
-    def abandon(self, call: Call[Any]) -> None:
-        """Take over a running call whose task has been cancelled."""
+    async def abandon(self, call: Call[Any]) -> None:
+        """Take over a running call whose task has been cancelled. That task may wait for it here, shielded."""
         ...
 
 
@@ -140,8 +131,6 @@ class Call(LaneTicket, Generic[T]):
 
     __slots__ = (
         "_context",
-        "_is_postponing",
-        "_owner",
         "_returned_event",
         "_work",
         "called_at",
@@ -214,10 +203,7 @@ class Call(LaneTicket, Generic[T]):
         self.late_failure: bool = False
         """Whether the closure raised after its caller had stopped waiting."""
         self.times_out_at: float = inf
-        """When the caller stops waiting for the result. Known once the call has a slot."""
-        self._owner: CallOwner | None = None
-        self._is_postponing = False
-        """Whether the task was cancelled, but still takes the result."""
+        """When `task_timeout` expires. Known once the call has a slot."""
         self._returned_event: trio.Event | None = None
         self._context = fresh_context()
         self._work: tuple[Callable[..., T], tuple[object, ...]] | None = (fn, args)
@@ -279,8 +265,8 @@ class Call(LaneTicket, Generic[T]):
     async def in_thread(self, owner: CallOwner | None) -> T:
         """Run the function in a thread. The call must hold a slot.
 
-        This is a checkpoint. Cancellation before dispatch prevents the call; later it only abandons the wait, unless
-        `owner` postpones it.
+        This is a checkpoint. Cancellation before dispatch prevents the call; later it only abandons the wait, and
+        passes the call to `owner`.
         """
         await trio.lowlevel.checkpoint_if_cancelled()
         self.token = trio.lowlevel.current_trio_token()
@@ -293,35 +279,18 @@ class Call(LaneTicket, Generic[T]):
             self.pool.release(self)
             with on_thread_limit(partial(LaneFull, self.counters.name, self.name, self.counters.policy.max_queue)):
                 raise
-        self._owner = owner
         try:
             return cast("T", await trio.lowlevel.wait_task_rescheduled(self._abort))
         except trio.Cancelled:
-            if owner is None or not self._is_postponing:
-                raise
-            with owner.waiting(self.times_out_at):
-                if not self.released:
-                    self.task = trio.lowlevel.current_task()
-                    return cast("T", await trio.lowlevel.wait_task_rescheduled(self._abort))  # noqa: ASYNC102, ASYNC104
-                return self._take_result().unwrap()  # noqa: ASYNC104 (the next checkpoint is cancelled)
+            if owner is not None and not self.released and trio.current_time() < self.times_out_at:
+                await owner.abandon(self)  # noqa: ASYNC102 (shielded inside)
             raise
-        finally:
-            self._owner = None
-
-    def _take_result(self) -> Outcome[T]:
-        result, self.result = self.result, None
-        return Error(RuntimeError("The end of the simulation has stopped the thread")) if result is None else result
 
     def _returned(self) -> None:
         # Drop an abandoned result before releasing the slot, so that slots also bound memory.
         task, self.task = self.task, None
-        if task is not None:
-            self.pool.release(self)
-            trio.lowlevel.reschedule(task, cast("Outcome[object]", self._take_result()))
-        elif self._is_postponing:  # The task is about to resume, and takes the result itself.
-            self.pool.release(self)
-        else:
-            result, self.result = self.result, None
+        result, self.result = self.result, None
+        if task is None:
             if isinstance(result, Error):  # the caller was cancelled between the failure and its delivery
                 self._log_late_failure(result.error)
             self.counters.failed += self.late_failure
@@ -329,15 +298,13 @@ class Call(LaneTicket, Generic[T]):
             self.pool.release(self)
             if self._returned_event is not None:
                 self._returned_event.set()
+        else:
+            self.pool.release(self)
+            trio.lowlevel.reschedule(task, cast("Outcome[object]", result))
 
     def _abort(self, _: object) -> trio.lowlevel.Abort:
         self.task = None
-        owner = self._owner if trio.current_time() < self.times_out_at else None
-        self._is_postponing = owner is not None and not self._is_postponing and owner.postpones_cancellation()
-        if not self._is_postponing:
-            self.state = "timed_out_still_running"
-            if owner is not None:
-                owner.abandon(self)
+        self.state = "timed_out_still_running"
         return trio.lowlevel.Abort.SUCCEEDED
 
     async def wait_returned(self) -> None:

@@ -34,7 +34,7 @@ class DrainLease:
     Concurrent tasks can share a lease. Calls made before the stop also use the allowance.
     """
 
-    __slots__ = ("_allowance", "_counters", "_deadline", "_left", "_pool", "_scope")
+    __slots__ = ("_allowance", "_counters", "_deadline", "_left", "_pool", "_scope", "has_owners_")
 
     def __init__(
         self, pool: LanePool, counters: LaneCounters, scope: TaskGroup, deadline: float, allowance: int, /
@@ -47,6 +47,7 @@ class DrainLease:
         self._deadline = deadline
         self._allowance = allowance
         self._left = allowance
+        self.has_owners_: bool = True
         if trio.current_time() >= self.deadline:
             raise LeaseExpired(counters.name, "drain_lease")
 
@@ -92,6 +93,7 @@ class DrainLease:
             forwarded = self._cross_thread_call(plan, trio.current_time(), fn, args)
             del fn, args
             return await forwarded.wait_in_trio(pool.owner)
+        plan.owner = self._scope.tree.owner_of_call() if self.has_owners_ else None
         call = make_call(pool, self._counters, plan, fn, args)
         del fn, args
         return await self._run(call, plan)

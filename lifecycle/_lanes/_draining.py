@@ -28,6 +28,7 @@ class DrainingLane:
         self._group = context.group
         self._lane = lane.without_owners_()
         self._lease = lane.drain_lease(inf, last_calls)
+        self._lease.has_owners_ = False
 
     async def __call__(self, fn: Callable[[*Ts], T], /, *args: *Ts) -> T:
         if not self._group.stop_requested:

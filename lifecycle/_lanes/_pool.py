@@ -4,18 +4,20 @@ from __future__ import annotations
 
 import sys
 from itertools import islice
-from typing import TYPE_CHECKING, TypeVar, cast, final
+from math import inf
+from typing import TYPE_CHECKING, Final, TypeVar, cast, final
 
 import trio
 
 from lifecycle._metrics._histogram import Durations
+from lifecycle._util._logs import get_logger
 
 from ._admission import LaneAdmission, LaneRule, LaneTicket
 from ._call import Call
 from ._errors import LaneClosed, LaneFull, LaneMisused, LaneQueueTimedOut, LaneTaskTimedOut
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Iterator, Sequence
 
     from lifecycle._report._report import BlockingTask
     from lifecycle._tasks._group import TaskGroup
@@ -24,6 +26,11 @@ if TYPE_CHECKING:
     from ._policy import LanePolicy
 
 T = TypeVar("T")
+
+SLOW_WAIT: Final = 30.0
+"""Seconds without a free slot after which a waiting call is logged."""
+
+_log = get_logger("tenure.lifecycle")
 
 
 @final
@@ -64,6 +71,7 @@ class LanePool:
     __slots__ = (
         "_changed",
         "_last_id",
+        "_logged_block",
         "admission",
         "calls",
         "has_default_limits",
@@ -87,6 +95,7 @@ class LanePool:
         self.calls: dict[Call[object], None] = {}
         self.has_default_limits: bool = False
         """Whether the program has not set the limits, so that they do not refuse the calls of actors."""
+        self._logged_block = inf
         self.stopped: bool = False
         self.open_to_leases: bool = True
         self.owner: trio.lowlevel.TrioToken | None = None
@@ -127,7 +136,8 @@ class LanePool:
             call.started_at = call.called_at
         else:
             await self.wait_for_slot(call, scope, plan)
-        until = call.times_out_at = min(call.started_at + plan.task_timeout, plan.deadline)
+        call.times_out_at = call.started_at + plan.task_timeout
+        until = min(call.times_out_at, plan.deadline)
         counters = call.counters
         try:
             with trio.CancelScope(deadline=until) as timer:
@@ -158,7 +168,8 @@ class LanePool:
             call.counters.rejected += 1
             raise self._queue_timeout_error(call, by_deadline=True)
         call.leased = scope is None
-        ticket_state = self.admission.offer(call, call.called_at, overflow=call.leased or plan.waits)
+        call.waits = plan.waits
+        ticket_state = self.admission.offer(call, call.called_at, overflow=call.leased)
         if ticket_state == "outside":
             call.counters.rejected += 1
             raise LaneFull(call.counters.name, call.name, call.counters.policy.max_queue)
@@ -209,6 +220,7 @@ class LanePool:
                     return
                 if call.released:
                     break
+                self._warn_if_blocked(call)
                 until = min(trio.current_time() + plan.queue_timeout, plan.deadline)
         except BaseException:
             self.release(call)
@@ -220,15 +232,30 @@ class LanePool:
         call.counters.timed_out_queued += 1
         raise self._queue_timeout_error(call, by_deadline=until >= plan.deadline)
 
-    def _is_stuck(self, waiter: Call[T]) -> bool:
-        """Return whether every slot that `waiter` could get is held by a call that has exceeded its timeout."""
-        usage, now = self.admission.usages[waiter.lane], trio.current_time()
+    def _holders(self, waiter: Call[T]) -> Iterator[Call[object]]:
+        """Yield the calls that hold a slot which `waiter` could get."""
+        usage = self.admission.usages[waiter.lane]
         any_lane = usage.running < usage.limit
         holders = (
             call for call in self.calls if call.ticket_state == "holding" and (any_lane or call.lane == waiter.lane)
         )
-        count = self.admission.running if any_lane else usage.running  # They are the oldest, so this ends a long scan.
-        return all(call.times_out_at <= now for call in islice(holders, count))
+        # They are the oldest, so the count ends a long scan.
+        return islice(holders, self.admission.running if any_lane else usage.running)
+
+    def _is_stuck(self, waiter: Call[T]) -> bool:
+        """Return whether every slot that `waiter` could get is held by a call that has exceeded its timeout."""
+        now = trio.current_time()
+        return all(call.times_out_at <= now for call in self._holders(waiter))
+
+    def _warn_if_blocked(self, waiter: Call[T]) -> None:
+        """Log once for a set of long calls that they hold all slots. Their timeouts may be infinite."""
+        holders = list(self._holders(waiter))
+        since = max((call.started_at for call in holders), default=inf)
+        if since != self._logged_block and trio.current_time() - max(since, waiter.called_at) >= SLOW_WAIT:
+            self._logged_block = since
+            names = ", ".join(sorted({call.name for call in holders}))
+            text = "lane %s: no thread has become free for %g s. Run long calls (%s) with lanes.start_thread()."
+            _log.warning(text, waiter.counters.name, SLOW_WAIT, names)
 
     def _check_granted(self, call: Call[T], scope: TaskGroup | None) -> None:
         """Raise `LaneClosed` if the scope stopped between the grant and the task resuming."""

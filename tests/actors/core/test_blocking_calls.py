@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import threading
 from contextlib import asynccontextmanager, contextmanager, suppress
+from math import inf
 
 import pytest
 import trio
@@ -84,12 +85,17 @@ async def in_background(function, *args):
 
 
 @pytest.mark.parametrize("body", [Runner, function_runner])
-@pytest.mark.parametrize("how", ["lane", "system's lane", "nursery", "own timeout", "to_thread"])
+@pytest.mark.parametrize("how", ["lane", "system's lane", "nursery", "own timeout", "deadline", "lease", "to_thread"])
 async def test_next_message_waits_for_the_thread(mock_clock, gate, body, how):
     async def work(context):
         if how == "nursery":
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(lane(context).run, gate)
+        elif how == "lease":
+            await lane(context).drain_lease(inf, 1).run(gate)
+        elif how == "deadline":
+            with suppress(LaneTaskTimedOut):
+                await lane(context).run(gate, deadline=trio.current_time() + 0.5)
         elif how == "to_thread":
             await trio.to_thread.run_sync(gate)
         else:
@@ -112,11 +118,16 @@ async def test_next_message_waits_for_the_thread(mock_clock, gate, body, how):
     assert (gate.log, system.report.is_healthy()) == (["thread", "next"], True)
 
 
-async def test_handler_gets_the_result_after_its_caller_has_left(mock_clock, gate):
+@pytest.mark.parametrize("fails", [False, True])
+async def test_handler_is_cancelled_when_the_thread_has_ended(mock_clock, gate, fails):
+    def call():
+        gate()
+        if fails:
+            raise OSError
+
     async def work(context):
         try:
-            gate.log.append(await lane(context).run(gate))
-            await trio.sleep_forever()
+            gate.log.append(await lane(context).run(call))
         finally:
             gate.log.append("finally")
 
@@ -125,7 +136,7 @@ async def test_handler_gets_the_result_after_its_caller_has_left(mock_clock, gat
             await gate.reached()
             nursery.cancel_scope.cancel()
         await gate.open()
-    assert gate.log == ["thread", "result", "finally"]
+    assert (gate.log, system.crashes) == (["thread", "finally"], 0)
 
 
 async def test_own_cancel_scope_still_ends_the_wait_at_once(mock_clock, gate):
@@ -225,7 +236,7 @@ async def test_wait_leaves_the_hook_its_time_at_the_shutdown_deadline(mock_clock
     assert gate.log == [9, "thread"]
 
 
-async def test_hook_can_still_end_the_call_of_a_background_task(mock_clock, gate):
+async def test_hook_can_still_end_the_call_of_a_background_task(mock_clock, gate, caplog):
     class Reader(Actor):
         async def started(self):
             self.context.start_soon(lane(self.context).run, gate)
@@ -240,6 +251,31 @@ async def test_hook_can_still_end_the_call_of_a_background_task(mock_clock, gate
         await trio.testing.wait_all_tasks_blocked()
         mock_clock.jump(5)
     assert (gate.log, system.report.is_healthy()) == (["thread"], True)
+    assert caplog.text.count("start_thread(wake=...)") == 1
+
+
+async def test_restart_of_a_parent_waits_for_the_call_of_a_childs_task(mock_clock, gate):
+    class Reader(Actor):
+        async def started(self):
+            self.context.start_soon(lane(self.context).run, gate)
+
+    class Parent(Runner):
+        async def started(self):
+            gate.log.append("start")
+            if self.context.ref.generation == 1:
+                await self.context.spawn(Reader)
+
+    async def fail(context):
+        raise OSError
+
+    async with open_system() as system:
+        (parent,) = (await system.supervise(one_for_one(), Child(Parent, gate.log))).children()
+        await gate.reached()
+        parent.tell(Do(fail))
+        await advance(mock_clock, 20)
+        await gate.open()
+        await parent.ask("end")
+    assert gate.log == ["start", "thread", "start", "end"]
 
 
 @asynccontextmanager
@@ -292,3 +328,19 @@ async def test_limits_that_the_program_has_set_still_refuse(mock_clock, gate, co
     async with busy_pool(gate, config, **options) as errors:
         await advance(mock_clock, 6)
     assert (errors.count(LaneFull), errors.count(LaneQueueTimedOut), len(gate.log)) == (20, 16, 4)
+
+
+async def test_waiting_actors_leave_the_queue_to_other_callers(mock_clock, gate):
+    config = RuntimeConfig(signals=False, parallelism=1)
+    async with open_runtime(config) as runtime, open_system(runtime) as system:
+        (await system.pool(Runner, [], size=40)).broadcast(Do(lambda context: lane(context).run(gate)))
+        await gate.reached()
+        await trio.testing.wait_all_tasks_blocked()
+        async with in_background(gate.open):
+            assert await lane(system).run(int, "1") == 1
+
+
+async def test_wait_behind_calls_without_a_timeout_is_logged_once(mock_clock, gate, caplog):
+    async with busy_pool(gate, {"parallelism": 1}, task_timeout=inf) as errors:
+        await advance(mock_clock, 100)
+    assert (errors, caplog.text.count("no thread has become free for 30 s")) == ([], 1)

@@ -71,6 +71,15 @@ async def test_trio_task_function_is_told_that_it_needs_an_inbox(actor_system, a
         await actor_system.spawn(*args)
 
 
+async def test_other_error_of_a_start_does_not_mention_the_inbox(actor_system):
+    async def reader(box):
+        len(5)
+
+    with pytest.raises(StartFailed) as raised:
+        await actor_system.spawn(reader)
+    assert "Inbox" not in str(raised.value)
+
+
 async def poller(inbox):
     await trio.sleep_forever()
 
