@@ -101,7 +101,7 @@ DECLARE
     missing name[]; command text; path text := current_setting('search_path');
     timeout text := current_setting('lock_timeout');
 BEGIN IF ARRAY(SELECT format FROM tenure_job_meta) = '{1}' THEN
-missing := ARRAY(SELECT name FROM unnest('{tenure_job_meta_pkey,tenure_job_queues_pkey,tenure_job_queues_by_id,tenure_job_counts_pkey,tenure_job_workers_pkey,tenure_jobs_pkey,tenure_jobs_by_queue,tenure_jobs_by_time,tenure_jobs_failed,tenure_jobs_delayed,tenure_jobs_kept,tenure_jobs_by_message,tenure_jobs_by_unique_key,tenure_jobs_by_lock_key,tenure_job_lock_timeout,tenure_job_next_holder_2ccc8083,tenure_job_note_skipped_13446965,tenure_job_place_16e9d36c,tenure_job_insert_709bfe5b,tenure_job_all_or_none_72ab660a,tenure_job_release_cac1a974,tenure_job_admit_40e6a03e,tenure_job_first_full_56df1b84,tenure_job_declare_e274f893,tenure_job_configure_526ee15a,tenure_job_apps_9843af38,tenure_job_now_3372911f,tenure_job_queue_ids_3a6a0a96,tenure_job_queues_4b56224f,tenure_job_delete_queue_ee1101c1,tenure_job_get_b135b3b2,tenure_job_queue_of_failed_6f2fe738,tenure_job_page_274d2bcb,tenure_job_retry_e3267b35,tenure_job_discard_50c5815d,tenure_job_clean_up_cdff9c5a,tenure_job_copy_9a31abe1,tenure_job_copy_finished_826b19ad,tenure_job_hold_stored_b04c2dac,tenure_job_held_7d9bd0fb,tenure_job_release_held_2e0c62b3,tenure_job_drop_held_66acfad8,tenure_job_find_7e120151,tenure_job_newest_497e203e,tenure_job_oldest_failed_7ed0c537,tenure_job_change_160c1f6f,tenure_job_cancel_adf11913,tenure_job_cancelled_a5433afc,tenure_job_has_room_08563e1c,tenure_job_pause_4efcb6b6,tenure_job_overview_00063dbe,tenure_job_reserve_0e17e4f8,tenure_job_enqueue_lines_bfba48da,tenure_job_enqueue_f9cefa8d,tenure_job_count_running_89ceb8b3,tenure_job_join_4d27abfd,tenure_job_exchange_325c3534,tenure_job_survey_e9745212,tenure_job_beat_49e0dc28,tenure_job_leave_aac540b7}'::name[]) name, (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_job_meta')) store (schema)
+missing := ARRAY(SELECT name FROM unnest('{tenure_job_meta_pkey,tenure_job_queues_pkey,tenure_job_queues_by_id,tenure_job_counts_pkey,tenure_job_workers_pkey,tenure_jobs_pkey,tenure_jobs_by_queue,tenure_jobs_by_time,tenure_jobs_failed,tenure_jobs_delayed,tenure_jobs_kept,tenure_jobs_by_message,tenure_jobs_by_unique_key,tenure_jobs_by_lock_key,tenure_job_lock_timeout,tenure_job_next_holder_2ccc8083,tenure_job_note_skipped_13446965,tenure_job_place_16e9d36c,tenure_job_insert_709bfe5b,tenure_job_all_or_none_72ab660a,tenure_job_release_82d17ab7,tenure_job_admit_40e6a03e,tenure_job_first_full_56df1b84,tenure_job_declare_e274f893,tenure_job_configure_526ee15a,tenure_job_apps_9843af38,tenure_job_now_3372911f,tenure_job_queue_ids_3a6a0a96,tenure_job_queues_4b56224f,tenure_job_delete_queue_2a0ee0e0,tenure_job_get_b135b3b2,tenure_job_queue_of_failed_6f2fe738,tenure_job_page_274d2bcb,tenure_job_retry_e3267b35,tenure_job_discard_3f15ac11,tenure_job_clean_up_cdff9c5a,tenure_job_copy_30cea5ba,tenure_job_copy_finished_826b19ad,tenure_job_hold_stored_dee467ed,tenure_job_held_7d9bd0fb,tenure_job_release_held_2e0c62b3,tenure_job_drop_held_3416d010,tenure_job_find_7e120151,tenure_job_newest_497e203e,tenure_job_oldest_failed_7ed0c537,tenure_job_change_160c1f6f,tenure_job_cancel_6a198b40,tenure_job_cancelled_a5433afc,tenure_job_has_room_08563e1c,tenure_job_pause_4efcb6b6,tenure_job_overview_00063dbe,tenure_job_reserve_0e17e4f8,tenure_job_enqueue_lines_bfba48da,tenure_job_enqueue_f9cefa8d,tenure_job_cancel_uncommitted_c37560ad,tenure_job_count_running_89ceb8b3,tenure_job_join_7b5f386c,tenure_job_exchange_ca32184b,tenure_job_survey_e75e2e72,tenure_job_beat_6c7e4b7d,tenure_job_leave_b2551bd5}'::name[]) name, (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_job_meta')) store (schema)
     WHERE coalesce((SELECT indisvalid FROM pg_index JOIN pg_class c ON c.oid = indexrelid
             WHERE relname = name AND relnamespace = schema),
         EXISTS (SELECT FROM pg_proc WHERE proname = name AND pronamespace = schema LIMIT 1 OFFSET 0)
@@ -527,10 +527,11 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_release_cac1a974' = ANY (missing) THEN
-CREATE PROCEDURE tenure_job_release_cac1a974(INOUT reply bytea, app_ text, ids text[], delays float8[], dues float8[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+IF 'tenure_job_release_82d17ab7' = ANY (missing) THEN
+CREATE PROCEDURE tenure_job_release_82d17ab7(INOUT reply bytea, app_ text, ids text[], delays float8[], dues float8[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
-    settings text; clock float8 := date_part('epoch', clock_timestamp()); next record; left_ float8; at_ float8;
+    settings text; clock float8 := date_part('epoch', clock_timestamp()); next record; left_ float8; at_ float8; lowest float8; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[];
+    holder_times float8[]; entries bigint;
 BEGIN
     IF NOT (current_setting('transaction_isolation') = 'read committed'
         AND current_setting('synchronous_commit') <> 'off' AND current_setting('client_min_messages') <> 'error') THEN
@@ -541,24 +542,61 @@ BEGIN
     END IF;
     settings := set_config('lock_timeout', lock_timeout::text, true);
     settings := set_config('plan_cache_mode', 'force_generic_plan', true) || set_config('enable_seqscan', 'off', true) || set_config('enable_bitmapscan', 'off', true) || set_config('enable_sort', 'off', true) || set_config('enable_incremental_sort', 'off', true) || set_config('max_parallel_workers_per_gather', '0', true) || set_config('jit', 'off', true);
+    IF array_remove(delays, 0) <> '{}' THEN
+        PERFORM pg_advisory_xact_lock('tenure_job_workers'::regclass::oid::integer, hashtext(app_));
+    END IF;
     settings := set_config('synchronous_commit', 'off', true) || pg_current_xact_id();
     FOR i IN 1 .. cardinality(ids) LOOP
         clock := greatest(date_part('epoch', clock_timestamp()), clock + 1e-06::float8);
-        SELECT ctid, lock_key, enqueued_at INTO next FROM tenure_jobs
-        WHERE app = app_ AND id = ids[i] AND state + 0 = 0 AND runs = 0 AND at > clock
+        SELECT ctid, lock_key, enqueued_at, CASE WHEN (lock_key IS NOT NULL AND (runs = 0 AND at - enqueued_at BETWEEN 19.99 AND 20.5
+    AND at - scheduled_at > CASE WHEN at - enqueued_at < 20.24 THEN 10.0 ELSE 0.25 END)) THEN (at - enqueued_at - CASE WHEN at - enqueued_at < 20.24 THEN 20.0 ELSE 20.25 END) END AS rank INTO next
+        FROM tenure_jobs WHERE app = app_ AND id = ids[i] AND state + 0 = 0 AND runs = 0 AND at > clock
         FOR NO KEY UPDATE SKIP LOCKED;
         CONTINUE WHEN NOT FOUND;
+        IF delays[i] IS DISTINCT FROM 0 AND next.lock_key IS NOT NULL THEN
+            keys := keys || next.lock_key;
+        END IF;
         IF delays[i] IS NULL THEN
             DELETE FROM tenure_jobs WHERE ctid = next.ctid;
             CONTINUE;
         END IF;
         left_ := coalesce(dues[i], next.enqueued_at + delays[i] + i * 1e-06::float8 * sign(delays[i])) - clock;
         at_ := CASE WHEN left_ > 0 AND dues[i] IS NULL THEN clock + left_
-            ELSE tenure_job_place_16e9d36c(app_, next.lock_key, dues[i], 0, clock, 0) END;
+            WHEN left_ > 0 OR next.rank IS NULL THEN tenure_job_place_16e9d36c(app_, next.lock_key, dues[i], 0, clock, 0)
+            ELSE coalesce((SELECT (SELECT at FROM tenure_jobs WHERE app = app_ AND lock_key = next.lock_key AND lock_key IS NOT NULL AND (state < 6 OR holds) AND holds = false AND at >= clock + 0.5 AND state + 0 <> 0
+            ORDER BY holds, at DESC, id DESC LIMIT 1) FROM (SELECT ctid, at, state FROM tenure_jobs WHERE app = app_ AND lock_key = next.lock_key AND lock_key IS NOT NULL AND (state < 6 OR holds) AND holds = false AND at >= clock + 0.5 ORDER BY holds DESC, at, id LIMIT 100
+            ) ahead WHERE state <> 0 LIMIT 1) + 1e-06::float8 + 0, greatest(clock + left_, next.enqueued_at) + next.rank) END;
+        lowest := least(lowest, at_);
         UPDATE tenure_jobs SET at = at_,
             state = CASE WHEN left_ > 0 THEN 0 WHEN lock_key IS NULL THEN 1 ELSE 4 END
         WHERE ctid = next.ctid;
     END LOOP;
+    IF keys IS NOT NULL THEN
+        entries := pg_stat_get_xact_tuples_returned('tenure_jobs_by_lock_key'::regclass);
+        WITH holders AS (
+            UPDATE tenure_jobs chosen SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
+                SELECT CASE WHEN clock * 1e6 < nullif(current_setting('tenure.floors_until', true), '')::bigint THEN tenure_job_next_holder_2ccc8083(app_, key) ELSE (
+                    SELECT CASE WHEN holds THEN NULL WHEN state = 0 THEN tenure_job_next_holder_2ccc8083(app_, key)
+                        ELSE ctid END
+                    FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) ORDER BY holds DESC, at, id LIMIT 1) END
+                FROM unnest(keys) key WHERE key IS NOT NULL)) AND (
+                SELECT at FROM tenure_jobs WHERE app = app_ AND lock_key = chosen.lock_key AND lock_key IS NOT NULL AND (state < 6 OR holds) AND holds = false AND at < chosen.at + 20.5 AND at >= least(clock, (
+                    SELECT at FROM tenure_jobs WHERE app = app_ AND state = 0 AND expires_at IS NULL
+                        AND at BETWEEN chosen.at AND least(clock, chosen.at + 20.5) ORDER BY state, expires_at, at LIMIT 1))
+                AND state + 0 = 0 AND (runs = 0 AND at - enqueued_at BETWEEN 19.99 AND 20.5
+    AND at - scheduled_at > CASE WHEN at - enqueued_at < 20.24 THEN 10.0 ELSE 0.25 END) AND (CASE WHEN at - enqueued_at < 20.24 THEN enqueued_at ELSE scheduled_at END + (at - enqueued_at - CASE WHEN at - enqueued_at < 20.24 THEN 20.0 ELSE 20.25 END)) < chosen.at
+                ORDER BY holds DESC, at, id LIMIT 1) IS NULL
+            RETURNING id, queue, state, at)
+        SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
+        INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;
+        IF pg_stat_get_xact_tuples_returned('tenure_jobs_by_lock_key'::regclass) - entries > 200 * cardinality(keys) THEN
+            PERFORM set_config('tenure.floors_until', (((clock + 30.0) * 1e6)::bigint - 1)::text, false);
+        END IF;
+    END IF;
+    IF lowest < clock - 1.0 THEN
+        UPDATE tenure_job_meta SET confirmations = confirmations + 1 WHERE id > '';
+    END IF;
+    reply := int8send(((holder_ids IS NOT NULL OR lowest < clock - 0.25) IS TRUE)::integer);
     COMMIT;
 END $$;
 END IF;
@@ -745,8 +783,8 @@ BEGIN
         FROM tenure_job_workers WHERE app = app_ AND abs(clock - beat_at) < ttl ORDER BY joined_at, id))::text);
 END $$;
 END IF;
-IF 'tenure_job_delete_queue_ee1101c1' = ANY (missing) THEN
-CREATE PROCEDURE tenure_job_delete_queue_ee1101c1(INOUT reply bytea, app_ text, queue_ text, ttl float8, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+IF 'tenure_job_delete_queue_2a0ee0e0' = ANY (missing) THEN
+CREATE PROCEDURE tenure_job_delete_queue_2a0ee0e0(INOUT reply bytea, app_ text, queue_ text, ttl float8, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); jobs tid[]; n bigint; most bigint; reported text[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[];
     holder_times float8[]; entries bigint;
@@ -784,12 +822,18 @@ BEGIN
         SELECT count(*), array_agg(DISTINCT lock_key) INTO n, keys FROM deleted;
         entries := pg_stat_get_xact_tuples_returned('tenure_jobs_by_lock_key'::regclass);
         WITH holders AS (
-            UPDATE tenure_jobs SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
+            UPDATE tenure_jobs chosen SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
                 SELECT CASE WHEN clock * 1e6 < nullif(current_setting('tenure.floors_until', true), '')::bigint THEN tenure_job_next_holder_2ccc8083(app_, key) ELSE (
                     SELECT CASE WHEN holds THEN NULL WHEN state = 0 THEN tenure_job_next_holder_2ccc8083(app_, key)
                         ELSE ctid END
                     FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) ORDER BY holds DESC, at, id LIMIT 1) END
-                FROM unnest(keys) key WHERE key IS NOT NULL))
+                FROM unnest(keys) key WHERE key IS NOT NULL)) AND (
+                SELECT at FROM tenure_jobs WHERE app = app_ AND lock_key = chosen.lock_key AND lock_key IS NOT NULL AND (state < 6 OR holds) AND holds = false AND at < chosen.at + 20.5 AND at >= least(clock, (
+                    SELECT at FROM tenure_jobs WHERE app = app_ AND state = 0 AND expires_at IS NULL
+                        AND at BETWEEN chosen.at AND least(clock, chosen.at + 20.5) ORDER BY state, expires_at, at LIMIT 1))
+                AND state + 0 = 0 AND (runs = 0 AND at - enqueued_at BETWEEN 19.99 AND 20.5
+    AND at - scheduled_at > CASE WHEN at - enqueued_at < 20.24 THEN 10.0 ELSE 0.25 END) AND (CASE WHEN at - enqueued_at < 20.24 THEN enqueued_at ELSE scheduled_at END + (at - enqueued_at - CASE WHEN at - enqueued_at < 20.24 THEN 20.0 ELSE 20.25 END)) < chosen.at
+                ORDER BY holds DESC, at, id LIMIT 1) IS NULL
             RETURNING id, queue, state, at)
         SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
         INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;
@@ -923,8 +967,8 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_discard_50c5815d' = ANY (missing) THEN
-CREATE PROCEDURE tenure_job_discard_50c5815d(INOUT reply bytea, app_ text, queue_ text, is_failed boolean, id_ text, started float8, most bigint, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+IF 'tenure_job_discard_3f15ac11' = ANY (missing) THEN
+CREATE PROCEDURE tenure_job_discard_3f15ac11(INOUT reply bytea, app_ text, queue_ text, is_failed boolean, id_ text, started float8, most bigint, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); jobs tid[]; n bigint; reported text[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[];
     holder_times float8[]; entries bigint;
@@ -991,12 +1035,18 @@ BEGIN
         SELECT count(*), array_agg(DISTINCT lock_key) INTO n, keys FROM deleted;
         entries := pg_stat_get_xact_tuples_returned('tenure_jobs_by_lock_key'::regclass);
         WITH holders AS (
-            UPDATE tenure_jobs SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
+            UPDATE tenure_jobs chosen SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
                 SELECT CASE WHEN clock * 1e6 < nullif(current_setting('tenure.floors_until', true), '')::bigint THEN tenure_job_next_holder_2ccc8083(app_, key) ELSE (
                     SELECT CASE WHEN holds THEN NULL WHEN state = 0 THEN tenure_job_next_holder_2ccc8083(app_, key)
                         ELSE ctid END
                     FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) ORDER BY holds DESC, at, id LIMIT 1) END
-                FROM unnest(keys) key WHERE key IS NOT NULL))
+                FROM unnest(keys) key WHERE key IS NOT NULL)) AND (
+                SELECT at FROM tenure_jobs WHERE app = app_ AND lock_key = chosen.lock_key AND lock_key IS NOT NULL AND (state < 6 OR holds) AND holds = false AND at < chosen.at + 20.5 AND at >= least(clock, (
+                    SELECT at FROM tenure_jobs WHERE app = app_ AND state = 0 AND expires_at IS NULL
+                        AND at BETWEEN chosen.at AND least(clock, chosen.at + 20.5) ORDER BY state, expires_at, at LIMIT 1))
+                AND state + 0 = 0 AND (runs = 0 AND at - enqueued_at BETWEEN 19.99 AND 20.5
+    AND at - scheduled_at > CASE WHEN at - enqueued_at < 20.24 THEN 10.0 ELSE 0.25 END) AND (CASE WHEN at - enqueued_at < 20.24 THEN enqueued_at ELSE scheduled_at END + (at - enqueued_at - CASE WHEN at - enqueued_at < 20.24 THEN 20.0 ELSE 20.25 END)) < chosen.at
+                ORDER BY holds DESC, at, id LIMIT 1) IS NULL
             RETURNING id, queue, state, at)
         SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
         INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;
@@ -1071,8 +1121,8 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_copy_9a31abe1' = ANY (missing) THEN
-CREATE PROCEDURE tenure_job_copy_9a31abe1(INOUT reply bytea, app_ text, ids text[], queues text[], states bigint[], times float8[], enqueue_times float8[], scheduled_times float8[],
+IF 'tenure_job_copy_30cea5ba' = ANY (missing) THEN
+CREATE PROCEDURE tenure_job_copy_30cea5ba(INOUT reply bytea, app_ text, ids text[], queues text[], states bigint[], times float8[], enqueue_times float8[], scheduled_times float8[],
     ranks bigint[], failure_counts bigint[], crash_counts bigint[], secrets text[], message_ids text[], records text[],
     data bytea[], modules text[], header_texts text[], lock_keys text[], unique_keys text[], holders bigint[],
     entities bytea[], capacity_ bigint, source_ text, token_ bigint, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
@@ -1141,12 +1191,18 @@ BEGIN
     UPDATE tenure_job_meta SET confirmations = confirmations + 1 WHERE id > '';
     entries := pg_stat_get_xact_tuples_returned('tenure_jobs_by_lock_key'::regclass);
         WITH holders AS (
-            UPDATE tenure_jobs SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
+            UPDATE tenure_jobs chosen SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
                 SELECT CASE WHEN clock * 1e6 < nullif(current_setting('tenure.floors_until', true), '')::bigint THEN tenure_job_next_holder_2ccc8083(app_, key) ELSE (
                     SELECT CASE WHEN holds THEN NULL WHEN state = 0 THEN tenure_job_next_holder_2ccc8083(app_, key)
                         ELSE ctid END
                     FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) ORDER BY holds DESC, at, id LIMIT 1) END
-                FROM unnest(keys) key WHERE key IS NOT NULL))
+                FROM unnest(keys) key WHERE key IS NOT NULL)) AND (
+                SELECT at FROM tenure_jobs WHERE app = app_ AND lock_key = chosen.lock_key AND lock_key IS NOT NULL AND (state < 6 OR holds) AND holds = false AND at < chosen.at + 20.5 AND at >= least(clock, (
+                    SELECT at FROM tenure_jobs WHERE app = app_ AND state = 0 AND expires_at IS NULL
+                        AND at BETWEEN chosen.at AND least(clock, chosen.at + 20.5) ORDER BY state, expires_at, at LIMIT 1))
+                AND state + 0 = 0 AND (runs = 0 AND at - enqueued_at BETWEEN 19.99 AND 20.5
+    AND at - scheduled_at > CASE WHEN at - enqueued_at < 20.24 THEN 10.0 ELSE 0.25 END) AND (CASE WHEN at - enqueued_at < 20.24 THEN enqueued_at ELSE scheduled_at END + (at - enqueued_at - CASE WHEN at - enqueued_at < 20.24 THEN 20.0 ELSE 20.25 END)) < chosen.at
+                ORDER BY holds DESC, at, id LIMIT 1) IS NULL
             RETURNING id, queue, state, at)
         SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
         INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;
@@ -1188,8 +1244,8 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_hold_stored_b04c2dac' = ANY (missing) THEN
-CREATE PROCEDURE tenure_job_hold_stored_b04c2dac(INOUT reply bytea, app_ text, queue_ text, most bigint, source_ text, token_ bigint, ttl float8, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+IF 'tenure_job_hold_stored_dee467ed' = ANY (missing) THEN
+CREATE PROCEDURE tenure_job_hold_stored_dee467ed(INOUT reply bytea, app_ text, queue_ text, most bigint, source_ text, token_ bigint, ttl float8, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); job tid; jobs tid[]; j tenure_jobs; parts bytea[] := '{}'; size bigint := 0; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[];
     holder_times float8[]; entries bigint;
@@ -1236,12 +1292,18 @@ BEGIN
     END LOOP;
     entries := pg_stat_get_xact_tuples_returned('tenure_jobs_by_lock_key'::regclass);
         WITH holders AS (
-            UPDATE tenure_jobs SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
+            UPDATE tenure_jobs chosen SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
                 SELECT CASE WHEN clock * 1e6 < nullif(current_setting('tenure.floors_until', true), '')::bigint THEN tenure_job_next_holder_2ccc8083(app_, key) ELSE (
                     SELECT CASE WHEN holds THEN NULL WHEN state = 0 THEN tenure_job_next_holder_2ccc8083(app_, key)
                         ELSE ctid END
                     FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) ORDER BY holds DESC, at, id LIMIT 1) END
-                FROM unnest(keys) key WHERE key IS NOT NULL))
+                FROM unnest(keys) key WHERE key IS NOT NULL)) AND (
+                SELECT at FROM tenure_jobs WHERE app = app_ AND lock_key = chosen.lock_key AND lock_key IS NOT NULL AND (state < 6 OR holds) AND holds = false AND at < chosen.at + 20.5 AND at >= least(clock, (
+                    SELECT at FROM tenure_jobs WHERE app = app_ AND state = 0 AND expires_at IS NULL
+                        AND at BETWEEN chosen.at AND least(clock, chosen.at + 20.5) ORDER BY state, expires_at, at LIMIT 1))
+                AND state + 0 = 0 AND (runs = 0 AND at - enqueued_at BETWEEN 19.99 AND 20.5
+    AND at - scheduled_at > CASE WHEN at - enqueued_at < 20.24 THEN 10.0 ELSE 0.25 END) AND (CASE WHEN at - enqueued_at < 20.24 THEN enqueued_at ELSE scheduled_at END + (at - enqueued_at - CASE WHEN at - enqueued_at < 20.24 THEN 20.0 ELSE 20.25 END)) < chosen.at
+                ORDER BY holds DESC, at, id LIMIT 1) IS NULL
             RETURNING id, queue, state, at)
         SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
         INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;
@@ -1293,8 +1355,8 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_drop_held_66acfad8' = ANY (missing) THEN
-CREATE PROCEDURE tenure_job_drop_held_66acfad8(INOUT reply bytea, app_ text, source_ text, below bigint, ids text[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+IF 'tenure_job_drop_held_3416d010' = ANY (missing) THEN
+CREATE PROCEDURE tenure_job_drop_held_3416d010(INOUT reply bytea, app_ text, source_ text, below bigint, ids text[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); jobs tid[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[];
     holder_times float8[]; entries bigint;
@@ -1321,12 +1383,18 @@ BEGIN
     WHERE ctid = ANY (jobs);
     entries := pg_stat_get_xact_tuples_returned('tenure_jobs_by_lock_key'::regclass);
         WITH holders AS (
-            UPDATE tenure_jobs SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
+            UPDATE tenure_jobs chosen SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
                 SELECT CASE WHEN clock * 1e6 < nullif(current_setting('tenure.floors_until', true), '')::bigint THEN tenure_job_next_holder_2ccc8083(app_, key) ELSE (
                     SELECT CASE WHEN holds THEN NULL WHEN state = 0 THEN tenure_job_next_holder_2ccc8083(app_, key)
                         ELSE ctid END
                     FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) ORDER BY holds DESC, at, id LIMIT 1) END
-                FROM unnest(keys) key WHERE key IS NOT NULL))
+                FROM unnest(keys) key WHERE key IS NOT NULL)) AND (
+                SELECT at FROM tenure_jobs WHERE app = app_ AND lock_key = chosen.lock_key AND lock_key IS NOT NULL AND (state < 6 OR holds) AND holds = false AND at < chosen.at + 20.5 AND at >= least(clock, (
+                    SELECT at FROM tenure_jobs WHERE app = app_ AND state = 0 AND expires_at IS NULL
+                        AND at BETWEEN chosen.at AND least(clock, chosen.at + 20.5) ORDER BY state, expires_at, at LIMIT 1))
+                AND state + 0 = 0 AND (runs = 0 AND at - enqueued_at BETWEEN 19.99 AND 20.5
+    AND at - scheduled_at > CASE WHEN at - enqueued_at < 20.24 THEN 10.0 ELSE 0.25 END) AND (CASE WHEN at - enqueued_at < 20.24 THEN enqueued_at ELSE scheduled_at END + (at - enqueued_at - CASE WHEN at - enqueued_at < 20.24 THEN 20.0 ELSE 20.25 END)) < chosen.at
+                ORDER BY holds DESC, at, id LIMIT 1) IS NULL
             RETURNING id, queue, state, at)
         SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
         INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;
@@ -1519,8 +1587,8 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_cancel_adf11913' = ANY (missing) THEN
-CREATE PROCEDURE tenure_job_cancel_adf11913(INOUT reply bytea, app_ text, queue_ text, ids text[], seen_ text, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+IF 'tenure_job_cancel_6a198b40' = ANY (missing) THEN
+CREATE PROCEDURE tenure_job_cancel_6a198b40(INOUT reply bytea, app_ text, queue_ text, ids text[], seen_ text, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); id_ text; next record; ended text[]; rest text[]; n bigint := 0; has_passed boolean := false;
     seen jsonb := seen_; reported text[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[];
@@ -1564,12 +1632,18 @@ BEGIN
         END IF;
         entries := pg_stat_get_xact_tuples_returned('tenure_jobs_by_lock_key'::regclass);
         WITH holders AS (
-            UPDATE tenure_jobs SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
+            UPDATE tenure_jobs chosen SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
                 SELECT CASE WHEN clock * 1e6 < nullif(current_setting('tenure.floors_until', true), '')::bigint THEN tenure_job_next_holder_2ccc8083(app_, key) ELSE (
                     SELECT CASE WHEN holds THEN NULL WHEN state = 0 THEN tenure_job_next_holder_2ccc8083(app_, key)
                         ELSE ctid END
                     FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) ORDER BY holds DESC, at, id LIMIT 1) END
-                FROM unnest(keys) key WHERE key IS NOT NULL))
+                FROM unnest(keys) key WHERE key IS NOT NULL)) AND (
+                SELECT at FROM tenure_jobs WHERE app = app_ AND lock_key = chosen.lock_key AND lock_key IS NOT NULL AND (state < 6 OR holds) AND holds = false AND at < chosen.at + 20.5 AND at >= least(clock, (
+                    SELECT at FROM tenure_jobs WHERE app = app_ AND state = 0 AND expires_at IS NULL
+                        AND at BETWEEN chosen.at AND least(clock, chosen.at + 20.5) ORDER BY state, expires_at, at LIMIT 1))
+                AND state + 0 = 0 AND (runs = 0 AND at - enqueued_at BETWEEN 19.99 AND 20.5
+    AND at - scheduled_at > CASE WHEN at - enqueued_at < 20.24 THEN 10.0 ELSE 0.25 END) AND (CASE WHEN at - enqueued_at < 20.24 THEN enqueued_at ELSE scheduled_at END + (at - enqueued_at - CASE WHEN at - enqueued_at < 20.24 THEN 20.0 ELSE 20.25 END)) < chosen.at
+                ORDER BY holds DESC, at, id LIMIT 1) IS NULL
             RETURNING id, queue, state, at)
         SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
         INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;
@@ -1928,6 +2002,17 @@ BEGIN
     RETURN reply;
 END $$;
 END IF;
+IF 'tenure_job_cancel_uncommitted_c37560ad' = ANY (missing) THEN
+CREATE FUNCTION tenure_job_cancel_uncommitted_c37560ad(app_ text, id_ text, queue_ text) RETURNS boolean LANGUAGE plpgsql
+    VOLATILE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
+DECLARE clock float8 := date_part('epoch', clock_timestamp()); 
+BEGIN
+    UPDATE tenure_jobs SET state = 9, at = clock, expires_at = clock + 604800.0, is_cancelled = true,
+            owner = NULL, holds = false, unique_key = NULL WHERE app = app_ AND id = id_ AND queue = queue_ AND runs = 0 AND NOT holds
+        AND state + 0 IN (0, 1, 4);
+    RETURN FOUND;
+END $$;
+END IF;
 IF 'tenure_job_count_running_89ceb8b3' = ANY (missing) THEN
 CREATE FUNCTION tenure_job_count_running_89ceb8b3(app_ text, queue_ text, lows bigint[]) RETURNS bigint LANGUAGE plpgsql
     STABLE AS $$
@@ -1976,8 +2061,8 @@ BEGIN
     RETURN n;
 END $$;
 END IF;
-IF 'tenure_job_join_4d27abfd' = ANY (missing) THEN
-CREATE PROCEDURE tenure_job_join_4d27abfd(INOUT reply bytea, app_ text, me bigint, epoch_ bigint, name_ text, queues_ text[], threads_ bigint, ids text[], tokens bigint[],
+IF 'tenure_job_join_7b5f386c' = ANY (missing) THEN
+CREATE PROCEDURE tenure_job_join_7b5f386c(INOUT reply bytea, app_ text, me bigint, epoch_ bigint, name_ text, queues_ text[], threads_ bigint, ids text[], tokens bigint[],
     ttl float8, own_connections bigint, limits text, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); returned bigint := 0; lost bytea; i integer; queue_ text; most bigint; room bigint; reported text[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[];
@@ -2034,12 +2119,18 @@ BEGIN
             PERFORM pg_advisory_xact_lock('tenure_job_workers'::regclass::oid::integer, hashtext(app_));
             entries := pg_stat_get_xact_tuples_returned('tenure_jobs_by_lock_key'::regclass);
         WITH holders AS (
-            UPDATE tenure_jobs SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
+            UPDATE tenure_jobs chosen SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
                 SELECT CASE WHEN clock * 1e6 < nullif(current_setting('tenure.floors_until', true), '')::bigint THEN tenure_job_next_holder_2ccc8083(app_, key) ELSE (
                     SELECT CASE WHEN holds THEN NULL WHEN state = 0 THEN tenure_job_next_holder_2ccc8083(app_, key)
                         ELSE ctid END
                     FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) ORDER BY holds DESC, at, id LIMIT 1) END
-                FROM unnest(keys) key WHERE key IS NOT NULL))
+                FROM unnest(keys) key WHERE key IS NOT NULL)) AND (
+                SELECT at FROM tenure_jobs WHERE app = app_ AND lock_key = chosen.lock_key AND lock_key IS NOT NULL AND (state < 6 OR holds) AND holds = false AND at < chosen.at + 20.5 AND at >= least(clock, (
+                    SELECT at FROM tenure_jobs WHERE app = app_ AND state = 0 AND expires_at IS NULL
+                        AND at BETWEEN chosen.at AND least(clock, chosen.at + 20.5) ORDER BY state, expires_at, at LIMIT 1))
+                AND state + 0 = 0 AND (runs = 0 AND at - enqueued_at BETWEEN 19.99 AND 20.5
+    AND at - scheduled_at > CASE WHEN at - enqueued_at < 20.24 THEN 10.0 ELSE 0.25 END) AND (CASE WHEN at - enqueued_at < 20.24 THEN enqueued_at ELSE scheduled_at END + (at - enqueued_at - CASE WHEN at - enqueued_at < 20.24 THEN 20.0 ELSE 20.25 END)) < chosen.at
+                ORDER BY holds DESC, at, id LIMIT 1) IS NULL
             RETURNING id, queue, state, at)
         SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
         INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;
@@ -2073,8 +2164,8 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_exchange_325c3534' = ANY (missing) THEN
-CREATE PROCEDURE tenure_job_exchange_325c3534(INOUT reply bytea, app_ text, me bigint, epoch_ bigint, ids text[], tokens bigint[], successes text[],
+IF 'tenure_job_exchange_ca32184b' = ANY (missing) THEN
+CREATE PROCEDURE tenure_job_exchange_ca32184b(INOUT reply bytea, app_ text, me bigint, epoch_ bigint, ids text[], tokens bigint[], successes text[],
     other_ids text[], other_tokens bigint[], other_delays float8[], other_failures text[], other_results bytea[],
     other_keeps float8[], other_keys text[],
     queues text[], states bigint[], rooms bigint[], limits bigint[],
@@ -2179,12 +2270,18 @@ BEGIN
         clock := date_part('epoch', clock_timestamp());
         entries := pg_stat_get_xact_tuples_returned('tenure_jobs_by_lock_key'::regclass);
         WITH holders AS (
-            UPDATE tenure_jobs SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
+            UPDATE tenure_jobs chosen SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
                 SELECT CASE WHEN clock * 1e6 < nullif(current_setting('tenure.floors_until', true), '')::bigint THEN tenure_job_next_holder_2ccc8083(app_, key) ELSE (
                     SELECT CASE WHEN holds THEN NULL WHEN state = 0 THEN tenure_job_next_holder_2ccc8083(app_, key)
                         ELSE ctid END
                     FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) ORDER BY holds DESC, at, id LIMIT 1) END
-                FROM unnest(keys) key WHERE key IS NOT NULL))
+                FROM unnest(keys) key WHERE key IS NOT NULL)) AND (
+                SELECT at FROM tenure_jobs WHERE app = app_ AND lock_key = chosen.lock_key AND lock_key IS NOT NULL AND (state < 6 OR holds) AND holds = false AND at < chosen.at + 20.5 AND at >= least(clock, (
+                    SELECT at FROM tenure_jobs WHERE app = app_ AND state = 0 AND expires_at IS NULL
+                        AND at BETWEEN chosen.at AND least(clock, chosen.at + 20.5) ORDER BY state, expires_at, at LIMIT 1))
+                AND state + 0 = 0 AND (runs = 0 AND at - enqueued_at BETWEEN 19.99 AND 20.5
+    AND at - scheduled_at > CASE WHEN at - enqueued_at < 20.24 THEN 10.0 ELSE 0.25 END) AND (CASE WHEN at - enqueued_at < 20.24 THEN enqueued_at ELSE scheduled_at END + (at - enqueued_at - CASE WHEN at - enqueued_at < 20.24 THEN 20.0 ELSE 20.25 END)) < chosen.at
+                ORDER BY holds DESC, at, id LIMIT 1) IS NULL
             RETURNING id, queue, state, at)
         SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
         INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;
@@ -2246,11 +2343,11 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_survey_e9745212' = ANY (missing) THEN
-CREATE PROCEDURE tenure_job_survey_e9745212(INOUT reply bytea, app_ text, looked float8, since float8, queues text[], lows bigint[], highs bigint[], floors float8[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+IF 'tenure_job_survey_e75e2e72' = ANY (missing) THEN
+CREATE PROCEDURE tenure_job_survey_e75e2e72(INOUT reply bytea, app_ text, looked float8, since float8, queues text[], lows bigint[], highs bigint[], floors float8[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); due float8; promoted bigint := 0; visited bigint; head record; last text := ''; heads bytea[] := '{}';
-    incoming float8; is_urgent boolean := false; is_due boolean; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[];
+    incoming float8; is_urgent boolean := false; is_due boolean; has_lowered boolean; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[];
     holder_times float8[]; entries bigint; jobs tid[]; reached float8; seen bigint := 0;
 BEGIN
     IF NOT (current_setting('transaction_isolation') = 'read committed'
@@ -2274,18 +2371,25 @@ BEGIN
         + pg_stat_get_xact_tuples_returned('tenure_jobs_by_time'::regclass));
         settings := set_config('synchronous_commit', 'off', true);
         clock := date_part('epoch', clock_timestamp());
+        jobs := ARRAY(SELECT ctid FROM tenure_jobs WHERE app = app_ AND state = 0 AND expires_at IS NULL AND at >= since AND at BETWEEN due AND clock ORDER BY state, expires_at, at LIMIT 1000
+            FOR NO KEY UPDATE SKIP LOCKED);
+        has_lowered := EXISTS (SELECT FROM tenure_jobs WHERE ctid = ANY (jobs) AND (lock_key IS NOT NULL AND (runs = 0 AND at - enqueued_at BETWEEN 19.99 AND 20.5
+    AND at - scheduled_at > CASE WHEN at - enqueued_at < 20.24 THEN 10.0 ELSE 0.25 END)));
         UPDATE tenure_jobs j SET state = CASE WHEN at > clock THEN 0 WHEN lock_key IS NOT NULL AND NOT holds THEN 4
         WHEN crashes >= 2 THEN 2 ELSE 1 END, at = CASE WHEN lock_key IS NULL OR holds THEN at
             ELSE coalesce((SELECT (SELECT at FROM tenure_jobs WHERE app = app_ AND lock_key = j.lock_key AND lock_key IS NOT NULL AND (state < 6 OR holds) AND holds = false AND at >= clock + 0.5 AND state + 0 <> 0
             ORDER BY holds, at DESC, id DESC LIMIT 1) FROM (SELECT ctid, at, state FROM tenure_jobs WHERE app = app_ AND lock_key = j.lock_key AND lock_key IS NOT NULL AND (state < 6 OR holds) AND holds = false AND at >= clock + 0.5 ORDER BY holds DESC, at, id LIMIT 100
-            ) ahead WHERE state <> 0 LIMIT 1) + 1e-06::float8 + (at - due), at) END
-        WHERE ctid = ANY (ARRAY(
-            SELECT ctid FROM tenure_jobs WHERE app = app_ AND state = 0 AND expires_at IS NULL AND at >= since AND at BETWEEN due AND clock ORDER BY state, expires_at, at LIMIT 1000
-            FOR NO KEY UPDATE SKIP LOCKED));
+            ) ahead WHERE state <> 0 LIMIT 1) + 1e-06::float8 + (at - due), CASE WHEN (lock_key IS NOT NULL AND (runs = 0 AND at - enqueued_at BETWEEN 19.99 AND 20.5
+    AND at - scheduled_at > CASE WHEN at - enqueued_at < 20.24 THEN 10.0 ELSE 0.25 END)) THEN (CASE WHEN at - enqueued_at < 20.24 THEN enqueued_at ELSE scheduled_at END + (at - enqueued_at - CASE WHEN at - enqueued_at < 20.24 THEN 20.0 ELSE 20.25 END)) ELSE at END) END
+        WHERE ctid = ANY (jobs);
         GET DIAGNOSTICS promoted = ROW_COUNT;
         SELECT at INTO due FROM tenure_jobs WHERE app = app_ AND state = 0 AND expires_at IS NULL AND at >= since AND at >= due ORDER BY state, expires_at, at LIMIT 1;
         visited := visited + pg_stat_get_xact_tuples_returned('tenure_jobs_by_queue'::regclass)
         + pg_stat_get_xact_tuples_returned('tenure_jobs_by_time'::regclass);
+        IF has_lowered THEN
+            since := '-infinity';
+            UPDATE tenure_job_meta SET confirmations = confirmations + 1 WHERE id > '';
+        END IF;
     END IF;
     SELECT at INTO incoming FROM tenure_jobs WHERE app = app_ AND state = 4 AND expires_at IS NULL AND at >= since ORDER BY state, expires_at, at LIMIT 1;
     IF FOUND THEN
@@ -2312,12 +2416,18 @@ BEGIN
         END IF;
         entries := pg_stat_get_xact_tuples_returned('tenure_jobs_by_lock_key'::regclass);
         WITH holders AS (
-            UPDATE tenure_jobs SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
+            UPDATE tenure_jobs chosen SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
                 SELECT CASE WHEN clock * 1e6 < nullif(current_setting('tenure.floors_until', true), '')::bigint THEN tenure_job_next_holder_2ccc8083(app_, key) ELSE (
                     SELECT CASE WHEN holds THEN NULL WHEN state = 0 THEN tenure_job_next_holder_2ccc8083(app_, key)
                         ELSE ctid END
                     FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) ORDER BY holds DESC, at, id LIMIT 1) END
-                FROM unnest(keys) key WHERE key IS NOT NULL))
+                FROM unnest(keys) key WHERE key IS NOT NULL)) AND (
+                SELECT at FROM tenure_jobs WHERE app = app_ AND lock_key = chosen.lock_key AND lock_key IS NOT NULL AND (state < 6 OR holds) AND holds = false AND at < chosen.at + 20.5 AND at >= least(clock, (
+                    SELECT at FROM tenure_jobs WHERE app = app_ AND state = 0 AND expires_at IS NULL
+                        AND at BETWEEN chosen.at AND least(clock, chosen.at + 20.5) ORDER BY state, expires_at, at LIMIT 1))
+                AND state + 0 = 0 AND (runs = 0 AND at - enqueued_at BETWEEN 19.99 AND 20.5
+    AND at - scheduled_at > CASE WHEN at - enqueued_at < 20.24 THEN 10.0 ELSE 0.25 END) AND (CASE WHEN at - enqueued_at < 20.24 THEN enqueued_at ELSE scheduled_at END + (at - enqueued_at - CASE WHEN at - enqueued_at < 20.24 THEN 20.0 ELSE 20.25 END)) < chosen.at
+                ORDER BY holds DESC, at, id LIMIT 1) IS NULL
             RETURNING id, queue, state, at)
         SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
         INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;
@@ -2363,8 +2473,8 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_beat_49e0dc28' = ANY (missing) THEN
-CREATE PROCEDURE tenure_job_beat_49e0dc28(INOUT reply bytea, app_ text, me bigint, had_error boolean, max_gap float8, ttl float8, elapsed float8, limits text,
+IF 'tenure_job_beat_6c7e4b7d' = ANY (missing) THEN
+CREATE PROCEDURE tenure_job_beat_6c7e4b7d(INOUT reply bytea, app_ text, me bigint, had_error boolean, max_gap float8, ttl float8, elapsed float8, limits text,
     finished_queues text[], amounts bigint[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); since float8; is_member boolean; dead record; n bigint; rescued bigint := 0; step float8; joined float8;
@@ -2436,12 +2546,18 @@ BEGIN
             PERFORM pg_advisory_xact_lock('tenure_job_workers'::regclass::oid::integer, hashtext(app_));
             entries := pg_stat_get_xact_tuples_returned('tenure_jobs_by_lock_key'::regclass);
         WITH holders AS (
-            UPDATE tenure_jobs SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
+            UPDATE tenure_jobs chosen SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
                 SELECT CASE WHEN clock * 1e6 < nullif(current_setting('tenure.floors_until', true), '')::bigint THEN tenure_job_next_holder_2ccc8083(app_, key) ELSE (
                     SELECT CASE WHEN holds THEN NULL WHEN state = 0 THEN tenure_job_next_holder_2ccc8083(app_, key)
                         ELSE ctid END
                     FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) ORDER BY holds DESC, at, id LIMIT 1) END
-                FROM unnest(keys) key WHERE key IS NOT NULL))
+                FROM unnest(keys) key WHERE key IS NOT NULL)) AND (
+                SELECT at FROM tenure_jobs WHERE app = app_ AND lock_key = chosen.lock_key AND lock_key IS NOT NULL AND (state < 6 OR holds) AND holds = false AND at < chosen.at + 20.5 AND at >= least(clock, (
+                    SELECT at FROM tenure_jobs WHERE app = app_ AND state = 0 AND expires_at IS NULL
+                        AND at BETWEEN chosen.at AND least(clock, chosen.at + 20.5) ORDER BY state, expires_at, at LIMIT 1))
+                AND state + 0 = 0 AND (runs = 0 AND at - enqueued_at BETWEEN 19.99 AND 20.5
+    AND at - scheduled_at > CASE WHEN at - enqueued_at < 20.24 THEN 10.0 ELSE 0.25 END) AND (CASE WHEN at - enqueued_at < 20.24 THEN enqueued_at ELSE scheduled_at END + (at - enqueued_at - CASE WHEN at - enqueued_at < 20.24 THEN 20.0 ELSE 20.25 END)) < chosen.at
+                ORDER BY holds DESC, at, id LIMIT 1) IS NULL
             RETURNING id, queue, state, at)
         SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
         INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;
@@ -2468,8 +2584,8 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_leave_aac540b7' = ANY (missing) THEN
-CREATE PROCEDURE tenure_job_leave_aac540b7(INOUT reply bytea, app_ text, me bigint, finished_queues text[], amounts bigint[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+IF 'tenure_job_leave_b2551bd5' = ANY (missing) THEN
+CREATE PROCEDURE tenure_job_leave_b2551bd5(INOUT reply bytea, app_ text, me bigint, finished_queues text[], amounts bigint[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); returned bigint; reported text[]; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[];
     holder_times float8[]; entries bigint;
@@ -2518,12 +2634,18 @@ BEGIN
             PERFORM pg_advisory_xact_lock('tenure_job_workers'::regclass::oid::integer, hashtext(app_));
             entries := pg_stat_get_xact_tuples_returned('tenure_jobs_by_lock_key'::regclass);
         WITH holders AS (
-            UPDATE tenure_jobs SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
+            UPDATE tenure_jobs chosen SET holds = true, state = CASE WHEN crashes >= 2 THEN 2 ELSE 1 END WHERE ctid = ANY (ARRAY(
                 SELECT CASE WHEN clock * 1e6 < nullif(current_setting('tenure.floors_until', true), '')::bigint THEN tenure_job_next_holder_2ccc8083(app_, key) ELSE (
                     SELECT CASE WHEN holds THEN NULL WHEN state = 0 THEN tenure_job_next_holder_2ccc8083(app_, key)
                         ELSE ctid END
                     FROM tenure_jobs WHERE app = app_ AND lock_key = key AND lock_key IS NOT NULL AND (state < 6 OR holds) ORDER BY holds DESC, at, id LIMIT 1) END
-                FROM unnest(keys) key WHERE key IS NOT NULL))
+                FROM unnest(keys) key WHERE key IS NOT NULL)) AND (
+                SELECT at FROM tenure_jobs WHERE app = app_ AND lock_key = chosen.lock_key AND lock_key IS NOT NULL AND (state < 6 OR holds) AND holds = false AND at < chosen.at + 20.5 AND at >= least(clock, (
+                    SELECT at FROM tenure_jobs WHERE app = app_ AND state = 0 AND expires_at IS NULL
+                        AND at BETWEEN chosen.at AND least(clock, chosen.at + 20.5) ORDER BY state, expires_at, at LIMIT 1))
+                AND state + 0 = 0 AND (runs = 0 AND at - enqueued_at BETWEEN 19.99 AND 20.5
+    AND at - scheduled_at > CASE WHEN at - enqueued_at < 20.24 THEN 10.0 ELSE 0.25 END) AND (CASE WHEN at - enqueued_at < 20.24 THEN enqueued_at ELSE scheduled_at END + (at - enqueued_at - CASE WHEN at - enqueued_at < 20.24 THEN 20.0 ELSE 20.25 END)) < chosen.at
+                ORDER BY holds DESC, at, id LIMIT 1) IS NULL
             RETURNING id, queue, state, at)
         SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
         INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;
@@ -2541,7 +2663,7 @@ END IF;
 FOR command IN
     WITH copies (object, owner, acl) AS (
         SELECT object, proowner, CASE WHEN is_routine THEN coalesce(proacl, acldefault('f', proowner)) END
-        FROM (SELECT proowner, proacl FROM pg_proc WHERE proname = ANY (ARRAY['tenure_job_lock_timeout', 'tenure_job_next_holder_2ccc8083', 'tenure_job_note_skipped_13446965', 'tenure_job_place_16e9d36c', 'tenure_job_insert_709bfe5b', 'tenure_job_all_or_none_72ab660a', 'tenure_job_release_cac1a974', 'tenure_job_admit_40e6a03e', 'tenure_job_first_full_56df1b84', 'tenure_job_declare_e274f893', 'tenure_job_configure_526ee15a', 'tenure_job_apps_9843af38', 'tenure_job_now_3372911f', 'tenure_job_queue_ids_3a6a0a96', 'tenure_job_queues_4b56224f', 'tenure_job_delete_queue_ee1101c1', 'tenure_job_get_b135b3b2', 'tenure_job_queue_of_failed_6f2fe738', 'tenure_job_page_274d2bcb', 'tenure_job_retry_e3267b35', 'tenure_job_discard_50c5815d', 'tenure_job_clean_up_cdff9c5a', 'tenure_job_copy_9a31abe1', 'tenure_job_copy_finished_826b19ad', 'tenure_job_hold_stored_b04c2dac', 'tenure_job_held_7d9bd0fb', 'tenure_job_release_held_2e0c62b3', 'tenure_job_drop_held_66acfad8', 'tenure_job_find_7e120151', 'tenure_job_newest_497e203e', 'tenure_job_oldest_failed_7ed0c537', 'tenure_job_change_160c1f6f', 'tenure_job_cancel_adf11913', 'tenure_job_cancelled_a5433afc', 'tenure_job_has_room_08563e1c', 'tenure_job_pause_4efcb6b6', 'tenure_job_overview_00063dbe', 'tenure_job_reserve_0e17e4f8', 'tenure_job_enqueue_lines_bfba48da', 'tenure_job_enqueue_f9cefa8d', 'tenure_job_count_running_89ceb8b3', 'tenure_job_join_4d27abfd', 'tenure_job_exchange_325c3534', 'tenure_job_survey_e9745212', 'tenure_job_beat_49e0dc28', 'tenure_job_leave_aac540b7', 'tenure_confirm_1']::name[])
+        FROM (SELECT proowner, proacl FROM pg_proc WHERE proname = ANY (ARRAY['tenure_job_lock_timeout', 'tenure_job_next_holder_2ccc8083', 'tenure_job_note_skipped_13446965', 'tenure_job_place_16e9d36c', 'tenure_job_insert_709bfe5b', 'tenure_job_all_or_none_72ab660a', 'tenure_job_release_82d17ab7', 'tenure_job_admit_40e6a03e', 'tenure_job_first_full_56df1b84', 'tenure_job_declare_e274f893', 'tenure_job_configure_526ee15a', 'tenure_job_apps_9843af38', 'tenure_job_now_3372911f', 'tenure_job_queue_ids_3a6a0a96', 'tenure_job_queues_4b56224f', 'tenure_job_delete_queue_2a0ee0e0', 'tenure_job_get_b135b3b2', 'tenure_job_queue_of_failed_6f2fe738', 'tenure_job_page_274d2bcb', 'tenure_job_retry_e3267b35', 'tenure_job_discard_3f15ac11', 'tenure_job_clean_up_cdff9c5a', 'tenure_job_copy_30cea5ba', 'tenure_job_copy_finished_826b19ad', 'tenure_job_hold_stored_dee467ed', 'tenure_job_held_7d9bd0fb', 'tenure_job_release_held_2e0c62b3', 'tenure_job_drop_held_3416d010', 'tenure_job_find_7e120151', 'tenure_job_newest_497e203e', 'tenure_job_oldest_failed_7ed0c537', 'tenure_job_change_160c1f6f', 'tenure_job_cancel_6a198b40', 'tenure_job_cancelled_a5433afc', 'tenure_job_has_room_08563e1c', 'tenure_job_pause_4efcb6b6', 'tenure_job_overview_00063dbe', 'tenure_job_reserve_0e17e4f8', 'tenure_job_enqueue_lines_bfba48da', 'tenure_job_enqueue_f9cefa8d', 'tenure_job_cancel_uncommitted_c37560ad', 'tenure_job_count_running_89ceb8b3', 'tenure_job_join_7b5f386c', 'tenure_job_exchange_ca32184b', 'tenure_job_survey_e75e2e72', 'tenure_job_beat_6c7e4b7d', 'tenure_job_leave_b2551bd5', 'tenure_confirm_1']::name[])
             AND proname <> ALL (missing) AND pronamespace = (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_job_meta')) ORDER BY oid LIMIT 1) model,
             (SELECT 'ROUTINE ' || oid::regprocedure, true FROM pg_proc
             WHERE proname = ANY (missing) AND pronamespace = (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_job_meta'))

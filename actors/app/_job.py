@@ -249,12 +249,20 @@ class Job(Generic[P, R_co]):
         One that is not running ends at once. A running one learns of it within about a second, in any process: an
         async job is cancelled, a child process gets a `TimeoutError`, and a thread sees `JobAttempt.is_cancelled`. If
         it returns all the same, it has succeeded.
+
+        To cancel a call of an open transaction, use the same `connection` option. `cancel_sync` finds Django's itself.
         """
-        return await self._route.run(f"{self.name}.cancel", partial(_commands.cancel, self._definition, id))
+        route, job = self._route, self._definition
+        if await route.run(f"{self.name}.cancel", partial(_commands.cancel, job, id)):
+            return True
+        return await _commands.cancel_uncommitted(route, job, id, self._options.connection, async_caller())
 
     def cancel_sync(self, id: str) -> bool:
         """Like `cancel`, but block."""
-        return self._route.run_blocking(f"{self.name}.cancel", partial(_commands.cancel, self._definition, id))
+        route, job = self._route, self._definition
+        if route.run_blocking(f"{self.name}.cancel", partial(_commands.cancel, job, id)):
+            return True
+        return run_blocking(_commands.cancel_uncommitted, route, job, id, self._options.connection, BLOCKING)
 
     async def retry(self, id: str) -> bool:
         """Return a failed call to its queue, with all its attempts and priority 0. Return whether there was one.

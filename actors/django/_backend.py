@@ -55,6 +55,12 @@ class TaskBackend(BaseTaskBackend):
             raise ImproperlyConfigured(f"{problems[0].msg} {problems[0].hint}")
         return bind(self.alias, self._params)
 
+    def check_result_(self, name: str, value: object) -> None:
+        """Raise `DoNotRetry` if the job `name` cannot store a task's return value."""
+        job = self._binding.jobs.get(name.removeprefix(JOB_PREFIX))
+        if job is not None and job.definition_.result is not None:
+            job.definition_.result.encode(value)
+
     @property
     def app(self) -> App:
         """The app that runs its tasks, as in `with default_task_backend.app.testing()`."""

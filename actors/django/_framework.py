@@ -24,6 +24,8 @@ if TYPE_CHECKING:
 CONNECTION_AGE: Final = 600
 """Seconds for which a worker keeps a connection that would have been pooled."""
 
+_IS_OBSERVED: Final = "_tenure_is_observed"
+
 
 @final
 class Django(Framework):
@@ -64,6 +66,24 @@ class Django(Framework):
 
     def call_after_requests(self, function: Callable[..., None]) -> None:
         request_finished.connect(function)
+
+    def call_after_transactions(self, block: Any, function: Callable[[], None]) -> None:
+        """Django has no hook for a rollback, and drops `on_commit` hooks after one that fails, or with their savepoint.
+
+        But it ends each outermost block by turning autocommit back on.
+        """
+        if not hasattr(block, _IS_OBSERVED):
+            original = block.set_autocommit
+
+            def set_autocommit(*args: object, **kwargs: object) -> None:
+                try:
+                    original(*args, **kwargs)
+                finally:
+                    if block.autocommit:
+                        function()
+
+            block.set_autocommit = set_autocommit
+            setattr(block, _IS_OBSERVED, True)
 
     def command(self, name: str, target: str) -> list[str]:
         if "tenure_jobs" not in sys.argv:

@@ -74,6 +74,8 @@ def run_task(
     signals.task_started.send_robust(sender, task_result=result)
     context = [base.TaskContext(task_result=result)] if found.takes_context else []
     value = as_json(found.call(*context, *args, **kwargs))
+    if check := getattr(found.get_backend(), "check_result_", None):  # The task fails if its value cannot be stored.
+        check(job.name, value)
     _update(result, status=base.TaskResultStatus.SUCCESSFUL, finished_at=timezone.now(), _return_value=value)
     signals.task_finished.send_robust(sender, task_result=result)
     return value

@@ -9,6 +9,7 @@ then until it has succeeded, failed or been deleted: through retries, returns an
 been due holds nothing, and a failed job that is retried goes to the end. No key stays free while a job waits for it,
 whatever overlaps or is interrupted. The cost of a call does not grow with the number of blocked jobs. Blocked jobs
 count as waiting, and toward the capacity. A holder that becomes `HELD` keeps its key until it is dropped.
+A job that waits for a commit keeps the key from the jobs behind its place; see `_commit_waits`.
 
 Order: Jobs with one `NewJob.due` are in the order of their inserts. A job that becomes due goes behind the due jobs
 with its lock key, also if the clock has stepped back since those.

@@ -19,7 +19,7 @@ from lifecycle._util._thread_limit import on_thread_limit
 from ._error_mapping import StatementFailed
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Awaitable, Callable, Sequence
 
     from psycopg.pq.abc import PGcancelConn, PGconn, PGresult
 
@@ -57,9 +57,12 @@ class Waits:
         await trio.lowlevel.checkpoint()
 
     async def ready(self, descriptor: int, event: int, seconds: float) -> bool:
-        """Wait for `POLLIN` or `POLLOUT`, and return whether it came in time."""
+        """Wait for `POLLIN`, `POLLOUT` or either of them, and return whether it came in time."""
         with trio.CancelScope(relative_deadline=seconds):
-            await (wait_readable if event == select.POLLIN else wait_writable)(descriptor)
+            if event == select.POLLIN | select.POLLOUT:
+                await _wait_for_either(descriptor)
+            else:
+                await (wait_readable if event == select.POLLIN else wait_writable)(descriptor)
             return True
         return False
 
@@ -186,8 +189,9 @@ class Connection:
             self.is_busy = True
             send()
             while pgconn.flush():
-                if not await self._waits.ready(self._socket, select.POLLOUT, timeout):
+                if not await self._waits.ready(self._socket, select.POLLIN | select.POLLOUT, timeout):
                     raise StatementTimedOut(f"timed out after {timeout:g} s while sending")
+                pgconn.consume_input()  # A server that is sending notices reads no more until they are taken.
             while True:
                 while pgconn.is_busy():
                     # If this process was paused, the reply may have arrived long ago.
@@ -205,6 +209,17 @@ class Connection:
         except psycopg.OperationalError as error:
             self.is_busy = False
             raise StatementFailed(str(error)) from None
+
+
+async def _wait_for_either(descriptor: int) -> None:
+    async def wait(until: Callable[[int], Awaitable[None]]) -> None:
+        with suppress(trio.ClosedResourceError):  # libpq then reports the error.
+            await until(descriptor)
+        nursery.cancel_scope.cancel()
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(wait, wait_readable)
+        nursery.start_soon(wait, wait_writable)
 
 
 def poll_socket(descriptor: int, event: int, seconds: float) -> bool:

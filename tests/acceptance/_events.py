@@ -110,7 +110,8 @@ class Step:
     kind: str
     """One of "enqueue", "sleep", "cancel" (the job that was enqueued last), "pause" and "resume".
 
-    A transaction also has "update", "savepoint", "rollback to savepoint" and "rollback".
+    A transaction also has "update", "savepoint", "rollback to savepoint" and "rollback". A Django block has
+    "commit hook", which sleeps, "failing hook" and "rollback".
     """
     works: tuple[Work, ...] = ()
     """The jobs to enqueue. Several make a batch."""
@@ -128,6 +129,8 @@ class Request:
     steps: tuple[Step, ...]
     is_transaction: bool = False
     """Whether the steps run in one PostgreSQL transaction of the application, which then commits."""
+    is_django_block: bool = False
+    """Whether they run in an `atomic` block on a database that is not the store, which holds its jobs."""
 
 
 @attrs.frozen

@@ -141,6 +141,25 @@ class Requests:
         step = _enqueue(self._job(target=DEF_JOB, unique=key))
         return self.random.choice([self._request, self._request, self._transaction])(step)
 
+    def _django_block(self, *steps):
+        hook = self.random.choice([Step("commit hook", seconds=0.6), Step("failing hook")])
+        ending = [Step("rollback")] * (self.random.random() < 0.3)
+        return Request(self._id("block"), (hook, *steps, *ending), is_django_block=True)
+
+    def held_jobs(self, lock):
+        """Return a block that holds jobs with a lock key, and requests that enqueue later ones while it is open."""
+
+        def enqueue(count=1):
+            return _enqueue(*(self._plain_job(self.random.choice(JOBS[:2]), lock=lock) for _ in range(count)))
+
+        held = self._django_block(enqueue(self.random.choice([1, 3])), _sleep(0.3), enqueue())
+        return held, self._request(_sleep(0.2), enqueue()), self._django_block(_sleep(0.4), enqueue())
+
+    def held_duplicates(self, key):
+        """Return a request for a unique job, and a block that repeats its key while it waits."""
+        jobs = [self._plain_job(DEF_JOB, unique=key, after=3.0, uses_delay=True) for _ in range(6)]
+        return self._request(_enqueue(jobs[0])), self._django_block(*map(_enqueue, jobs[1:]))
+
     def opposite_orders(self):
         """Return two transactions that add the same two keys, and have no row in common."""
         keys = [self._id("key") for _ in range(2)]
@@ -167,14 +186,14 @@ def _whole_second(ahead):
 class _Mixture:
     """Each activity repeats until the deadline, and has its own random numbers so that it does not shift the others."""
 
-    def __init__(self, driver, producers, seconds):
-        self._driver, self._producers = driver, producers
+    def __init__(self, driver, producers, seconds, has_holds):
+        self._driver, self._producers, self._has_holds = driver, producers, has_holds
         self._deadline = trio.current_time() + seconds
 
     async def run(self):
-        activities = self._traffic, self._hot_key, self._long_transactions, self._pauses, self._workers
+        activities = self._traffic, self._hot_key, self._long_transactions, self._pauses, self._workers, self._holds
         async with trio.open_nursery() as nursery:
-            for name, activity in zip("abcde", activities, strict=True):
+            for name, activity in zip("abcdef", activities, strict=True):
                 random = Random(self._driver.random.random())
                 nursery.start_soon(activity, Requests(random, name, self._driver.config.has_database))
         await self._driver.completed()
@@ -211,6 +230,15 @@ class _Mixture:
             self._send(draw, *(draw.duplicate(key) for _ in range(8)))
             await self._driver.completed(*requests)
 
+    async def _holds(self, draw):
+        for number in count():
+            if not (self._has_holds and self._has_time(5)):
+                return
+            await self._driver.completed(*self._send(draw, *draw.held_jobs(f"access:{number % 2}")))
+            for request in draw.held_duplicates(f"digest:{number}"):
+                await self._driver.completed(*self._send(draw, request))
+            await trio.sleep(draw.random.uniform(0, 1))
+
     async def _pauses(self, draw):
         while self._has_time(6):
             await trio.sleep(draw.random.uniform(0, 4))
@@ -244,7 +272,7 @@ async def mix_options(driver, seconds, *, with_old=False):
             producers.append(await driver.start("web", is_old=is_old))
     else:
         producers = [await driver.start("web", "worker") for _ in range(2)]
-    await _Mixture(driver, producers, seconds).run()
+    await _Mixture(driver, producers, seconds, has_holds=not with_old).run()
 
 
 @scenario("sqlite", "postgresql", processes=3)

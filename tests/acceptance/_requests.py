@@ -8,6 +8,7 @@ from math import inf
 import trio
 
 from tests.acceptance._database import update, write_rows
+from tests.acceptance._django_blocks import atomic
 from tests.acceptance._events import Completed, Controlled, Invoked, Pending, Returned
 
 
@@ -18,6 +19,10 @@ async def serve(request, service, runtime, database):
         # A wait for a thread would look like a stall.
         error = await trio.to_thread.run_sync(transaction.run, request.steps, limiter=trio.CapacityLimiter(inf))
         runtime.record(Completed, request.id, error)
+        return
+    if request.is_django_block:
+        await trio.to_thread.run_sync(_run_block, request.steps, service, runtime, limiter=trio.CapacityLimiter(inf))
+        runtime.record(Completed, request.id)
         return
     last = None
     for step in request.steps:
@@ -53,6 +58,18 @@ async def _enqueue(works, service, runtime):
     for number, id in zip(numbers, ids, strict=True):
         runtime.record(Returned, number, outcome, id, text)
     return ids[-1]
+
+
+def _run_block(steps, service, runtime):
+    """A held job is stored at once and runs however its block ends, so its call is recorded like an ordinary one."""
+    with atomic() as take:
+        for step in steps:
+            if step.kind != "enqueue":
+                take(step)
+                continue
+            numbers = _invoke(step.works, runtime)
+            for number, id in zip(numbers, service.enqueue_sync(step.works, None), strict=True):
+                runtime.record(Returned, number, "ok", id, "")
 
 
 async def _control(kind, service, runtime, target, *job_id):

@@ -235,11 +235,11 @@ def still_running(job: JobDefinition) -> TimeoutError:
     return TimeoutError(f"{job.name} had exceeded timeout={job.timeout:g} s, and was still running at shutdown")
 
 
-def other_code_note(error: UnknownFields | OtherFunction) -> str:
-    """Return what operators see while a job waits for other code."""
+def other_code_note(error: UnknownFields | OtherFunction, worker: str) -> str:
+    """Return what operators see while a job that `worker` has declined waits for other code."""
     if isinstance(error, UnknownFields):
-        return f"The last worker lacks {', '.join(map(repr, error.paths))}."
-    return f"It is for the function in {error.origin!r}, and the last worker has the one in {error.own!r}."
+        return f"Worker {worker} lacks {', '.join(map(repr, error.paths))}."
+    return f"It is for the function in {error.origin!r}, and worker {worker} has the one in {error.own!r}."
 
 
 def leave_for_another(run: WorkerRun, label: str, error: UnknownFields | OtherFunction, age: float) -> float:

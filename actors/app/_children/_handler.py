@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import socket
 import time
 from contextlib import suppress
 from functools import partial
@@ -145,7 +146,7 @@ class ChildHandler(JobHandler[J]):
         elif reply.error is None:
             text = f"could not run, because the code on disk lacks {reply.lacks}. It waits for a process that has it."
             warn("other code", text)
-            attempt.note = f"The code on the last worker's disk lacks {reply.lacks}."
+            attempt.note = f"The code on the disk of worker {socket.gethostname()}:{os.getpid()} lacks {reply.lacks}."
             _record(attempt, _postponement(call))
         else:
             attempt.signalled_at, attempt.is_shown, attempt.is_announced = reply[3:]

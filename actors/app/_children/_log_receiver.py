@@ -5,7 +5,6 @@ Nothing more is read while the handlers are busy, so a child that logs faster th
 
 from __future__ import annotations
 
-import io
 import logging
 import pickle
 import sys
@@ -14,12 +13,14 @@ from collections import deque
 from contextlib import suppress
 from contextvars import Context
 from math import inf
+from traceback import format_exception
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast, final
 
 import trio
 
 from actors.app._current import CURRENT
 from lifecycle._lanes._worker_process import RemoteTraceback
+from lifecycle._util._logs import get_logger
 from lifecycle._util._text import try_format
 
 from ._errors import copy_error
@@ -36,6 +37,8 @@ MAX_RECORD_BYTES: Final = 32_000_000
 RECEIVE_BYTES: Final = 1 << 16
 MAX_RECEIVES: Final = 16
 """Together they are more than the socket holds."""
+
+_log: Final = get_logger("tenure.app")
 
 
 class SentRecord(NamedTuple):
@@ -61,6 +64,7 @@ class RecordReceiver:
         self._lines: deque[bytearray] = deque()
         self._handling = trio.Lock()
         self._is_open = True
+        self._has_reported = False
 
     async def run(self, scope: trio.CancelScope) -> None:
         """Handle records until the socket is closed or `scope` is cancelled."""
@@ -106,7 +110,22 @@ class RecordReceiver:
     def _handle_all(self) -> None:
         while self._lines:
             with suppress(BaseException):  # Neither a partial record nor a broken handler may end the jobs.
-                Context().run(_handle, pickle.loads(b64decode(self._lines.popleft())))
+                sent: SentRecord = pickle.loads(b64decode(self._lines.popleft()))
+                try:
+                    Context().run(_handle, sent)
+                except Exception as error:
+                    self._report(sent, error)
+
+    def _report(self, sent: SentRecord, error: Exception) -> None:
+        """Log the first failure of a filter or handler. It omits the message, which the filter may have redacted."""
+        if self._has_reported:
+            return
+        self._has_reported = True
+        text = "Dropping log records of a child process, because a filter or handler of the logger %r has failed."
+        try:
+            _log.error(text, sent.fields["name"], exc_info=error)
+        except Exception:  # The same filter has failed again.
+            sys.stderr.writelines([text % sent.fields["name"], "\n", *format_exception(error)])
 
 
 def _handle(sent: SentRecord) -> None:
@@ -138,24 +157,3 @@ def _handle(sent: SentRecord) -> None:
     for handler in handlers:
         if record.levelno >= handler.level:
             handler.handle(record)
-
-
-def unpack(data: bytes, text: str, representation: str) -> object:
-    """Return a value of a record, or its text if it cannot be loaded or would be shown differently."""
-    with suppress(Exception):
-        if str(value := _Unpickler(io.BytesIO(data)).load()) == text or " at 0x" in text or isinstance(value, set):
-            return value  # pyright: ignore[reportUnknownVariableType]
-    vars(shown := _Text(text))["representation"] = representation
-    return shown
-
-
-class _Text(str):
-    def __repr__(self) -> str:
-        return str(vars(self)["representation"])
-
-
-class _Unpickler(pickle.Unpickler):
-    def find_class(self, module: str, name: str) -> Any:
-        if module not in sys.modules and module.partition(".")[0] not in sys.stdlib_module_names:
-            raise ImportError(module)  # After a deploy, its import would mix new code into the worker.
-        return super().find_class(module, name)

@@ -14,22 +14,19 @@ import os
 import pickle
 import threading
 from base64 import b64encode
-from contextlib import suppress
 from logging.handlers import QueueHandler
-from typing import TYPE_CHECKING, Any, Final, cast, final
+from typing import TYPE_CHECKING, Any, cast, final
 
 from actors.app._current import CURRENT
 from lifecycle._util._text import try_format
 
 from ._errors import report_error
-from ._log_receiver import SentRecord, unpack
+from ._log_receiver import SentRecord
 from ._log_settings import LoggerSettings, all_loggers, chain, filter_keys, handler_key, without
+from ._log_values import portable_fields
 
 if TYPE_CHECKING:
     from ._log_settings import LogSettings
-
-MAX_DEPTH: Final = 10
-MAX_VALUE_BYTES: Final = 1_000_000
 
 
 @final
@@ -87,35 +84,5 @@ def _pack(record: logging.LogRecord, filters: tuple[str, ...], handlers: dict[st
     if (message := try_format(logging.LogRecord.getMessage, record)) is None:
         message = f"{record.msg} (its arguments cannot be formatted)"
     error = record.exc_info[1] if record.exc_info else None
-    fields = _portable(vars(record) | {"exc_info": error}, MAX_DEPTH)
+    fields = portable_fields(vars(record) | {"exc_info": error}, message)
     return SentRecord(fields, message, None if error is None else report_error(error), CURRENT.get(), filters, handlers)
-
-
-def _portable(value: Any, depth: int, parents: tuple[int, ...] = ()) -> Any:
-    """Return a copy that can be pickled, and of which the worker loses only the parts that it cannot load."""
-    kind: Any = type(value)  # pyright: ignore[reportUnknownVariableType]
-    if value is None or kind in (str, int, float, bool, bytes):
-        return value
-    if kind not in (dict, list, tuple) or not depth or id(value) in parents:
-        return _Packed(value)
-    parents = (*parents, id(value))
-    if kind is dict:
-        return {_portable(key, depth - 1): _portable(each, depth - 1, parents) for key, each in [*value.items()]}
-    items = [_portable(each, depth - 1, parents) for each in value]
-    return items if kind is list else tuple(items)
-
-
-@final
-class _Packed:
-    """It is unpickled as its value, or else as the text of that."""
-
-    def __init__(self, value: object) -> None:
-        self._data = b""
-        # Pickling a Django query set fetches all of its rows, and the finalizer of a copy could remove a file.
-        if not any(cls.__name__ == "QuerySet" or "__del__" in vars(cls) for cls in type(value).__mro__):
-            with suppress(Exception):
-                self._data = data if len(data := pickle.dumps(value)) <= MAX_VALUE_BYTES else b""
-        self._texts = [try_format(show, value) or object.__repr__(value) for show in (str, repr)]
-
-    def __reduce__(self) -> tuple[Any, ...]:
-        return unpack, (self._data, *self._texts)

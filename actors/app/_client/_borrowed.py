@@ -21,6 +21,8 @@ from leases._jobs._postgres._borrowed import (
     NEEDS_ROOM,
     OTHER_TABLES,
     Location,
+    cancel_arguments,
+    cancel_sql,
     duplicates_arguments,
     duplicates_sql,
     find_arguments,
@@ -137,6 +139,12 @@ class Inserter:
                 error.add_note(f"A routine of {self._store.uid} is missing; {REPAIR_ADVICE}.")
             raise
         return Reader(bytes(reply)).details() if reply else None
+
+    async def cancel(self, client: Client, caller: Caller, queue: str, id: str, connection: object) -> bool:
+        """Cancel a job that the transaction of `connection` has stored, and return whether there was one."""
+        query, location = query_for(connection, is_async=caller.is_async), await self._locate(client, caller)
+        arguments = cancel_arguments(self._registry.name, id, queue)
+        return bool(await query(connection, cancel_sql(location.schema), arguments))
 
     async def _locate(self, client: Client, caller: Caller) -> Location:
         """Return where the tables are, and create them if they are missing. Raises store errors."""

@@ -86,6 +86,10 @@ async def cancel(job: JobDefinition, id: str, control: JobControl) -> bool:
     return _is_possible(id) and await control.cancel(job.channel, [stored_id(id)]) > 0
 
 
+async def cancel_uncommitted(route: Route, job: JobDefinition, id: str, connection: object, caller: Caller) -> bool:
+    return _is_possible(id) and await route.cancel_uncommitted(job.channel, stored_id(id), connection, caller)
+
+
 async def retry(job: JobDefinition, id: str, control: JobControl) -> bool:
     return _is_possible(id) and await control.retry(job.channel, stored_id(id))
 

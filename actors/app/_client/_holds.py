@@ -3,13 +3,15 @@
 Invariants:
 - A held job is durable. It is stored at once with a delay of `HOLD_TIME`, so after a crash it starts by itself.
 - After a rollback it runs too, as in releases that held nothing.
+- It has its place behind its lock key from the enqueue; see `leases._jobs._commit_waits`.
 
-Design: The jobs of one thread are released together, in order, when none of their transactions is open. A commit
-reports that. A rollback does not, so the thread's next enqueue and the end of a request look too. A caller that may be
+Design: The jobs of one thread are released together, in order, when none of their transactions is open. The framework
+reports that. In case it does not, the thread's next enqueue and the end of a request look too. A caller that may be
 waiting for a held job releases them early.
 
-A unique call that is merged into another job cannot hold that one. So a held copy without the key stands in for it. At
-the end, the call is enqueued again if the other job has started, and the copy is deleted. It runs only after a crash.
+A unique call that is merged into another job cannot hold that one. So one held copy without the unique key stands in
+for all calls that are merged into that job, and runs after a crash. Otherwise it is deleted at the end, and if the job
+has started, the call is enqueued again. A copy with a lock key is then released instead, because it has the place.
 
 Rejected:
 - Enqueueing after the commit. A crash would lose the job, and the block could neither use its id nor catch its error.
@@ -33,6 +35,7 @@ from actors.app._framework import Framework
 from actors.app._info import stored_id
 from actors.app._queues import HOLD_TIME
 from leases import LeasesError
+from leases._jobs._commit_waits import wait_delay
 from leases._jobs._control import Release, run_blocking
 from lifecycle._util._environment import id_random, wall_time
 from lifecycle._util._logs import get_logger
@@ -76,20 +79,22 @@ class _Hold:
         self.jobs: dict[str, _Held] = {}
         self.counts = Counter[str]()
         """The jobs of each queue since the last release."""
+        self.copies: dict[tuple[Route, str], _Held] = {}
+        """The latest copy for the id of each job that calls were merged into."""
 
-    def release_if_ended(self, *, is_commit: bool = False) -> None:
+    def release_if_ended(self, *, has_just_ended: bool = False) -> None:
         if self.jobs and not any(each.in_atomic_block for each in self.blocks):
-            held, self.jobs, self.blocks = [*self.jobs.values()], {}, set()
+            held, self.jobs, self.blocks, self.copies = [*self.jobs.values()], {}, set(), {}
             run_blocking(self.release, BLOCKING, [each for each in held if each.merged is None])
-            # Long after a rollback, a copy has run by itself.
-            copies = [each for each in held if each.merged and (is_commit or each.expires > time.monotonic())]
-            run_blocking(self.release, BLOCKING, [*filter(_is_replaced, copies)])
+            # Long after the end, a copy has run by itself.
+            copies = [each for each in held if each.merged and (has_just_ended or each.expires > time.monotonic())]
+            run_blocking(self.release, BLOCKING, [each for each in map(_resolve_copy, copies) if each is not None])
 
     def on_commit(self, id: str) -> None:
         if (held := self.jobs.get(id)) is not None and held.expires < time.monotonic():
             text = "Job %s may have started before its transaction committed, because that took over %g s."
             _log.warning(text, held.job.queue, HOLD_TIME)
-        self.release_if_ended(is_commit=True)
+        self.release_if_ended(has_just_ended=True)
 
     async def release_early(self, caller: Caller) -> None:
         await self.release(caller, [each for each in self.jobs.values() if each.may_start_early])
@@ -138,26 +143,29 @@ def enqueue_held(
     ids = enqueue(stored)
     for request, copy, id in zip(requests, stored, ids, strict=True):
         if id != request.id:
-            if id not in hold.jobs:
+            earlier = hold.copies.get((route, id))
+            if id not in hold.jobs and (earlier is None or earlier.expires < time.monotonic()):
                 release = Release(_store_copy(route, request, now), request.channel, None, None)
-                hold.jobs[release.id] = _Held(
-                    route, release, expires + max(0.0, request.delay - HOLD_TIME), False, (request, id)
-                )
+                copy_expires = expires + max(0.0, request.delay - HOLD_TIME)
+                if earlier is not None:
+                    hold.jobs.pop(earlier.job.id, None)
+                hold.jobs[release.id] = _Held(route, release, copy_expires, False, (request, id))
+                hold.copies[route, id] = hold.jobs[release.id]
         elif copy is not request:
-            due = None if request.due is msgspec.UNSET else request.due
-            hold.jobs[id] = _Held(route, Release(id, request.channel, request.delay, due), expires, joined is None)
+            hold.jobs[id] = _Held(route, _release_of(id, request), expires, joined is None)
             hold.counts[request.channel] += 1
     hold.blocks.update(blocks)
     for block in blocks:
         block.on_commit(partial(hold.on_commit, ids[0]))
+        Framework.current.call_after_transactions(block, partial(release_ended, has_just_ended=True))
     return ids
 
 
-def release_ended(**_: object) -> None:
+def release_ended(*, has_just_ended: bool = False, **_: object) -> None:
     """Release this thread's jobs if their transactions have ended, even if no commit has reported that."""
     hold: _Hold | None = _HOLD.get() or getattr(_last, "hold", None)
     if hold is not None and hold.thread == threading.get_ident():
-        hold.release_if_ended()
+        hold.release_if_ended(has_just_ended=has_just_ended)
 
 
 async def release_for_reader(caller: Caller, id: object) -> None:
@@ -168,7 +176,11 @@ async def release_for_reader(caller: Caller, id: object) -> None:
 
 def _delayed(request: JobRequest, now: float) -> JobRequest:
     """Return a copy that is due after `HOLD_TIME`, but still reports the time for which it was meant."""
-    return replace(request, at=request.at or now + request.delay, due=msgspec.UNSET, held_for=HOLD_TIME)
+    return replace(request, at=request.at or now + request.delay, due=msgspec.UNSET, held_for=wait_delay(request.delay))
+
+
+def _release_of(id: str, request: JobRequest) -> Release:
+    return Release(id, request.channel, request.delay, None if request.due is msgspec.UNSET else request.due)
 
 
 async def _release(jobs: Sequence[Release], control: JobControl) -> None:
@@ -178,21 +190,24 @@ async def _release(jobs: Sequence[Release], control: JobControl) -> None:
 def _store_copy(route: Route, request: JobRequest, now: float) -> str:
     """Return the id of a held copy of a unique call. Like that call, it does not wait for room."""
     id, client = f"{request.id[:-13]}{id_random().getrandbits(52):013x}", route.client()
-    copy = replace(_delayed(request, now), id=id, unique=msgspec.UNSET, held_for=max(HOLD_TIME, request.delay))
+    copy = replace(_delayed(request, now), id=id, unique=msgspec.UNSET)
     with suppress(*_ERRORS):
         client.call_blocking(partial(client.insert_request, copy.row(route.registry, now), HOLD_TIME))
     return id
 
 
-def _is_replaced(copy: _Held) -> bool:
-    """Enqueue a merged call again if its job has started too early. Return False if the copy must run instead."""
+def _resolve_copy(copy: _Held) -> _Held | None:
+    """Make sure that a run follows the merged call. Return how to release or delete its copy, or None to leave it."""
     assert copy.merged is not None
     route, (request, duplicate) = copy.route, copy.merged
     try:
         found = route.run_blocking("enqueue", lambda control: control.find(duplicate, prefix=0))
-        if found is None or found.state not in ("scheduled", "waiting", "cancelled"):
-            route.enqueue_blocking("enqueue", [request], None, is_batch=True)
+        if found is not None and found.state in ("scheduled", "waiting", "cancelled"):
+            return copy
+        if request.lock and copy.expires > time.monotonic():
+            return copy._replace(job=_release_of(copy.job.id, request))
+        route.enqueue_blocking("enqueue", [request], None, is_batch=True)
     except _ERRORS as error:
         _log.warning("Job %s may run once more, because the store cannot confirm its call: %s", request.channel, error)
-        return False
-    return True
+        return None
+    return copy

@@ -25,6 +25,7 @@ from lifecycle._util._redact import redact
 from ._base import BLOCKING, ON_TRIO, Caller, Client, Command, async_caller
 from ._drivers import check_unused
 from ._holds import enqueue_held, release_ended, release_for_reader
+from ._inherited_store import inherited_store, passing_to_children
 from ._on_demand import disconnect, on_demand
 
 if TYPE_CHECKING:
@@ -153,7 +154,7 @@ class Route:
         return client if (replace := Framework.current.replace_client) is None else replace(client)
 
     def _on_demand(self) -> Client:
-        url, last = self.configured_url(), self._last
+        url, last = inherited_store(self.registry.name) or self.configured_url(), self._last
         if simulated_environment() is not None:
             return on_demand(self.registry, url)
         if last is None or last.url != url:
@@ -206,7 +207,8 @@ class Route:
         """Send the calls to a running app during a block."""
         self._running.set((*(self._running.get() or ()), running))
         try:
-            yield
+            with passing_to_children(self.registry.name, running.url, self.settings.default_store):
+                yield
         finally:
             self._running.set(tuple(each for each in self._running.get() or () if each is not running))
 
@@ -296,6 +298,15 @@ class Route:
         if found is None and (connection := self._transaction(client)) is not None:
             return run_blocking(self._inserter_for(client).find, client, id, connection)
         return found
+
+    async def cancel_uncommitted(self, queue: str, id: str, connection: object, caller: Caller) -> bool:
+        """Cancel a job that only the transaction of `connection`, or else that of the web framework, can see."""
+        client = self.client()
+        if client.ignores_connection or not is_postgres_url(client.url):
+            return False
+        if connection is None and (caller.is_async or (connection := self._transaction(client)) is None):
+            return False
+        return await self._inserter_for(client).cancel(client, caller, queue, id, connection)
 
     def _transaction(self, client: Client) -> object:
         def is_reached_by(connection: object) -> bool:

@@ -20,7 +20,9 @@ from actors.mq._payload._codec import SECRET_HEADER
 from leases._jobs._control import UNFINISHED_STATES, JobDetails
 from leases._jobs._ends import Recipient
 from leases._jobs._values import AttemptRecord
+from lifecycle._util._plain_values import plain
 from lifecycle._util._struct import replace
+from lifecycle._util._text import printable
 from transport.wire._values import MASK
 
 if TYPE_CHECKING:
@@ -234,19 +236,30 @@ class Search:
     """Finds the jobs that have each of `texts` as their id, or in their arguments, error, keys or Django task.
 
     It sees only what an authorized client is shown, so a search cannot confirm a guessed secret. Case, quotes and
-    backslashes do not matter, and `:` equals `=`. A number does not match a part of a longer one, nor `name=value` a
-    part of a longer name or word. The constructor raises `ValueError`.
+    backslashes do not matter, and `:` equals `=`. A number, a dotted name, an address, `name=value` and `name:value` do
+    not match a part of a longer one. The constructor raises `ValueError`.
     """
 
     def __init__(self, texts: Sequence[str]) -> None:
-        self._patterns = [(stored_id(text), _pattern(text)) for text in texts]
+        self._terms = [(stored_id(text), _folded(text).strip(), _pattern(text)) for text in texts]
 
     def matches(self, job: JobView) -> bool:
         call, (kind, key) = job.call(), job.entity or ("", "")
-        arguments = ", ".join(call.texts())
-        parts = f"{call.task}({arguments})" if call.task else arguments, job.error, job.lock_key, job.unique_key
-        text = _folded("\n".join((*parts, f"{kind} {key}")))
-        return all(job.id == id or pattern.search(text) for id, pattern in self._patterns)
+        # The dashboard shows a value's `repr`, and the command its plain form.
+        arguments = (", ".join(call.texts(show)) for show in (repr, lambda value: repr(plain(value, as_json=False))))
+        others = job.error, job.lock_key, job.unique_key, f"{kind} {key}"
+        parts = [f"{call.task}({each})" if call.task else each for each in arguments]
+        parts += *others, *(printable(each, 10 * len(each)) for each in others)
+        text, task = _folded("\n".join(dict.fromkeys(parts))), _folded(call.task or "")
+        return all(
+            job.id == id or (not _is_other_task(term, task) and pattern.search(text))
+            for id, term, pattern in self._terms
+        )
+
+
+def _is_other_task(term: str, task: str) -> bool:
+    """Return whether `term` is the path of a task, and `task` has the same one below another package."""
+    return term.count(".") > 1 and task.endswith(f".{term}")
 
 
 def _folded(text: str) -> str:
@@ -258,6 +271,10 @@ def _pattern(text: str) -> re.Pattern[str]:
         raise ValueError(f"the text to search for has only spaces, quotes and backslashes (got {text!r})")
     pattern = " ?[:=] ?".join(map(re.escape, re.split(" ?[:=] ?", folded)))
     start, end = r"(?<!\d)(?<!\d\.)" * folded[0].isdecimal(), r"(?!\.?\d)" * folded[-1].isdecimal()
-    if re.fullmatch(r"\w+ ?=.*\w", folded):
+    if re.fullmatch(r"\w+ ?=.*\w|[^\W\d]\w*(:[-\w]*\w)+", folded):
         start, end = r"(?<!\w)", r"(?![-.@]?\w)"
+    elif re.fullmatch(r"[-+.\w]*@[-\w]+(\.[-\w]+)+", folded):  # an email address, or its domain
+        start, end = r"(?<![-+.\w])" * (folded[0] != "@"), r"(?![-.]?\w)"
+    elif re.fullmatch(r"[^\W\d]\w*(\.\w+)+", folded):  # a dotted name, such as a host or the path of a task
+        start, end = r"(?<!\w)", end + r"(?!\w)"
     return re.compile(start + pattern + end)

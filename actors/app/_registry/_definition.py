@@ -400,11 +400,11 @@ class ResultCodec:
         result = function()
         if isawaitable(result):
             return self._await(result, keep)
-        keep(self._encode(result))
+        keep(self.encode(result))
         return None
 
     async def _await(self, result: Awaitable[object], keep: Callable[[bytes], None]) -> None:
-        keep(self._encode(await result))
+        keep(self.encode(await result))
 
     def observe(self, function: Callable[[], object], keep: Callable[[bytes], None]) -> object:
         """Like `call`, but return the result, and omit one that cannot be serialized instead of failing the job."""
@@ -419,7 +419,8 @@ class ResultCodec:
 
         return await_and_offer(result) if isawaitable(result := function()) else offer(result)
 
-    def _encode(self, result: object) -> bytes:
+    def encode(self, result: object) -> bytes:
+        """Serialize a result, or raise `DoNotRetry`."""
         try:
             return self.codec.encode(result)
         except ValueError as error:

@@ -234,7 +234,7 @@ class JobWorker(AttemptWorker[Claim]):
             )
         except (UnknownFields, OtherFunction) as error:
             delay = leave_for_another(run, self._label(claim), error, self._stores.clock.now() - job.scheduled_at)
-            note = printable(other_code_note(error)).encode()
+            note = printable(other_code_note(error, self._stores.instance)).encode()
             self._fetcher.settle(claim, Settlement(job.id, job.runs, "waiting", delay, result=note))
             return True
         if job.crashes >= ISOLATE_AFTER and not self._job.is_request:

@@ -5,7 +5,8 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING, Final
 
-from actors.cli._format import plain, printable, shortened, timestamp
+from actors.cli._format import printable, shortened, timestamp
+from lifecycle._util._plain_values import plain
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

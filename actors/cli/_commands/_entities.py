@@ -67,7 +67,7 @@ def subcommand_parser(name: str) -> Parser:
     count = integer(0, sys.maxsize)
     if name == "list":
         add("--dead-letters", action="store_true", help="List only entities that have dead letters.")
-        add("--failing", action="store_true", help="List only entities whose deliveries are failing, with the error.")
+        add("--failing", action="store_true", help="List only failing entities and types that no process serves.")
         add("--limit", type=count, metavar="N", help="List at most N entities.")
     elif name == "show":
         add("--limit", type=count, default=100, metavar="N", help="Entries per section (default: %(default)s).")

@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING, Final
 import attrs
 
 from actors.app._monitor import Omitted
-from actors.cli._format import columns, duration, plain, printable, shortened, timestamp
+from actors.cli._format import columns, duration, printable, shortened, timestamp
+from lifecycle._util._plain_values import plain
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence

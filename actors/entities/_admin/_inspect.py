@@ -6,6 +6,7 @@ import base64
 import json
 from contextlib import suppress
 from datetime import UTC, datetime
+from itertools import chain, islice
 from math import isfinite
 from typing import TYPE_CHECKING, Any, Final
 
@@ -13,23 +14,24 @@ import msgspec
 
 from actors.entities._partition_map import CHANNEL_PREFIX, decode_text
 from actors.entities._stores._common import MESSAGE_COLUMNS
-from actors.entities._stores._protocol import IMMEDIATELY, StoredMessage
+from actors.entities._stores._protocol import IMMEDIATELY, UNSERVED, StoredMessage
 from leases._jobs._ends import MESSAGE_TYPE as JOB_ENDED, decode_end
 from transport.wire._values import MASK, shown_value
 
 from ._jobs import find_jobs
-from ._session import AdminError, open_spool, open_transaction, readable, require_sql_store
+from ._session import AdminError, Selection, open_spool, open_transaction, readable, require_sql_store
 
 if TYPE_CHECKING:
     from collections.abc import Generator
 
-    from ._session import Selection
+    from actors.entities._stores._protocol import AdminTransaction
 
 NOT_FOUND: Final = "no such entity; `tenure entities list` shows the stored types and keys"
 
 RETRYING: Final = "due IS NOT NULL AND error != ''"
 """The condition for a message or reminder that has failed, and has attempts left."""
 _FAILING: Final = "(due IS NULL OR error != '')"
+_UNSERVED: Final = "No process serves any entity of this type. If its class was renamed, set stored_name = {!r}."
 _GROUPS: Final = {
     "reminders": "due IS NOT NULL AND reminder IS NOT NULL",
     "pending": "due IS NOT NULL AND reminder IS NULL",
@@ -61,12 +63,37 @@ def list_entities(
     limit: int | None,
     timeout: float | None = None,
 ) -> Generator[dict[str, Any]]:
-    """Yield a summary of each entity that has state or messages, ordered by type and key. Raises `OSError`."""
-    flags = ", ".join(f"CAST({condition} AS integer)" for condition in (*_GROUPS.values(), RETRYING))
+    """Yield a summary of each entity that has state or messages, ordered by type and key. Raises `OSError`.
+
+    With `failing`, it begins with one entity of each type that no process serves.
+    """
     where = selection.where
     if failing:
         where += f" AND (kind, key) IN (SELECT kind, key FROM tenure_entity_messages WHERE {_FAILING})"
-    query = f"""
+    fields = "type", "key", "version", "state_bytes", *_GROUPS, "retrying", "error"
+    with open_spool() as spool:
+        with open_transaction(url, "list", timeout=timeout) as (transaction, metadata):
+            has_owners = failing and metadata.format > 1
+            kinds = _unserved_types(transaction, require_sql_store(url)) if has_owners else []
+            examples = (Selection(kind, selection.key) for kind in kinds if selection.kind in (None, kind))
+            rows = [
+                (*row[:-1], _UNSERVED.format(row[0]))
+                for each in examples
+                for row in transaction.rows(_summaries(each.where, dead_letters, 1), each.parameters * 2)
+            ]
+            shown = {row[:2] for row in rows}
+            others = transaction.rows(_summaries(where, dead_letters, limit), selection.parameters * 2)
+            for row in chain(rows, (row for row in others if row[:2] not in shown)):
+                spool.write(msgspec.json.encode(row) + b"\n")
+        spool.seek(0)
+        for line in islice(spool, limit):
+            kind, key, *numbers = _SUMMARY.decode(line)
+            yield dict(zip(fields, (kind, decode_text(key), *numbers), strict=True))
+
+
+def _summaries(where: str, dead_letters: bool, limit: int | None) -> str:
+    flags = ", ".join(f"CAST({condition} AS integer)" for condition in (*_GROUPS.values(), RETRYING))
+    return f"""
         SELECT kind, key, max(version), max(size), sum(reminders), sum(pending), sum(dead), sum(retrying), max(error)
         FROM (
             SELECT kind, key, version, length(data) AS size, 0 AS reminders, 0 AS pending, 0 AS dead, 0 AS retrying,
@@ -76,15 +103,12 @@ def list_entities(
             SELECT kind, key, NULL, NULL, {flags}, nullif(error, '') FROM tenure_entity_messages WHERE {where}
         ) records GROUP BY kind, key HAVING sum(dead) >= {dead_letters:d} ORDER BY kind, key
         {"" if limit is None else f"LIMIT {limit:d}"}"""
-    fields = "type", "key", "version", "state_bytes", *_GROUPS, "retrying", "error"
-    with open_spool() as spool:
-        with open_transaction(url, "list", timeout=timeout) as (transaction, _):
-            for row in transaction.rows(query, selection.parameters * 2):
-                spool.write(msgspec.json.encode(row) + b"\n")
-        spool.seek(0)
-        for line in spool:
-            kind, key, *numbers = _SUMMARY.decode(line)
-            yield dict(zip(fields, (kind, decode_text(key), *numbers), strict=True))
+
+
+def _unserved_types(transaction: AdminTransaction, backend: str) -> list[str]:
+    table = "tenure_entity_owners" if backend == "sqlite" else "tenure_entity_partitions"
+    rows = transaction.rows(f"SELECT name FROM {table} WHERE owner = ? ORDER BY name", [UNSERVED])
+    return [name.rpartition("/")[0] for (name,) in rows]
 
 
 def show_entity(url: str, entity: Selection, limit: int, timeout: float | None = None) -> dict[str, Any]:

@@ -47,6 +47,7 @@ from lifecycle._util._struct import replace
 
 from ._peers import LINK_TIMEOUT
 from ._placement import Host, HostRecord, Placement, closes_cycle, observe
+from ._unserved import UnservedTypes
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Mapping
@@ -88,6 +89,7 @@ class Ownership:
         self._sent_at = self._renewed_at = -inf
         self._others: dict[str, Host] | None = None
         self._owners: Mapping[str, tuple[int, str]] = {}
+        self._unserved = UnservedTypes(self._context, self._partitions.must_renew.set)
         self._is_moving = False
         """Whether a partition is draining, or a request is waiting for one."""
         self._poll_interval = FIRST_POLL_INTERVAL
@@ -109,6 +111,7 @@ class Ownership:
                     raise self._context.store_error
                 task_status.started()
                 while True:
+                    self._unserved.update(nursery, self._owners, (self._others or {}).values())
                     await self._pause()
                     await self._renew_until_stable()
 
@@ -229,7 +232,7 @@ class Ownership:
         waiting, linked = self._router.waiting(), self._peers.linked()
         self._is_moving = bool(waiting)
         self._record = record = self._describe(waiting, others)
-        moves: dict[str, tuple[int, str]] = {}
+        moves = self._unserved.moves(self._owners, others)
         for kind in context.kinds if self._others is not None else ():
             placement = Placement(Host(me, 0, record, 0), others.values(), kind, linked)
             for name in partitions_of(kind, context.settings.partitions):

@@ -174,7 +174,7 @@ class Dispatcher:
         skip = [entity for kind in kinds for entity in self._in_flight[kind].recipients]
         messages, next_due = await context.store.due(list(serving), context.clock.now(), PAGE_SIZE, skip)
         is_full = len(messages) >= PAGE_SIZE
-        for entity, group in _by_recipient(messages).items():
+        for entity, group in _by_recipient(_without_early_reminders(messages) if is_full else messages).items():
             if is_full and len(group) >= BACKLOG_MESSAGES:
                 self._backlogged[entity] = group[0].partition
             self._start(nursery, serving[group[0].partition], group)
@@ -199,6 +199,14 @@ class Dispatcher:
         in_flight.messages += sign * len(messages)
         in_flight.size += sign * sum(len(each.data) for each in messages)
         return in_flight
+
+
+def _without_early_reminders(page: Sequence[StoredMessage]) -> Sequence[StoredMessage]:
+    """Drop the reminders that could overtake a message which was sent before their time, but did not fit the page."""
+    sent = [each.scheduled for each in page if not each.due and each.reminder is None]
+    if len(sent) < PAGE_SIZE or (last := sent[-1]) is None:
+        return page
+    return [each for each in page if each.reminder is None or (each.due or 0.0) <= last]
 
 
 def _by_recipient(messages: Sequence[StoredMessage]) -> dict[EntityId, list[StoredMessage]]:

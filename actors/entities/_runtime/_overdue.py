@@ -3,7 +3,8 @@
 Invariants:
 
 - A call waits while its entity has a reminder that was due at `Call.arrived` and has not failed.
-- A chain of reminders holds a call only while their times ascend, so the wait ends.
+- A chain of reminders holds a call only while their times ascend, and it has been behind for under `MAX_CATCH_UP`.
+  A reminder that the chain sets later holds only the calls that arrive after that, so the wait ends.
 
 Design: An activation loads the due times with its state, and follows its own turns. It moves such a reminder to the
 front of its queue. If that is not queued yet, it asks the dispatcher, which delivers this entity's messages ahead of
@@ -19,7 +20,7 @@ Rejected:
 from __future__ import annotations
 
 from math import inf, nextafter
-from typing import TYPE_CHECKING, final
+from typing import TYPE_CHECKING, Final, final
 
 from ._attempts import scheduled_time
 
@@ -29,15 +30,20 @@ if TYPE_CHECKING:
     from ._committer import Turn
     from ._wakeup import Wakeup
 
+MAX_CATCH_UP: Final = 10.0
+"""Seconds."""
+
 
 @final
 class DueTimes:
     """The times from which one entity's reminders hold other calls, by message ID. `first` is the lowest."""
 
-    __slots__ = ("_times", "changed", "first")
+    __slots__ = ("_behind_since", "_times", "changed", "first")
 
     def __init__(self, times: dict[bytes, float]) -> None:
         self._times = times
+        self._behind_since: dict[bytes, float] | None = None
+        """For each reminder that was overdue when another one set it, when their chain fell behind."""
         self.first: float = min(times.values(), default=inf)
         self.changed: Wakeup | None = None
         """Exists while a call waits. It is set when a stored message arrives or a reminder is forgotten."""
@@ -49,14 +55,23 @@ class DueTimes:
         """Apply the changes of a successful turn."""
         handled = None if turn.call is None else turn.call.stored
         previous = -inf if handled is None or handled.reminder is None else scheduled_time(handled)
+        since = (self._behind_since or {}).get(b"" if handled is None else handled.id, now)
         for message in turn.added:
-            if message.reminder is not None and message.due is not None:
-                self._times[message.id] = message.due if message.due > previous else nextafter(now, inf)
+            if message.reminder is None or message.due is None:
+                continue
+            is_behind = previous > -inf and message.due <= now
+            if is_behind:
+                self._behind_since = self._behind_since or {}
+                self._behind_since[message.id] = since
+            holds_earlier_calls = message.due > previous and not (is_behind and now - since >= MAX_CATCH_UP)
+            self._times[message.id] = message.due if holds_earlier_calls else nextafter(now, inf)
         self.forget(turn.consumed)
 
     def forget(self, message_ids: Iterable[bytes]) -> None:
         for message_id in message_ids:
             self._times.pop(message_id, None)
+            if self._behind_since:
+                self._behind_since.pop(message_id, None)
         self.first = min(self._times.values(), default=inf)
         if self.changed is not None:
             self.changed.set()

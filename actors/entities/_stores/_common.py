@@ -42,3 +42,8 @@ def without_skipped_channels(partitions: Sequence[str], skip: Collection[EntityI
     """
     channels = {kind for kind, key in skip if kind.startswith(CHANNEL_PREFIX) and not key}
     return [name for name in partitions if name.rpartition("/")[0] not in channels] if channels else partitions
+
+
+HAS_DATA: Final = """SELECT CAST(EXISTS (SELECT 1 FROM tenure_entity_states WHERE kind = {0}) OR EXISTS (
+    SELECT 1 FROM tenure_entity_messages WHERE partition > {0} || '/' AND partition < {0} || '0') AS integer)"""
+"""`EntityStore.has_data`, for the placeholder of the type. A zero is the character after a slash."""

@@ -181,6 +181,9 @@ class MemoryEntityClient:
     async def backlog(self, now: float, limit: int) -> tuple[int, int]:
         return await self._call("backlog", lambda: self._tables.backlog(now, limit))
 
+    async def has_data(self, kind: str) -> bool:
+        return await self._call("has_data", lambda: self._tables.has_data(kind))
+
     async def _call(self, operation: str, run: Callable[[], T], *, write: bool = False) -> T:
         if self._closed:
             raise StoreClosed(self.uid)
@@ -310,6 +313,9 @@ class MemoryTables:
 
     def backlog(self, now: float, limit: int) -> tuple[int, int]:
         return min(self._count_due(now), limit), min(len(self._messages) - len(self._messages_by_due), limit)
+
+    def has_data(self, kind: str) -> bool:
+        return any(each[0] == kind for each in self._states) or any(m.kind == kind for _, m in self._messages.values())
 
     def _count_due(self, now: float) -> int:
         return bisect_left(self._messages_by_due, (now, inf))

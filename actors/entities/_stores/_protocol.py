@@ -115,6 +115,10 @@ class Renewal(Struct):
     """
 
 
+UNSERVED: Final = "unserved"
+"""The owner of the first partition of a type that has data, but no host. Any host can take it from that."""
+
+
 class Owners(Struct):
     """The hosts and partitions of a store. Times are milliseconds on the store's clock, whose origin is arbitrary."""
 
@@ -206,6 +210,10 @@ class EntityStore(Protocol):
 
     async def backlog(self, now: float, limit: int) -> tuple[int, int]:
         """Count the due messages and the dead letters of all partitions, each up to `limit`."""
+        ...
+
+    async def has_data(self, kind: str) -> bool:
+        """Return whether any entity of a type has state, a reminder or a message."""
         ...
 
     async def wait_for_change(self, seen: int) -> int:

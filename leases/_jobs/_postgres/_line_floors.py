@@ -2,8 +2,8 @@
 
 Invariants:
 - No job of a line has a time below its floor. Unlike `_floors`, this is exact, because order and limits depend on it.
-- A job's time does not decrease, and a new job's time is at most `_MARGIN` before its transaction got an id. Whatever
-  breaks that, which is a transfer or a step of the clock, runs `DISCARD_FLOORS`.
+- A job's time does not decrease, and a new job's time is at most `MARGIN` before its transaction got an id. Whatever
+  breaks that, such as a transfer, a step of the clock or a long wait for a commit, runs `DISCARD_FLOORS`.
 
 Design: An open snapshot keeps the index entries of all finished jobs in front of a line. A scan that has visited many
 finds the lowest time in the line, and keeps it in a setting of the server's session. Transactions that were open then
@@ -22,7 +22,7 @@ from typing import Final
 DISCARD_FLOORS: Final = "UPDATE tenure_job_meta SET confirmations = confirmations + 1 WHERE id > '';"
 
 _MIN_VISITED: Final = 200
-_MARGIN: Final = 1.0
+MARGIN: Final = 1.0
 _MAX_AGE: Final = 30.0
 """Seconds until a line is scanned without a floor again."""
 
@@ -80,13 +80,13 @@ def with_floor(index: str, name: str, scan: str, find_lowest: str) -> str:
     visited := {returned} - visited;
     IF visited > {_MIN_VISITED} + coalesce((entry -> 'unavoidable')::bigint, 0) THEN
         {find_lowest}
-        lowest := least(lowest, date_part('epoch', now()) - {_MARGIN});
+        lowest := least(lowest, date_part('epoch', now()) - {MARGIN});
         PERFORM set_config({slot}, jsonb_build_object('line', {version}, 'floor', {_stored("lowest")},
             'time', {_stored("date_part('epoch', now())")},
             'end', coalesce((entry -> 'end')::bigint, {_stored(f"clock + {_MAX_AGE}")}),
             'unavoidable', CASE WHEN lowest < floor_ + 1e-5 THEN visited ELSE 0 END,
             'open', coalesce(jsonb_object_agg(id,
-                coalesce((entry -> 'open' -> id)::bigint, (entry -> 'time')::bigint - {int(_MARGIN * 1e6)}, 0)), '{{}}')
+                coalesce((entry -> 'open' -> id)::bigint, (entry -> 'time')::bigint - {int(MARGIN * 1e6)}, 0)), '{{}}')
             )::text, false)
         FROM (SELECT pg_snapshot_xip(pg_current_snapshot())::text UNION ALL
             SELECT generate_series(pg_snapshot_xmax(pg_current_snapshot())::text::bigint,

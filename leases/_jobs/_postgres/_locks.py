@@ -1,8 +1,8 @@
 """The SQL of lock keys; see "Lock keys" in `leases._jobs._protocol`.
 
 Invariants:
-- A `BLOCKED` job's key has a holder. Whatever blocks a job, gives a key away, or takes a holder or a waiting job out of
-  the line holds `LOCK_KEYS`, and runs `PASS_ON` for that key before it commits.
+- A `BLOCKED` job's key has a holder, or a job that waits for a commit is ahead of it. Whatever blocks a job, gives a
+  key away, or takes a holder or a waiting job out of the line holds `LOCK_KEYS`, and runs `PASS_ON` before it commits.
 - With `LOCK_KEYS`, a call waits for no running job, because an exchange locks those first. Before it, a call locks no
   job that lacks its key, because `PASS_ON` waits for those.
 
@@ -18,9 +18,22 @@ from __future__ import annotations
 
 from typing import Final
 
+from .._commit_waits import MAX_WAIT, PLACE, WAITS_FOR_COMMIT
 from .._values import CLOCK_STEP
 from ._line_floors import FLOOR_VARIABLES, NEEDS_FLOORS, note_slow_scans, with_floor
-from ._sql import BLOCKED, DUE_STATE, HELD, INCOMING, REPORT_ENDS, SCHEDULED, TIME_ORDER, WITH_ENTITY, helper, lock
+from ._sql import (
+    BLOCKED,
+    DUE_STATE,
+    HELD,
+    INCOMING,
+    REPORT_ENDS,
+    SCHEDULED,
+    TICK,
+    TIME_ORDER,
+    WITH_ENTITY,
+    helper,
+    lock,
+)
 
 LOCK_KEYS: Final = lock("tenure_job_workers", "hashtext(app_)")
 
@@ -85,17 +98,34 @@ _NEXT_HOLDER: Final = helper(
     f"held float8; first record; due record; {FLOOR_VARIABLES}",
 )
 
+NEEDS_PLACE: Final = f"(lock_key IS NOT NULL AND {WAITS_FOR_COMMIT})"
+"""Whether a scheduled job returns to its place when it becomes due. That lowers its time; see `_line_floors`."""
+
+
+def back_in_line(key: str, place: str, rank: str) -> str:
+    """Return an expression for the time of a job that becomes due at `place`, unless the clock has stepped back."""
+    return f"coalesce({last_due(key, f'clock + {CLOCK_STEP}')} + {TICK} + {rank}, {place})"
+
+
+# The search passes the due jobs of the key only while some scheduled job of the app awaits its promotion.
+_HAS_NO_COMMIT_WAIT_AHEAD: Final = f"""(
+                SELECT at {_line("chosen.lock_key", "false")} AND at < chosen.at + {MAX_WAIT} AND at >= least(clock, (
+                    SELECT at FROM tenure_jobs WHERE app = app_ AND state = {SCHEDULED} AND expires_at IS NULL
+                        AND at BETWEEN chosen.at AND least(clock, chosen.at + {MAX_WAIT}) {TIME_ORDER} LIMIT 1))
+                AND state + 0 = {SCHEDULED} AND {WAITS_FOR_COMMIT} AND {PLACE} < chosen.at
+                {_LINE_ORDER} LIMIT 1) IS NULL"""
+
 # A call of `_NEXT_HOLDER` costs several times the scan. Only a delayed job or many dead entries make it necessary.
 PASS_ON: Final = note_slow_scans(
     _INDEX,
     "cardinality(keys)",
     f"""WITH holders AS (
-            UPDATE tenure_jobs SET holds = true, state = {DUE_STATE} WHERE ctid = ANY (ARRAY(
+            UPDATE tenure_jobs chosen SET holds = true, state = {DUE_STATE} WHERE ctid = ANY (ARRAY(
                 SELECT CASE WHEN {NEEDS_FLOORS} THEN {_NEXT_HOLDER}(app_, key) ELSE (
                     SELECT CASE WHEN holds THEN NULL WHEN state = {SCHEDULED} THEN {_NEXT_HOLDER}(app_, key)
                         ELSE ctid END
                     FROM tenure_jobs WHERE app = app_ AND lock_key = key AND {IN_LINE} {_LINE_ORDER} LIMIT 1) END
-                FROM unnest(keys) key WHERE key IS NOT NULL))
+                FROM unnest(keys) key WHERE key IS NOT NULL)) AND {_HAS_NO_COMMIT_WAIT_AHEAD}
             RETURNING id, queue, state, at)
         SELECT array_agg(id), array_agg(queue), array_agg(state), array_agg(at)
         INTO holder_ids, holder_queues, holder_states, holder_times FROM holders;""",

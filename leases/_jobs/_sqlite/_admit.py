@@ -2,7 +2,8 @@
 
 Design: One turn can have 10,000 jobs, and its commit holds the file's write lock. A statement for each would wait for
 the GIL that many times. But a job's place depends on the jobs before it, which an INSERT of many rows does not see. So
-the rows go into a temporary view, whose triggers run the ordinary statements.
+the rows go into a temporary view, whose triggers run the ordinary statements. One has a WITH clause in a subquery.
+Older manuals of SQLite rule that out for triggers, but SQLite's own test `with4.test` has covered it since 2018.
 """
 
 from __future__ import annotations

@@ -6,10 +6,11 @@ from math import inf
 from typing import TYPE_CHECKING, Final, NamedTuple
 from zlib import crc32
 
+from leases._jobs._commit_waits import PLACE
 from leases._jobs._values import AttemptRecord, ClaimedJob, decode_attempts
 
 from ._ends import report_ends
-from ._locks import NEWLY_DUE_STATE, admit, end_as_cancelled, pass_on
+from ._locks import NEEDS_PLACE, NEWLY_DUE_STATE, admit, end_as_cancelled, pass_on
 from ._rows import add_crash, encode_attempts, waiting_state
 from ._schema import FAILED, IS_ACTIVE, READY, RUNNING, SCHEDULED, SUCCEEDED, SUSPECT
 from ._transaction import STEP
@@ -85,7 +86,8 @@ def cancelled(tx: JobTransaction, ids: Sequence[str]) -> list[str]:
 def promote(tx: JobTransaction) -> None:
     """Make the scheduled jobs that are due ready, or blocked."""
     statement = f"""
-        UPDATE tenure_jobs SET state = {NEWLY_DUE_STATE} WHERE rowid IN (
+        UPDATE tenure_jobs SET state = {NEWLY_DUE_STATE}, at = CASE WHEN {NEEDS_PLACE} THEN {PLACE} ELSE at END
+        WHERE rowid IN (
             SELECT rowid FROM tenure_jobs WHERE state = {SCHEDULED} AND app = ? AND at <= ? ORDER BY at LIMIT {STEP})"""
     tx.connection.execute(statement, (tx.app, tx.now))
     admit(tx)

@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING, Final
 
+from leases._jobs._commit_waits import RANK_IN_INSERT
 from leases._jobs._values import CLOCK_STEP, FORMAT, TIE_GAP, Inserted
 
-from ._locks import LAST_BLOCKED, LAST_BLOCKED_BY, MUST_WAIT, NEWLY_DUE_STATE, admit
+from ._locks import LAST_BLOCKED, LAST_BLOCKED_BY, MUST_WAIT, NEEDS_PLACE, NEWLY_DUE_STATE, admit, pass_on
 from ._schema import BLOCKED, READY, SCHEDULED
 from ._transaction import TICK
 
@@ -52,8 +53,8 @@ INSERTS: Final = _INSERT_READY, _INSERT_DELAYED, _INSERT_LOCKED, _INSERT_AT
 
 _EXISTS: Final = "SELECT 1 FROM tenure_jobs WHERE app = ? AND id = ?"
 
-_UNRELEASED: Final = f"""SELECT rowid, lock_key, enqueued_at FROM tenure_jobs
-    WHERE app = ? AND id = ? AND +state = {SCHEDULED} AND runs = 0 AND +at > ?"""
+_UNRELEASED: Final = f"""SELECT rowid, lock_key, enqueued_at, CASE WHEN {NEEDS_PLACE} THEN {RANK_IN_INSERT} END
+    FROM tenure_jobs WHERE app = ? AND id = ? AND +state = {SCHEDULED} AND runs = 0 AND +at > ?"""
 _RELEASE_NOW: Final = f"UPDATE tenure_jobs SET at = ?, state = {NEWLY_DUE_STATE} WHERE rowid = ?"
 _RELEASE_AT: Final = f"UPDATE tenure_jobs SET at = {_AFTER_TIES} WHERE rowid = ?3"
 
@@ -136,22 +137,24 @@ def insert_all(tx: JobTransaction, jobs: Sequence[NewJob]) -> Inserted:
 
 def release(tx: JobTransaction, jobs: Sequence[Release]) -> None:
     """See `JobControl.release`."""
-    execute = tx.connection.execute
+    execute, keys = tx.connection.execute, list[str | None]()
     for id, queue, delay, due in jobs:
         if (row := execute(_UNRELEASED, (tx.app, id, tx.now)).fetchone()) is not None:
-            rowid, lock_key, enqueued_at = row
+            rowid, lock_key, enqueued_at, rank = row
+            keys.append(lock_key)
             if delay is None:
                 execute("DELETE FROM tenure_jobs WHERE rowid = ?", (rowid,))
                 continue
             at = enqueued_at + delay if due is None else due
             if at <= tx.now:
-                execute(_RELEASE_NOW, (tx.take_at(), rowid))
+                execute(_RELEASE_NOW, (tx.take_at() if rank is None else max(at, enqueued_at) + rank, rowid))
             elif due is None:
                 execute("UPDATE tenure_jobs SET at = ? WHERE rowid = ?", (at + tx.take_at() - tx.now, rowid))
             else:
                 execute(_RELEASE_AT, (tx.app, lock_key, rowid, None, None, None, due))
             tx.hint(queue if at <= tx.now else None)
     admit(tx)
+    pass_on(tx, keys)
 
 
 def _duplicate(tx: JobTransaction, job: NewJob) -> str | None:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from leases._jobs._commit_waits import MAX_WAIT, PLACE, WAITS_FOR_COMMIT
 from leases._jobs._values import CLOCK_STEP, KEEP_CANCELLED
 
 from ._ends import report_ends
@@ -27,8 +28,12 @@ _BLOCKED: Final = f"{_WITH_KEY} AND holds = 0 AND state = {BLOCKED}"
 _OVERDUE: Final = f"{_WITH_KEY} AND holds = 0 AND state = {SCHEDULED} AND at <= ?3"
 """Jobs that are due, although no survey has promoted them yet."""
 HAS_HOLDER: Final = f"EXISTS (SELECT 1 {_WITH_KEY} AND holds = 1)"
-MUST_WAIT: Final = f"({HAS_HOLDER} OR EXISTS (SELECT 1 {_OVERDUE}))"
-"""Whether a new job is blocked."""
+_COMMIT_WAITS_BEFORE: Final = f"""{_WITH_KEY} AND holds = 0 AND state = {SCHEDULED} AND at < {{0}} + {MAX_WAIT}
+    AND {WAITS_FOR_COMMIT} AND {PLACE} < {{0}}"""
+"""Jobs that wait for a commit, and whose places are before a time."""
+MUST_WAIT: Final = f"""({HAS_HOLDER} OR EXISTS (SELECT 1 {_OVERDUE})
+    OR EXISTS (SELECT 1 {_COMMIT_WAITS_BEFORE.format("?7")}))"""
+"""Whether a new job with the time ?7 is blocked."""
 LAST_BLOCKED_BY: Final = f"coalesce((SELECT at {_BLOCKED} AND at <= {{}} ORDER BY at DESC LIMIT 1), 0)"
 LAST_BLOCKED: Final = LAST_BLOCKED_BY.format("1e999")
 
@@ -36,6 +41,10 @@ _NEXT_HOLDER: Final = f"""
     SELECT at <= ?3 + {CLOCK_STEP}, at, rowid, {DUE_STATE}, (SELECT name FROM tenure_job_queues WHERE id = queue)
     FROM tenure_jobs WHERE NOT {HAS_HOLDER}
     AND rowid IN ((SELECT rowid {_BLOCKED} ORDER BY at LIMIT 1), (SELECT rowid {_OVERDUE} ORDER BY at LIMIT 1))"""
+_FIND_COMMIT_WAIT: Final = f"SELECT 1 {_COMMIT_WAITS_BEFORE.format('?3')} LIMIT 1"
+
+NEEDS_PLACE: Final = f"(lock_key IS NOT NULL AND {WAITS_FOR_COMMIT})"
+"""Whether a scheduled job returns to its `PLACE` when it becomes due."""
 
 
 def pass_on(tx: JobTransaction, keys: Iterable[str | None]) -> None:
@@ -43,7 +52,9 @@ def pass_on(tx: JobTransaction, keys: Iterable[str | None]) -> None:
     execute = tx.connection.execute
     for key in dict.fromkeys(keys):
         if key and (candidates := execute(_NEXT_HOLDER, (tx.app, key, tx.now)).fetchall()):
-            _, _, rowid, state, queue = min(candidates)
+            _, at, rowid, state, queue = min(candidates)
+            if execute(_FIND_COMMIT_WAIT, (tx.app, key, at)).fetchone():
+                continue
             execute("UPDATE tenure_jobs SET state = ?, holds = 1 WHERE rowid = ?", (state, rowid))
             tx.hint(None if state == SUSPECT else queue)
 

@@ -2,15 +2,26 @@
 
 from __future__ import annotations
 
+import array
+import io
 import logging
+import os
 import queue
 import threading
+import tracemalloc
+from collections import OrderedDict
 from contextvars import ContextVar
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from decimal import Decimal
+from http import HTTPStatus
 from logging.handlers import QueueHandler
 from pathlib import Path
+from typing import NamedTuple
+from uuid import UUID
+
+import attrs
+import pydantic
 
 from actors.app import App
 
@@ -40,6 +51,54 @@ class Card:
     number: str
 
 
+class Response:
+    """Like that of `requests`, it reads its stream when it is pickled."""
+
+    def __init__(self):
+        self.raw = io.BytesIO(b"body")
+
+    def __getstate__(self):
+        return {"content": self.raw.read()}
+
+    def __repr__(self):
+        return "<Response>"
+
+
+class Folder:
+    def __del__(self):
+        Path(f"finalized-{os.getpid()}").touch()
+
+
+@attrs.frozen
+class Line:
+    price: Decimal
+
+
+class Point(NamedTuple):
+    x: int
+
+
+class Customer(pydantic.BaseModel):
+    id: UUID
+
+
+PLAIN = [Line(Decimal(1)), Point(1), Customer(id=UUID(int=1)), HTTPStatus.OK, Path("a"), {1}, OrderedDict(a=Card("1"))]
+
+
+def log_objects() -> None:
+    response, folder = Response(), Folder()
+    log.warning("%s %s", response, Card(response), extra={"nested": Card([folder]), "plain": PLAIN})
+    assert response.raw.read() == b"body"
+    large = b"x" * 50_000_000
+    values = [large, bytearray(large), Card(large), array.array("b", large), [0] * 5_000_000, io.BytesIO(large)]
+    tracemalloc.start()
+    log.warning("large", extra={"values": values, "small": "kept"})
+    peak = tracemalloc.get_traced_memory()[1]
+    tracemalloc.stop()
+    assert peak < 10_000_000, peak
+    log.warning("%.3s", "y" * 20_000_000)
+
+
 def work(what: str) -> None:
     if what == "levels":
         for level in logging.DEBUG, logging.INFO, logging.WARNING, logging.ERROR:
@@ -52,6 +111,8 @@ def work(what: str) -> None:
             raise KeyError("order")
         except KeyError:
             log.exception("failed")
+    elif what == "objects":
+        log_objects()
     elif what == "imported":
         TENANT.set("acme")
         imported.warning("key=%s", "secret")

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import gc
 import logging
+import os
 import threading
 from datetime import UTC, datetime
 from decimal import Decimal
@@ -14,7 +16,7 @@ from actors.app import current_job
 from tests._subprocess import TIMEOUT
 
 from ._support import notes, until
-from .logging_jobs import JOBS, QUEUE, Card, app, imported, log
+from .logging_jobs import JOBS, PLAIN, QUEUE, Card, app, imported, log
 
 pytestmark = pytest.mark.system
 URL = "sqlite:app.db"
@@ -85,6 +87,24 @@ async def test_a_record_keeps_its_data(kept, run):
     assert (failed.exc_info[0], failed.exc_info[1].args) == (KeyError, ("order",))
     assert 'raise KeyError("order")' in logging.Formatter().format(failed)
     assert 'raise KeyError("order")' in logging.Formatter().formatException(failed.exc_info)
+
+
+async def test_logging_neither_changes_nor_copies_an_object(kept, tmp_path):
+    async with app.open(store=URL):
+        await JOBS["child"].result(await JOBS["child"].enqueue("objects"))
+    first, large, _ = kept.records
+    assert kept.take() == ["<Response> Card(number=<Response>)", "large", "yyy"]
+    assert (first.plain, large.small, len(large.values)) == (PLAIN, "kept", 6)
+    del first
+    gc.collect()
+    assert not (tmp_path / f"finalized-{os.getpid()}").exists()
+
+
+async def test_failure_of_a_filter_in_the_worker_is_logged_once(kept, monkeypatch, caplog):
+    monkeypatch.setattr(log, "filters", [lambda record: record.missing])
+    async with app.open(store=URL):
+        await JOBS["child"].result(await JOBS["child"].enqueue("levels"))
+    assert caplog.text.count("a filter or handler of the logger 'logging_jobs.plain' has failed") == 1
 
 
 async def test_what_the_import_configures_runs_once_in_the_jobs_context(kept, run):

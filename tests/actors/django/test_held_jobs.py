@@ -14,7 +14,7 @@ from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from asgiref.sync import async_to_sync
 from django.core.signals import request_finished
-from django.db import transaction
+from django.db import connections, transaction
 from actors.app import App
 from shop import jobs, tasks
 
@@ -54,12 +54,22 @@ with suppress(ZeroDivisionError), atomic():
 assert [each.arguments["label"] for each in note.list_sync("waiting")] == ["callback", "third", "second", "first"]
 assert elsewhere(jobs.app.route_.find_blocking, "get", task.id).state == "waiting"
 
-# A rollback deletes nothing, and the end of the request releases it.
+# A rollback deletes nothing, and releases it.
 with atomic():
     id = note.enqueue_sync()
     transaction.set_rollback(True)
-assert is_held(id)
-request_finished.send(None)
+assert not is_held(id)
+
+# So does a commit whose hook was dropped.
+with suppress(ZeroDivisionError), atomic():
+    transaction.on_commit(lambda: 1 / 0)
+    id = note.enqueue_sync()
+assert not is_held(id)
+with atomic():
+    with suppress(ZeroDivisionError), atomic():
+        id = note.enqueue_sync()
+        1 / 0
+    assert is_held(id)
 assert not is_held(id)
 
 # Looking at another job, or cancelling one, releases nothing.
@@ -88,17 +98,24 @@ assert round(due(delayed).at - due(delayed).enqueued_at, 3) == 15 and is_held(fa
 times = [due(each).at - at.timestamp() for each in ties]
 assert 0 <= times[0] < times[1] < times[2] < times[3] < 0.001, times
 
-# A merged call leaves no second job, unless the end of its block goes unnoticed.
+# Merged calls share one copy, and leave no second job.
 waiting, count = note.options(unique="u").enqueue_sync("first"), len(note.list_sync())
+for ending in "commit", "rollback", "failing hook":
+    with suppress(ZeroDivisionError), atomic():
+        transaction.on_commit(lambda: 1 / (ending == "commit"))
+        assert {note.options(unique="u").enqueue_sync("again") for _ in range(30)} == {waiting}
+        assert len(elsewhere(note.list_sync)) == count + 1
+        transaction.set_rollback(ending == "rollback")
+    assert len(note.list_sync()) == count
+
+# If nothing reports the end of the block, the end of the request does.
 with atomic():
-    assert note.options(unique="u").enqueue_sync("second") == waiting
-assert len(note.list_sync()) == count
-with suppress(ZeroDivisionError), atomic():
-    transaction.on_commit(lambda: 1 / 0)
-    assert note.options(unique="u").enqueue_sync("third") == waiting
-assert [(each.arguments["label"], each.state) for each in note.list_sync(limit=1)] == [("third", "scheduled")]
+    id = note.enqueue_sync()
+    del connections["default"].set_autocommit
+    transaction.set_rollback(True)
+assert is_held(id)
 contextvars.Context().run(request_finished.send, None)  # as under ASGI
-assert len(note.list_sync()) == count
+assert not is_held(id)
 
 # A commit is reported although the store is not there.
 with atomic():
@@ -118,6 +135,24 @@ with atomic():
     assert runs == ["a"]
 note.result_sync(note.options(lock="k").enqueue_sync("e"), timeout=10)
 assert runs == [*"abcde"]
+
+# A later transaction does not overtake one that is still running its commit hooks.
+def revoke():
+    with atomic():
+        ids.append(note.options(lock="k").enqueue_sync("revoke"))
+    connections.close_all()
+
+for unique in None, "u":
+    runs.clear()
+    note.pause_sync()
+    early = note.options(lock="k", unique=unique).enqueue_sync("early")
+    with atomic():
+        transaction.on_commit(lambda: (elsewhere(revoke), time.sleep(0.5)))
+        note.options(lock="k", unique=unique).enqueue_sync("grant")
+        note.resume_sync()
+        elsewhere(note.result_sync, early)
+    note.result_sync(ids[-1], timeout=10)
+    assert runs == ["early", "grant", "revoke"], runs
 
 # The block can wait for a result, and for room.
 with atomic():
@@ -244,3 +279,14 @@ def test_a_job_runs_although_its_process_dies_at_the_commit(apart):
     run(apart, dedent(code), status=-9)
     check = "\nprint(*sorted(note.result_sync(job.id, timeout=60) for job in note.list_sync()))"
     assert run(apart, check, with_worker=True) == "early kept merged\n"
+
+
+def test_a_block_can_cancel_its_own_job_in_any_database(project):
+    code = """
+        for options in {}, {"lock": "k", "unique": "u"}, {"delay": 60}:
+            with atomic():
+                id = note.options(**options).enqueue_sync()
+                assert (note.cancel_sync(id), note.cancel_sync(id), small.cancel_sync(id)) == (True, False, False)
+            assert note.get_sync(id).state == "cancelled"
+    """
+    run(project, dedent(code))

@@ -157,6 +157,34 @@ async def test_a_chain_of_missed_deadlines_catches_up_first(autojump_clock, serv
         assert await entities.ref(Ticker, "a").ask(Count()) == 3
 
 
+@pytest.mark.parametrize("is_restarted", [False, True])
+async def test_a_chain_that_falls_behind_delays_a_request_by_a_bounded_time(autojump_clock, serve, is_restarted):
+    async with serve(Ticker) as entities:
+        times = tuple(datetime.now(UTC).timestamp() + 10 * number for number in range(1, 200))
+        await entities.ref(Ticker, "a").ask(Start(after=0, takes=15, next_at=times))
+        await trio.sleep(600)
+        if not is_restarted:
+            assert 40 <= await entities.ref(Ticker, "a").ask(Count(), timeout=31) <= 43
+    if is_restarted:
+        async with serve(Ticker) as entities:
+            assert 40 <= await entities.ref(Ticker, "a").ask(Count(), timeout=46) <= 44
+
+
+@pytest.mark.parametrize("recipients", [1, 1000])
+async def test_a_reminder_does_not_overtake_a_backlog_of_earlier_messages(autojump_clock, serve, recipients):
+    keys = [str(number % recipients) for number in range(1000)]
+    async with serve() as entities:
+        await in_order(*(entities.ref(Journal, key).ask(Script(remind="r", after=5)) for key in keys[:recipients]))
+        dispatcher_reads = serve.store._tables.due
+        serve.store._tables.due = lambda *_: ([], float("inf"))  # as if the recipients' owner were down
+        await entities.ref(Journal, "sender").ask(Script(tell=tuple((key, "x") for key in reversed(keys))))
+    serve.store._tables.due = dispatcher_reads
+    await trio.sleep(10)
+    async with serve() as entities:
+        await trio.sleep(30)
+        assert {tuple(await read(entities, key)) for key in set(keys)} == {("x",) * (1000 // recipients) + ("r",)}
+
+
 @pytest.mark.parametrize("backlog", [0, 600])
 @pytest.mark.parametrize(("sent", "expected"), [(3, ["x", "y", "r"]), (7, ["r", "x", "y"])])
 async def test_a_message_and_a_reminder_keep_the_order_of_their_times(autojump_clock, serve, sent, expected, backlog):

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final, final
 import trio
 from msgspec import json
 
-from actors.entities._stores._common import is_empty, single_state, without_skipped_channels
+from actors.entities._stores._common import HAS_DATA, is_empty, single_state, without_skipped_channels
 from actors.entities._stores._metadata import FORMAT, SELECT_METADATA, adopt_count, check_metadata
 from actors.entities._stores._protocol import IMMEDIATELY, Owners, StoredEntity, StoredMessage, StoredReply, StoredState
 from leases import NotAStore, PermissionRefused
@@ -205,6 +205,11 @@ class PostgresEntityStore:
             await self._pool.run("backlog", _routines.BACKLOG, [double(now), bigint(limit)])
         )
         return pending, dead
+
+    async def has_data(self, kind: str) -> bool:
+        query = f"SELECT ({HAS_DATA.format('$1::text')})::bigint"
+        [(found,)] = decode_rows(await self._pool.run("has_data", query, [kind.encode()]))
+        return bool(found)
 
 
 def renewal_arguments(renewal: Renewal) -> list[bytes | None]:

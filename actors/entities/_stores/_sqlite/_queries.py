@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from msgspec import json
 
-from actors.entities._stores._common import MESSAGE_COLUMNS
+from actors.entities._stores._common import HAS_DATA, MESSAGE_COLUMNS
 from actors.entities._stores._metadata import FORMAT, SELECT_METADATA
 from actors.entities._stores._protocol import IMMEDIATELY, Owners, StoredEntity, StoredMessage, StoredReply, StoredState
 from leases._jobs._sqlite._admit import admit
@@ -222,6 +222,10 @@ def due_for(connection: Connection, partitions: Mapping[EntityId, str], now: flo
 def purge_replies(connection: Connection, limit: int) -> int:
     statement = f"DELETE FROM tenure_entity_replies WHERE rowid IN ({_EXPIRED})"
     return connection.execute(statement, (time.time(), limit)).rowcount
+
+
+def has_data(connection: Connection, kind: str) -> bool:
+    return bool(connection.execute(HAS_DATA.format("?1"), (kind,)).fetchone()[0])
 
 
 def backlog(connection: Connection, now: float, limit: int) -> tuple[int, int]:

@@ -92,3 +92,6 @@ class SqliteEntityStore:
 
     async def backlog(self, now: float, limit: int) -> tuple[int, int]:
         return await self._file.run_sql_("backlog", _queries.backlog, now, limit)
+
+    async def has_data(self, kind: str) -> bool:
+        return await self._file.run_sql_("has_data", _queries.has_data, kind)

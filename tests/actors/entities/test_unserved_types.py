@@ -1,0 +1,93 @@
+"""An entity type that has stored data, but that no process serves, is reported."""
+
+from __future__ import annotations
+
+import attrs
+import pytest
+import trio
+
+from actors import Request, handles
+from actors.app import App
+from actors.entities import Entity
+from actors.entities._admin._inspect import list_entities
+from actors.entities._admin._session import Selection
+from actors.testing import eventually
+
+
+@attrs.frozen
+class Deposit(Request[int]):
+    amount: int
+    reminds: bool = False
+
+
+class Wallet(Entity[Deposit, int]):
+    @handles(Deposit)
+    def deposit(self, msg):
+        self.state += msg.amount
+        if msg.reminds:
+            self.remind("later", Deposit(0), after=3600)
+        return self.state
+
+
+class Account(Wallet):
+    pass
+
+
+class Renamed(Wallet):
+    stored_name = "Wallet"
+
+
+class Empty(Wallet):
+    pass
+
+
+@pytest.fixture(params=["sqlite", "postgresql"])
+def url(request, tmp_path):
+    if request.param == "sqlite":
+        return f"sqlite:{tmp_path / 'bank.db'}"
+    return request.getfixturevalue("postgres").create_database()
+
+
+def app_of(url, *types):
+    app = App("bank", store=url)
+    for each in types:
+        app.entity(each)
+    return app
+
+
+def failing(url):
+    return [(each["type"], each["error"]) for each in list_entities(url, Selection(), failing=True, limit=None)]
+
+
+@pytest.mark.parametrize("message", [Deposit(100), Deposit(0, reminds=True)], ids=["state", "reminder"])
+async def test_renamed_class_is_reported_until_it_has_its_stored_name(url, caplog, message):
+    async with (app := app_of(url, Wallet, Empty)).open():
+        for key in "ab":
+            await app.ref(Wallet, key).ask(message)
+        await app.ref(Empty, "a").ask(Deposit(0))
+    async with app_of(url, Account).open():
+        await eventually(lambda: trio.to_thread.run_sync(failing, url), within=30)
+    [(kind, error)] = await trio.to_thread.run_sync(failing, url)
+    assert (kind, "stored_name = 'Wallet'" in error) == ("Wallet", True)
+    async with (app := app_of(url, Renamed)).open():
+        assert await app.ref(Renamed, "a").ask(Deposit(0)) == message.amount
+    assert await trio.to_thread.run_sync(failing, url) == []
+    assert (caplog.text.count("No process serves"), "stored_name = 'Wallet'" in caplog.text) == (1, True)
+
+
+@pytest.mark.system
+async def test_rolling_deploy_is_reported_when_the_last_old_process_has_gone(url, caplog, nursery):
+    stop = trio.Event()
+
+    async def run_old(task_status):
+        async with (app := app_of(url, Wallet)).open():
+            await app.ref(Wallet, "a").ask(Deposit(1))
+            task_status.started()
+            await stop.wait()
+
+    await nursery.start(run_old)
+    async with app_of(url, Account).open():
+        await trio.sleep(2)
+        assert "No process serves" not in caplog.text
+        stop.set()
+        await eventually(lambda: "stored entity type Wallet" in caplog.text, within=30)
