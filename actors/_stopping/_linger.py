@@ -116,7 +116,10 @@ class Linger:
         self.is_tracking = True
         for actor in actors:
             actor.mailbox.record_senders()  # This makes each message pass through `note`.
-        return Scope(LingerPolicy(actors, busy, _sample, self._system.now()), outer)
+        policy = LingerPolicy(actors, busy, _sample, now := self._system.now())
+        for actor in busy:  # The limit for a long poll counts from its first check.
+            policy.has_work(actor, self._times, now)
+        return Scope(policy, outer)
 
     def spawned(self, cell: Cell) -> None:
         """Track an actor that was spawned during the shutdown."""

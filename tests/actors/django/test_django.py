@@ -251,6 +251,8 @@ def end(how):
         raise OSError
     if how == "raises":
         raise KeyError
+    if how == "large":
+        return "x" * 100_000_000
 """
 
 
@@ -282,6 +284,7 @@ def test_task_finished_is_sent_once_however_a_task_ends(project):
                 worker.finish()
     calls = [
         ("default", "raises", "builtins.KeyError"),
+        ("default", "large", "actors.DoNotRetry"),
         ("default", "terminated", "subprocess.CalledProcessError"),
         ("refused", "refused", "builtins.PermissionError"),
         ("heavy", "raises", "builtins.KeyError"),
