@@ -101,7 +101,7 @@ DECLARE
     missing name[]; command text; path text := current_setting('search_path');
     timeout text := current_setting('lock_timeout');
 BEGIN IF ARRAY(SELECT format FROM tenure_job_meta) = '{1}' THEN
-missing := ARRAY(SELECT name FROM unnest('{tenure_job_meta_pkey,tenure_job_queues_pkey,tenure_job_queues_by_id,tenure_job_counts_pkey,tenure_job_workers_pkey,tenure_jobs_pkey,tenure_jobs_by_queue,tenure_jobs_by_time,tenure_jobs_failed,tenure_jobs_delayed,tenure_jobs_kept,tenure_jobs_by_message,tenure_jobs_by_unique_key,tenure_jobs_by_lock_key,tenure_job_lock_timeout,tenure_job_next_holder_2ccc8083,tenure_job_note_skipped_13446965,tenure_job_place_16e9d36c,tenure_job_insert_709bfe5b,tenure_job_all_or_none_72ab660a,tenure_job_release_82d17ab7,tenure_job_admit_40e6a03e,tenure_job_first_full_56df1b84,tenure_job_declare_e274f893,tenure_job_configure_526ee15a,tenure_job_apps_9843af38,tenure_job_now_3372911f,tenure_job_queue_ids_3a6a0a96,tenure_job_queues_4b56224f,tenure_job_delete_queue_2a0ee0e0,tenure_job_get_b135b3b2,tenure_job_queue_of_failed_6f2fe738,tenure_job_page_274d2bcb,tenure_job_retry_e3267b35,tenure_job_discard_3f15ac11,tenure_job_clean_up_cdff9c5a,tenure_job_copy_30cea5ba,tenure_job_copy_finished_826b19ad,tenure_job_hold_stored_dee467ed,tenure_job_held_7d9bd0fb,tenure_job_release_held_2e0c62b3,tenure_job_drop_held_3416d010,tenure_job_find_7e120151,tenure_job_newest_497e203e,tenure_job_oldest_failed_7ed0c537,tenure_job_change_160c1f6f,tenure_job_cancel_6a198b40,tenure_job_cancelled_a5433afc,tenure_job_has_room_08563e1c,tenure_job_pause_4efcb6b6,tenure_job_overview_00063dbe,tenure_job_reserve_0e17e4f8,tenure_job_enqueue_lines_bfba48da,tenure_job_enqueue_f9cefa8d,tenure_job_cancel_uncommitted_c37560ad,tenure_job_count_running_89ceb8b3,tenure_job_join_7b5f386c,tenure_job_exchange_ca32184b,tenure_job_survey_e75e2e72,tenure_job_beat_6c7e4b7d,tenure_job_leave_b2551bd5}'::name[]) name, (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_job_meta')) store (schema)
+missing := ARRAY(SELECT name FROM unnest('{tenure_job_meta_pkey,tenure_job_queues_pkey,tenure_job_queues_by_id,tenure_job_counts_pkey,tenure_job_workers_pkey,tenure_jobs_pkey,tenure_jobs_by_queue,tenure_jobs_by_time,tenure_jobs_failed,tenure_jobs_delayed,tenure_jobs_kept,tenure_jobs_by_message,tenure_jobs_by_unique_key,tenure_jobs_by_lock_key,tenure_job_lock_timeout,tenure_job_next_holder_2ccc8083,tenure_job_note_skipped_13446965,tenure_job_place_16e9d36c,tenure_job_insert_709bfe5b,tenure_job_all_or_none_72ab660a,tenure_job_release_a322389e,tenure_job_admit_40e6a03e,tenure_job_first_full_56df1b84,tenure_job_declare_e274f893,tenure_job_configure_526ee15a,tenure_job_apps_9843af38,tenure_job_now_3372911f,tenure_job_queue_ids_3a6a0a96,tenure_job_queues_4b56224f,tenure_job_delete_queue_2a0ee0e0,tenure_job_get_b135b3b2,tenure_job_queue_of_failed_6f2fe738,tenure_job_page_274d2bcb,tenure_job_retry_e3267b35,tenure_job_discard_3f15ac11,tenure_job_clean_up_cdff9c5a,tenure_job_copy_30cea5ba,tenure_job_copy_finished_826b19ad,tenure_job_hold_stored_dee467ed,tenure_job_held_7d9bd0fb,tenure_job_release_held_2e0c62b3,tenure_job_drop_held_3416d010,tenure_job_find_7e120151,tenure_job_newest_497e203e,tenure_job_oldest_failed_7ed0c537,tenure_job_change_160c1f6f,tenure_job_cancel_6a198b40,tenure_job_cancelled_a5433afc,tenure_job_has_room_08563e1c,tenure_job_pause_4efcb6b6,tenure_job_overview_00063dbe,tenure_job_reserve_0e17e4f8,tenure_job_enqueue_lines_bfba48da,tenure_job_enqueue_f9cefa8d,tenure_job_cancel_uncommitted_6a5a3ba7,tenure_job_count_running_89ceb8b3,tenure_job_join_7b5f386c,tenure_job_exchange_ca32184b,tenure_job_survey_e75e2e72,tenure_job_beat_6c7e4b7d,tenure_job_leave_b2551bd5}'::name[]) name, (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_job_meta')) store (schema)
     WHERE coalesce((SELECT indisvalid FROM pg_index JOIN pg_class c ON c.oid = indexrelid
             WHERE relname = name AND relnamespace = schema),
         EXISTS (SELECT FROM pg_proc WHERE proname = name AND pronamespace = schema LIMIT 1 OFFSET 0)
@@ -527,8 +527,8 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_release_82d17ab7' = ANY (missing) THEN
-CREATE PROCEDURE tenure_job_release_82d17ab7(INOUT reply bytea, app_ text, ids text[], delays float8[], dues float8[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+IF 'tenure_job_release_a322389e' = ANY (missing) THEN
+CREATE PROCEDURE tenure_job_release_a322389e(INOUT reply bytea, app_ text, ids text[], delays float8[], dues float8[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); next record; left_ float8; at_ float8; lowest float8; keys text[]; holder_ids text[]; holder_queues text[]; holder_states smallint[];
     holder_times float8[]; entries bigint;
@@ -565,7 +565,7 @@ BEGIN
             WHEN left_ > 0 OR next.rank IS NULL THEN tenure_job_place_16e9d36c(app_, next.lock_key, dues[i], 0, clock, 0)
             ELSE coalesce((SELECT (SELECT at FROM tenure_jobs WHERE app = app_ AND lock_key = next.lock_key AND lock_key IS NOT NULL AND (state < 6 OR holds) AND holds = false AND at >= clock + 0.5 AND state + 0 <> 0
             ORDER BY holds, at DESC, id DESC LIMIT 1) FROM (SELECT ctid, at, state FROM tenure_jobs WHERE app = app_ AND lock_key = next.lock_key AND lock_key IS NOT NULL AND (state < 6 OR holds) AND holds = false AND at >= clock + 0.5 ORDER BY holds DESC, at, id LIMIT 100
-            ) ahead WHERE state <> 0 LIMIT 1) + 1e-06::float8 + 0, greatest(clock + left_, next.enqueued_at) + next.rank) END;
+            ) ahead WHERE state <> 0 LIMIT 1) + 1e-06::float8 + 0, coalesce(dues[i], next.enqueued_at + delays[i]) + next.rank) END;
         lowest := least(lowest, at_);
         UPDATE tenure_jobs SET at = at_,
             state = CASE WHEN left_ > 0 THEN 0 WHEN lock_key IS NULL THEN 1 ELSE 4 END
@@ -2002,11 +2002,14 @@ BEGIN
     RETURN reply;
 END $$;
 END IF;
-IF 'tenure_job_cancel_uncommitted_c37560ad' = ANY (missing) THEN
-CREATE FUNCTION tenure_job_cancel_uncommitted_c37560ad(app_ text, id_ text, queue_ text) RETURNS boolean LANGUAGE plpgsql
+IF 'tenure_job_cancel_uncommitted_6a5a3ba7' = ANY (missing) THEN
+CREATE FUNCTION tenure_job_cancel_uncommitted_6a5a3ba7(app_ text, id_ text, queue_ text) RETURNS boolean LANGUAGE plpgsql
     VOLATILE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 DECLARE clock float8 := date_part('epoch', clock_timestamp()); 
 BEGIN
+    IF NOT EXISTS (SELECT FROM tenure_jobs WHERE app = app_ AND id = id_ AND state + 0 < 7) THEN
+        RETURN false;
+    END IF;
     UPDATE tenure_jobs SET state = 9, at = clock, expires_at = clock + 604800.0, is_cancelled = true,
             owner = NULL, holds = false, unique_key = NULL WHERE app = app_ AND id = id_ AND queue = queue_ AND runs = 0 AND NOT holds
         AND state + 0 IN (0, 1, 4);
@@ -2663,7 +2666,7 @@ END IF;
 FOR command IN
     WITH copies (object, owner, acl) AS (
         SELECT object, proowner, CASE WHEN is_routine THEN coalesce(proacl, acldefault('f', proowner)) END
-        FROM (SELECT proowner, proacl FROM pg_proc WHERE proname = ANY (ARRAY['tenure_job_lock_timeout', 'tenure_job_next_holder_2ccc8083', 'tenure_job_note_skipped_13446965', 'tenure_job_place_16e9d36c', 'tenure_job_insert_709bfe5b', 'tenure_job_all_or_none_72ab660a', 'tenure_job_release_82d17ab7', 'tenure_job_admit_40e6a03e', 'tenure_job_first_full_56df1b84', 'tenure_job_declare_e274f893', 'tenure_job_configure_526ee15a', 'tenure_job_apps_9843af38', 'tenure_job_now_3372911f', 'tenure_job_queue_ids_3a6a0a96', 'tenure_job_queues_4b56224f', 'tenure_job_delete_queue_2a0ee0e0', 'tenure_job_get_b135b3b2', 'tenure_job_queue_of_failed_6f2fe738', 'tenure_job_page_274d2bcb', 'tenure_job_retry_e3267b35', 'tenure_job_discard_3f15ac11', 'tenure_job_clean_up_cdff9c5a', 'tenure_job_copy_30cea5ba', 'tenure_job_copy_finished_826b19ad', 'tenure_job_hold_stored_dee467ed', 'tenure_job_held_7d9bd0fb', 'tenure_job_release_held_2e0c62b3', 'tenure_job_drop_held_3416d010', 'tenure_job_find_7e120151', 'tenure_job_newest_497e203e', 'tenure_job_oldest_failed_7ed0c537', 'tenure_job_change_160c1f6f', 'tenure_job_cancel_6a198b40', 'tenure_job_cancelled_a5433afc', 'tenure_job_has_room_08563e1c', 'tenure_job_pause_4efcb6b6', 'tenure_job_overview_00063dbe', 'tenure_job_reserve_0e17e4f8', 'tenure_job_enqueue_lines_bfba48da', 'tenure_job_enqueue_f9cefa8d', 'tenure_job_cancel_uncommitted_c37560ad', 'tenure_job_count_running_89ceb8b3', 'tenure_job_join_7b5f386c', 'tenure_job_exchange_ca32184b', 'tenure_job_survey_e75e2e72', 'tenure_job_beat_6c7e4b7d', 'tenure_job_leave_b2551bd5', 'tenure_confirm_1']::name[])
+        FROM (SELECT proowner, proacl FROM pg_proc WHERE proname = ANY (ARRAY['tenure_job_lock_timeout', 'tenure_job_next_holder_2ccc8083', 'tenure_job_note_skipped_13446965', 'tenure_job_place_16e9d36c', 'tenure_job_insert_709bfe5b', 'tenure_job_all_or_none_72ab660a', 'tenure_job_release_a322389e', 'tenure_job_admit_40e6a03e', 'tenure_job_first_full_56df1b84', 'tenure_job_declare_e274f893', 'tenure_job_configure_526ee15a', 'tenure_job_apps_9843af38', 'tenure_job_now_3372911f', 'tenure_job_queue_ids_3a6a0a96', 'tenure_job_queues_4b56224f', 'tenure_job_delete_queue_2a0ee0e0', 'tenure_job_get_b135b3b2', 'tenure_job_queue_of_failed_6f2fe738', 'tenure_job_page_274d2bcb', 'tenure_job_retry_e3267b35', 'tenure_job_discard_3f15ac11', 'tenure_job_clean_up_cdff9c5a', 'tenure_job_copy_30cea5ba', 'tenure_job_copy_finished_826b19ad', 'tenure_job_hold_stored_dee467ed', 'tenure_job_held_7d9bd0fb', 'tenure_job_release_held_2e0c62b3', 'tenure_job_drop_held_3416d010', 'tenure_job_find_7e120151', 'tenure_job_newest_497e203e', 'tenure_job_oldest_failed_7ed0c537', 'tenure_job_change_160c1f6f', 'tenure_job_cancel_6a198b40', 'tenure_job_cancelled_a5433afc', 'tenure_job_has_room_08563e1c', 'tenure_job_pause_4efcb6b6', 'tenure_job_overview_00063dbe', 'tenure_job_reserve_0e17e4f8', 'tenure_job_enqueue_lines_bfba48da', 'tenure_job_enqueue_f9cefa8d', 'tenure_job_cancel_uncommitted_6a5a3ba7', 'tenure_job_count_running_89ceb8b3', 'tenure_job_join_7b5f386c', 'tenure_job_exchange_ca32184b', 'tenure_job_survey_e75e2e72', 'tenure_job_beat_6c7e4b7d', 'tenure_job_leave_b2551bd5', 'tenure_confirm_1']::name[])
             AND proname <> ALL (missing) AND pronamespace = (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_job_meta')) ORDER BY oid LIMIT 1) model,
             (SELECT 'ROUTINE ' || oid::regprocedure, true FROM pg_proc
             WHERE proname = ANY (missing) AND pronamespace = (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_job_meta'))

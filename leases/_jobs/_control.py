@@ -194,7 +194,7 @@ class JobControl(Protocol):
     async def release(self, jobs: Sequence[Release]) -> None:
         """Give jobs that were inserted with a longer delay their own, in order, as if they were inserted now.
 
-        One that has a lock key and waits for a commit returns to its place instead; see `_commit_waits`.
+        One that has a lock key and waits for a commit gets that time even if it has passed; see `_commit_waits`.
         It skips those that are due, have run, or are being changed. Workers get a hint. A crash can undo it.
         """
         ...

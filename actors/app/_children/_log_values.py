@@ -9,11 +9,14 @@ Invariants:
 from __future__ import annotations
 
 import copyreg
+import gc
 import io
 import pickle
 import sys
+from collections.abc import Sized
 from contextlib import suppress
 from functools import lru_cache
+from types import SimpleNamespace
 from typing import Any, Final, final
 
 from lifecycle._util._text import try_format
@@ -27,16 +30,17 @@ _SMALL: Final = 1000
 """A field of this size is copied even beyond the limit, so that the record's own fields arrive."""
 
 _HOOKS: Final = ("__reduce__", "__reduce_ex__", "__getstate__", "__setstate__", "__getnewargs__", "__getnewargs_ex__")
-_DATA_LIBRARIES: Final = {"attr", "attrs", "msgspec", "pydantic", "pydantic_core"}
-_TRUSTED: Final = (sys.stdlib_module_names | _DATA_LIBRARIES) - {"multiprocessing"}
-"""The packages whose pickling hooks only read their object, and whose `repr` shows all of its content."""
+_SHOWS_ALL: Final = sys.stdlib_module_names | {"attr", "attrs", "msgspec", "pydantic", "pydantic_core"}
+"""The packages whose `repr` shows all of an object's content."""
+_ONLY_READS: Final = (_SHOWS_ALL | {"dateutil", "numpy", "pendulum", "pytz"}) - {"multiprocessing"}
+"""The packages whose pickling hooks only read their object."""
 
 
 def portable_fields(fields: dict[str, Any], message: str) -> dict[str, Any]:
     """Return a copy of a record's fields that can be pickled. `message` is its formatted message."""
     copier = _Copier()
     copied = {name: copier.copy(fields[name]) for name in ("msg", "args")}
-    if copier.has_omitted:
+    if copier.has_omitted and (fields["args"] or type(fields["msg"]) is not dict):  # structlog needs its dictionary.
         copied = {"msg": message, "args": ()}
     return {name: copied[name] if name in copied else copier.copy(value) for name, value in fields.items()}
 
@@ -45,6 +49,7 @@ def portable_fields(fields: dict[str, Any], message: str) -> dict[str, Any]:
 class _Copier:
     def __init__(self) -> None:
         self._left = MAX_RECORD_DATA
+        self._packing: set[int] = set()
         self.has_omitted = False
 
     def copy(self, value: Any, parents: tuple[int, ...] = ()) -> Any:
@@ -55,7 +60,7 @@ class _Copier:
         if kind not in (str, bytes, dict, list, tuple) or len(parents) == MAX_DEPTH or id(value) in parents:
             return self._pack(value)
         size = len(value) * (1 if kind in (str, bytes) else _ITEM_SIZE)
-        if size > max(self._left, 0 if parents else _SMALL):
+        if size > max(self._left, 0 if parents else _SMALL) or (self._packing and size > MAX_OBJECT_BYTES // 2):
             return self._omit(value)
         self._left -= size
         if kind in (str, bytes):
@@ -67,13 +72,16 @@ class _Copier:
         return items if kind is list else tuple(items)
 
     def _pack(self, value: object) -> _Packed:
+        if _has_large_text(value):
+            return self._omit(value)
         data = _LimitedBuffer()
-        try:
-            _DataPickler(data).dump(value)
-        except Exception as error:
-            data = _LimitedBuffer()
-            if isinstance(error, _TooLargeError) and _is_trusted(type(value), "__repr__"):
-                return self._omit(value)
+        if id(value) not in self._packing:  # An exception's attributes can lead back to it.
+            self._packing.add(id(value))
+            try:
+                _DataPickler(data, self).dump(value)
+            except Exception:
+                data = _LimitedBuffer()
+            self._packing.remove(id(value))
         text, representation = (try_format(show, value) or object.__repr__(value) for show in (str, repr))
         if (size := data.tell() + len(text) + len(representation)) > max(self._left, _SMALL):
             return self._omit(value)
@@ -86,42 +94,86 @@ class _Copier:
         return _Packed(b"", text, text)
 
 
-class _TooLargeError(Exception):
-    pass
+def _has_large_text(value: object) -> bool:
+    """Return whether the `repr` of a value would show more than a record may have. No code of the value runs."""
+    size, seen, todo = 0, set[int](), [value]
+    while todo and size <= MAX_RECORD_DATA:
+        kind: type = type(each := todo.pop())
+        if id(each) not in seen and _shows_content(kind):
+            seen.add(id(each))
+            size += sys.getsizeof(each) if _comes_from(kind, "__sizeof__") in _SHOWS_ALL else 0
+            if size <= MAX_RECORD_DATA:
+                todo += each.args if isinstance(each, BaseException) else gc.get_referents(each)
+    return size > MAX_RECORD_DATA
+
+
+@lru_cache(maxsize=1024)
+def _shows_content(kind: type) -> bool:
+    is_container = issubclass(kind, (Sized, BaseException, SimpleNamespace))
+    is_model = any(hasattr(kind, name) for name in ("__dataclass_fields__", "__struct_fields__", "__pydantic_fields__"))
+    return hasattr(kind, "__attrs_attrs__") or (
+        (is_container or is_model) and _comes_from(kind, "__repr__") in _SHOWS_ALL
+    )
 
 
 @final
 class _LimitedBuffer(io.BytesIO):
     def write(self, data: Any, /) -> int:
         if self.tell() + memoryview(data).nbytes > MAX_OBJECT_BYTES:
-            raise _TooLargeError
+            raise pickle.PicklingError
         return super().write(data)
 
 
 @final
 class _DataPickler(pickle.Pickler):
-    def persistent_id(self, obj: object) -> None:
+    def __init__(self, file: io.BytesIO, copier: _Copier) -> None:
+        super().__init__(file)
+        self._copier = copier
+
+    def persistent_id(self, obj: Any) -> None:
         """Check an object before it is pickled. Unlike `reducer_override`, this is called for built-in types too."""
-        kind = type(obj)
-        if not _is_data(kind):
-            raise pickle.PicklingError(kind)
-        if _is_trusted(kind, "__sizeof__") and sys.getsizeof(obj) > MAX_OBJECT_BYTES:  # Its hook may copy it whole.
-            raise _TooLargeError
+        kind: type = type(obj)  # pyright: ignore[reportUnknownVariableType]
+        if kind is not _Packed and not _is_data(kind):
+            raise pickle.PicklingError
+        package = _comes_from(kind, "__sizeof__")
+        size = getattr(obj, "nbytes", 0) if package == "numpy" else sys.getsizeof(obj) if package in _SHOWS_ALL else 0
+        if size > 4 * MAX_OBJECT_BYTES:  # A hook may copy it whole. Memory is larger than a pickle.
+            raise pickle.PicklingError
+
+    def reducer_override(self, obj: Any) -> Any:
+        """Keep the class of an exception, which filters check, without running its hooks or its constructor."""
+        if not isinstance(obj, BaseException):
+            return NotImplemented
+        base = _builtin_base(type(obj))
+        return _rebuild_error, (type(obj), self._copier.copy(base.__reduce__(obj)[1]), self._copier.copy(vars(obj)))
+
+
+def _builtin_base(kind: type) -> Any:
+    return next(each for each in kind.__mro__ if each.__module__ == "builtins" and issubclass(each, BaseException))
+
+
+def _rebuild_error(kind: type, args: tuple[object, ...], attributes: dict[str, object]) -> object:
+    base = _builtin_base(kind)
+    error = base.__new__(kind, *args)
+    base.__init__(error, *args)
+    vars(error).update(attributes)
+    return error
 
 
 @lru_cache(maxsize=1024)
 def _is_data(kind: type) -> bool:
-    """Return whether pickling an instance and dropping its copy runs only trusted code."""
+    """Return whether pickling an instance and dropping its copy runs only code that reads it."""
+    if any("__del__" in vars(each) for each in kind.__mro__):
+        return False
     reducer = copyreg.dispatch_table.get(kind)
-    has_finalizer = any("__del__" in vars(each) for each in kind.__mro__)
-    is_registered = reducer is not None and _package_of(reducer, kind) not in _TRUSTED
-    return not (has_finalizer or is_registered) and all(_is_trusted(kind, name) for name in _HOOKS)
+    packages = {_comes_from(kind, name) for name in _HOOKS} | ({_package_of(reducer, kind)} if reducer else set[str]())
+    return issubclass(kind, BaseException) or packages <= _ONLY_READS
 
 
 @lru_cache(maxsize=4096)
-def _is_trusted(kind: type, method: str) -> bool:
+def _comes_from(kind: type, method: str) -> str:
     owner = next((each for each in kind.__mro__ if method in vars(each)), None)
-    return owner is None or _package_of(vars(owner)[method], owner) in _TRUSTED
+    return "builtins" if owner is None else _package_of(vars(owner)[method], owner)
 
 
 def _package_of(function: object, owner: type) -> str:

@@ -11,7 +11,7 @@ waiting for a held job releases them early.
 
 A unique call that is merged into another job cannot hold that one. So one held copy without the unique key stands in
 for all calls that are merged into that job, and runs after a crash. Otherwise it is deleted at the end, and if the job
-has started, the call is enqueued again. A copy with a lock key is then released instead, because it has the place.
+has started, the call is enqueued again. With a lock key, it then gets the place of the copy.
 
 Rejected:
 - Enqueueing after the commit. A crash would lose the job, and the block could neither use its id nor catch its error.
@@ -33,7 +33,7 @@ import msgspec
 from actors._errors import ActorError
 from actors.app._framework import Framework
 from actors.app._info import stored_id
-from actors.app._queues import HOLD_TIME
+from actors.app._queues import HOLD_TIME, is_held
 from leases import LeasesError
 from leases._jobs._commit_waits import wait_delay
 from leases._jobs._control import Release, run_blocking
@@ -48,7 +48,7 @@ if TYPE_CHECKING:
 
     from actors.app._framework import Block
     from actors.app._queues import JobRequest
-    from leases._jobs._control import JobControl
+    from leases._jobs._control import JobControl, JobDetails
 
     from ._base import Caller
     from ._route import Route
@@ -88,7 +88,7 @@ class _Hold:
             run_blocking(self.release, BLOCKING, [each for each in held if each.merged is None])
             # Long after the end, a copy has run by itself.
             copies = [each for each in held if each.merged and (has_just_ended or each.expires > time.monotonic())]
-            run_blocking(self.release, BLOCKING, [each for each in map(_resolve_copy, copies) if each is not None])
+            run_blocking(self.release, BLOCKING, [each for copy in copies for each in _resolve_copy(copy)])
 
     def on_commit(self, id: str) -> None:
         if (held := self.jobs.get(id)) is not None and held.expires < time.monotonic():
@@ -180,7 +180,8 @@ def _delayed(request: JobRequest, now: float) -> JobRequest:
 
 
 def _release_of(id: str, request: JobRequest) -> Release:
-    return Release(id, request.channel, request.delay, None if request.due is msgspec.UNSET else request.due)
+    due = None if request.due is msgspec.UNSET or request.delay <= 0 else request.due
+    return Release(id, request.channel, request.delay, due)
 
 
 async def _release(jobs: Sequence[Release], control: JobControl) -> None:
@@ -196,18 +197,24 @@ def _store_copy(route: Route, request: JobRequest, now: float) -> str:
     return id
 
 
-def _resolve_copy(copy: _Held) -> _Held | None:
-    """Make sure that a run follows the merged call. Return how to release or delete its copy, or None to leave it."""
+def _resolve_copy(copy: _Held) -> list[_Held]:
+    """Make sure that a run follows the merged call, and return what to release or delete."""
     assert copy.merged is not None
     route, (request, duplicate) = copy.route, copy.merged
+
+    def find(id: str) -> JobDetails | None:
+        return route.run_blocking("enqueue", lambda control: control.find(id, prefix=0))
+
     try:
-        found = route.run_blocking("enqueue", lambda control: control.find(duplicate, prefix=0))
+        found = find(duplicate)
         if found is not None and found.state in ("scheduled", "waiting", "cancelled"):
-            return copy
-        if request.lock and copy.expires > time.monotonic():
-            return copy._replace(job=_release_of(copy.job.id, request))
-        route.enqueue_blocking("enqueue", [request], None, is_batch=True)
+            return [copy]
+        if not (request.lock and (place := find(copy.job.id)) is not None and is_held(place)):
+            route.enqueue_blocking("enqueue", [request], None, is_batch=True)
+        elif route.enqueue_blocking("enqueue", [_delayed(request, wall_time())], None, is_batch=True) == [request.id]:
+            release = Release(request.id, request.channel, request.delay, place.job.enqueued_at + request.delay)
+            return [_Held(route, release, time.monotonic() + HOLD_TIME, False), copy]
     except _ERRORS as error:
         _log.warning("Job %s may run once more, because the store cannot confirm its call: %s", request.channel, error)
-        return None
-    return copy
+        return []
+    return [copy]

@@ -154,7 +154,8 @@ class Route:
         return client if (replace := Framework.current.replace_client) is None else replace(client)
 
     def _on_demand(self) -> Client:
-        url, last = inherited_store(self.registry.name) or self.configured_url(), self._last
+        url = inherited_store(self.registry.name, self.settings.default_store) or self.configured_url()
+        last = self._last
         if simulated_environment() is not None:
             return on_demand(self.registry, url)
         if last is None or last.url != url:
@@ -305,6 +306,9 @@ class Route:
         if client.ignores_connection or not is_postgres_url(client.url):
             return False
         if connection is None and (caller.is_async or (connection := self._transaction(client)) is None):
+            return False
+        # The caller's transaction may be read-only, broken or older than the job's last change.
+        if await self.read(client, caller, "cancel()", lambda control: control.find(id, prefix=0)) is not None:
             return False
         return await self._inserter_for(client).cancel(client, caller, queue, id, connection)
 

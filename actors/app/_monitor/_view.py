@@ -249,6 +249,7 @@ class Search:
         arguments = (", ".join(call.texts(show)) for show in (repr, lambda value: repr(plain(value, as_json=False))))
         others = job.error, job.lock_key, job.unique_key, f"{kind} {key}"
         parts = [f"{call.task}({each})" if call.task else each for each in arguments]
+        parts += [re.sub(r"\\[nrt]", " ", each) for each in parts]  # Otherwise an escape would join the next word.
         parts += *others, *(printable(each, 10 * len(each)) for each in others)
         text, task = _folded("\n".join(dict.fromkeys(parts))), _folded(call.task or "")
         return all(

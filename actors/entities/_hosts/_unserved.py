@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 _TEXT: Final = (
     "No process serves the stored entity type %s, so its state is not loaded, and its reminders and messages wait. If"
-    " its class was renamed, set stored_name = %r on the new class. If it was removed, use `tenure entities delete`."
+    " its class was renamed, set stored_name = %r on the new class."
 )
 
 

@@ -74,7 +74,7 @@ class Dispatcher:
         self._overdue = local.overdue
         self._in_flight = {kind: _InFlight() for kind in local.context.kinds}
         self._backlogged: dict[EntityId, str] = {}
-        self._next_backlog_scan = -inf
+        self._next_backlog_scan = self._next_order_check = -inf
         self._wakeup = Wakeup()
 
     def wake(self) -> None:
@@ -174,7 +174,9 @@ class Dispatcher:
         skip = [entity for kind in kinds for entity in self._in_flight[kind].recipients]
         messages, next_due = await context.store.due(list(serving), context.clock.now(), PAGE_SIZE, skip)
         is_full = len(messages) >= PAGE_SIZE
-        for entity, group in _by_recipient(_without_early_reminders(messages) if is_full else messages).items():
+        if is_full:
+            messages = await self._keep_order(messages)
+        for entity, group in _by_recipient(messages).items():
             if is_full and len(group) >= BACKLOG_MESSAGES:
                 self._backlogged[entity] = group[0].partition
             self._start(nursery, serving[group[0].partition], group)
@@ -184,6 +186,21 @@ class Dispatcher:
         for kind in kinds:
             self._in_flight[kind].has_backlog = False
         return next_due
+
+    async def _keep_order(self, page: list[StoredMessage]) -> list[StoredMessage]:
+        """Keep the reminders of a full page from overtaking their recipients' messages that did not fit.
+
+        Looking for those scans the backlog, so it gets a fifth of the time. The other reminders wait for a later page.
+        """
+        kept, early = _split_early_reminders(page, PAGE_SIZE)
+        if not early or (began := trio.current_time()) < self._next_order_check:
+            return kept
+        names = {(each.kind, each.key): each.partition for each in early[:OVERDUE_PER_READ]}
+        limit = PAGE_SIZE // len(names)
+        found = await self._context.store.due_for(names, self._context.clock.now(), limit)
+        self._next_order_check = began + 5 * (trio.current_time() - began)
+        own = (each for group in _by_recipient(found).values() for each in _split_early_reminders(group, limit)[0])
+        return [*(each for each in kept if (each.kind, each.key) not in names), *own]
 
     async def _deliver(
         self, entity: EntityId, partition: Partition, messages: list[StoredMessage], is_awaited: bool
@@ -201,12 +218,14 @@ class Dispatcher:
         return in_flight
 
 
-def _without_early_reminders(page: Sequence[StoredMessage]) -> Sequence[StoredMessage]:
-    """Drop the reminders that could overtake a message which was sent before their time, but did not fit the page."""
-    sent = [each.scheduled for each in page if not each.due and each.reminder is None]
-    if len(sent) < PAGE_SIZE or (last := sent[-1]) is None:
-        return page
-    return [each for each in page if each.reminder is None or (each.due or 0.0) <= last]
+def _split_early_reminders(read: list[StoredMessage], limit: int) -> tuple[list[StoredMessage], list[StoredMessage]]:
+    """Separate the reminders that are due after the last message of a read that has reached its `limit`."""
+    sent = [each.scheduled for each in read if not each.due and each.reminder is None]
+    last = inf if len(sent) < limit or sent[-1] is None else sent[-1]
+    parts: tuple[list[StoredMessage], list[StoredMessage]] = [], []
+    for each in read:
+        parts[each.reminder is not None and (each.due or 0.0) > last].append(each)
+    return parts
 
 
 def _by_recipient(messages: Sequence[StoredMessage]) -> dict[EntityId, list[StoredMessage]]:

@@ -147,7 +147,7 @@ def release(tx: JobTransaction, jobs: Sequence[Release]) -> None:
                 continue
             at = enqueued_at + delay if due is None else due
             if at <= tx.now:
-                execute(_RELEASE_NOW, (tx.take_at() if rank is None else max(at, enqueued_at) + rank, rowid))
+                execute(_RELEASE_NOW, (tx.take_at() if rank is None else at + rank, rowid))
             elif due is None:
                 execute("UPDATE tenure_jobs SET at = ? WHERE rowid = ?", (at + tx.take_at() - tx.now, rowid))
             else:

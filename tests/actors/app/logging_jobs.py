@@ -69,6 +69,12 @@ class Folder:
         Path(f"finalized-{os.getpid()}").touch()
 
 
+class HttpError(OSError):
+    def __init__(self, *, response):
+        super().__init__("404")
+        self.response, self.status, self.body = response, 404, "x" * 2_000_000
+
+
 @attrs.frozen
 class Line:
     price: Decimal
@@ -88,6 +94,8 @@ PLAIN = [Line(Decimal(1)), Point(1), Customer(id=UUID(int=1)), HTTPStatus.OK, Pa
 def log_objects() -> None:
     response, folder = Response(), Folder()
     log.warning("%s %s", response, Card(response), extra={"nested": Card([folder]), "plain": PLAIN})
+    event = {"event": "failed", "ids": set(range(20_000)), "rows": [0] * 10**6}
+    log.warning(event, exc_info=HttpError(response=response))
     assert response.raw.read() == b"body"
     large = b"x" * 50_000_000
     values = [large, bytearray(large), Card(large), array.array("b", large), [0] * 5_000_000, io.BytesIO(large)]

@@ -16,7 +16,7 @@ from actors.app import current_job
 from tests._subprocess import TIMEOUT
 
 from ._support import notes, until
-from .logging_jobs import JOBS, PLAIN, QUEUE, Card, app, imported, log
+from .logging_jobs import JOBS, PLAIN, QUEUE, Card, HttpError, app, imported, log
 
 pytestmark = pytest.mark.system
 URL = "sqlite:app.db"
@@ -92,7 +92,9 @@ async def test_a_record_keeps_its_data(kept, run):
 async def test_logging_neither_changes_nor_copies_an_object(kept, tmp_path):
     async with app.open(store=URL):
         await JOBS["child"].result(await JOBS["child"].enqueue("objects"))
-    first, large, _ = kept.records
+    first, failed, large, _ = kept.records
+    error = kept.records.pop(1).exc_info[1]
+    assert (type(error), error.status, error.response, len(failed.msg["ids"])) == (HttpError, 404, "<Response>", 20_000)
     assert kept.take() == ["<Response> Card(number=<Response>)", "large", "yyy"]
     assert (first.plain, large.small, len(large.values)) == (PLAIN, "kept", 6)
     del first

@@ -47,6 +47,7 @@ def test_name_matches_whole_words(text, task, is_found):
         ("ada@example.com", "Ada <ada@example.com>.", True),
         ("ada@example.com", "grenada@example.com", False),
         ("ada@example.com", "ada@example.com.au", False),
+        ("ada@example.com", "Reply to:\nada@example.com", True),
         ("ada@", "ada@example.com", True),
         ("2030-01-02T03:04:05+00:00", datetime(2030, 1, 2, 3, 4, 5, tzinfo=UTC), True),
         ("value=2030-01-02", date(2030, 1, 2), True),

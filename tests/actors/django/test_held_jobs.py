@@ -154,6 +154,32 @@ for unique in None, "u":
     note.result_sync(ids[-1], timeout=10)
     assert runs == ["early", "grant", "revoke"], runs
 
+# Overlapping blocks whose job starts too early share one more run.
+runs.clear()
+note.pause_sync()
+early, barrier = note.options(lock="k", unique="u").enqueue_sync("early"), threading.Barrier(5)
+
+def merge():
+    with atomic(using="memory"):
+        assert note.options(lock="k", unique="u").enqueue_sync("again") == early
+        barrier.wait()
+        barrier.wait()
+    connections.close_all()
+
+threads = [threading.Thread(target=merge) for _ in range(4)]
+for thread in threads:
+    thread.start()
+barrier.wait()
+note.resume_sync()
+note.result_sync(early)
+note.pause_sync()
+barrier.wait()
+for thread in threads:
+    thread.join()
+note.resume_sync()
+note.result_sync(note.options(lock="k").enqueue_sync("last"), timeout=10)
+assert runs == ["early", "again", "last"], runs
+
 # The block can wait for a result, and for room.
 with atomic():
     assert note.result_sync(note.enqueue_sync("x"), timeout=10) == "x"
@@ -201,6 +227,7 @@ def test_a_job_waits_for_the_end_of_its_block(apart):
 @pytest.mark.system
 @pytest.mark.smoke
 def test_programs_that_wait_for_their_jobs_keep_working(apart):
+    apart.settings["DATABASES"]["memory"] = {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}
     run(apart, WITH_A_WORKER, with_worker=True)
 
 
@@ -288,5 +315,8 @@ def test_a_block_can_cancel_its_own_job_in_any_database(project):
                 id = note.options(**options).enqueue_sync()
                 assert (note.cancel_sync(id), note.cancel_sync(id), small.cancel_sync(id)) == (True, False, False)
             assert note.get_sync(id).state == "cancelled"
+        with atomic():  # A job that others can see needs no query on this connection.
+            transaction.set_rollback(True)
+            assert not note.cancel_sync(id)
     """
     run(project, dedent(code))

@@ -185,6 +185,17 @@ async def test_a_reminder_does_not_overtake_a_backlog_of_earlier_messages(autoju
         assert {tuple(await read(entities, key)) for key in set(keys)} == {("x",) * (1000 // recipients) + ("r",)}
 
 
+async def test_the_backlog_of_other_entities_does_not_hold_a_reminder(autojump_clock, serve, faults):
+    async with serve() as entities:
+        await entities.ref(Journal, "idle").ask(Script(remind="r", after=1))
+        faults.delay = 0.3
+        await entities.ref(Journal, "sender").ask(Script(tell=tuple((str(n), "x") for n in range(6000))))
+        await trio.sleep(5)
+        tables = serve.store._tables
+        assert (len(tables._messages) > 1000, ("Journal", b"idle") in tables._reminders) == (True, False)
+        faults.delay = 0
+
+
 @pytest.mark.parametrize("backlog", [0, 600])
 @pytest.mark.parametrize(("sent", "expected"), [(3, ["x", "y", "r"]), (7, ["r", "x", "y"])])
 async def test_a_message_and_a_reminder_keep_the_order_of_their_times(autojump_clock, serve, sent, expected, backlog):
