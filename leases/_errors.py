@@ -497,13 +497,13 @@ class ClaimRefused(LeaseContractViolation):
 
 @error_fields
 class MutexReentered(LeaseContractViolation):
-    """A task tried to acquire a mutex that it already holds or awaits, which would deadlock."""
+    """A task tried to acquire a lock that it already holds or awaits, which would deadlock."""
 
     mutex: str
 
     def __str__(self) -> str:
         return (
-            f"Mutex {self.mutex!r} is not reentrant, and this task already holds it or is waiting for it. Pass "
+            f"Lock {self.mutex!r} is not reentrant, and this task already holds it or is waiting for it. Pass "
             "the existing guard instead."
         )
 

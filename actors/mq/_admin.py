@@ -152,7 +152,7 @@ class _Redrive:
 
     async def _commit(self, letters: list[KeyValue]) -> None:
         member = self._member
-        context, keys, lease = member.context, member.keys, member.meta.shared_lease
+        context, keys, lease = member.context, member.keys, member.backlog_lease
         control = context.control
         subs = {
             name: item

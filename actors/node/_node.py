@@ -9,14 +9,14 @@ from typing import TYPE_CHECKING, Any, Final, ParamSpec, TypeVar, TypeVarTuple, 
 import trio
 
 from actors._core._ref import cell_of
-from actors._errors import InvalidSetting
+from actors._errors import InvalidSetting, SystemStopped
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._logs import get_logger
 from transport.link import Acceptor, Dialer, InsecureRefused, address_of
 from transport.wire import Messages, Operation
 
 from ._errors import DeliveryUnknown, NodeLost, NodeStopped, NotDelivered
-from ._proxy._remote_proxy import RemoteFactory
+from ._proxy._remote_proxy import RESPAWN_INTERVAL, RemoteFactory
 from ._remoting._control import Find, Spawn
 from ._remoting._exports import check_actor_type
 from ._remoting._local_node import LocalNode
@@ -232,8 +232,8 @@ class Node:
         """Start an actor on node `at`, and return its ref once it is ready.
 
         The actor stops when its node loses the session with this one. It is not restarted; watch it to detect a
-        failure. Like `find`, this waits for the node to connect. If the call is canceled or its link breaks, the
-        actor may start briefly and is then killed. Nodes of 0.2.0 and earlier keep it until the session ends.
+        failure. Like `find`, this waits for a node that is absent or shutting down. If the call is canceled or its link
+        breaks, the actor may start briefly and is then killed. Nodes up to 0.2.0 keep it until the session ends.
 
         Raises:
             StartFailed: The actor failed to start.
@@ -243,11 +243,20 @@ class Node:
             DeliveryUnknown: The link broke, and the actor may have started.
             NodeStopped: The local node is not running.
         """
+        while (ref := await self.try_spawn_on_(at, body, args, name)) is None:  # noqa: ASYNC110
+            await trio.sleep(RESPAWN_INTERVAL)
+        return ref
+
+    async def try_spawn_on_(self, at: str, body: Any, args: tuple[Any, ...], name: str = "") -> Ref[Any] | None:
+        """Like `spawn_on`, but return None if that node is shutting down."""
         spec = self._local.allow(body)
         session = await self._session(at)
         arguments = spec.pack(spawn_arguments(body, args), self.messages, session.refs_sent)
         asked = Spawn(spec.name, name, arguments, import_path(spec.body))
-        return await session.control.ask(Operation.SPAWN, asked, f"//{at}/{name or spec.body.__name__}")
+        try:
+            return await session.control.ask(Operation.SPAWN, asked, f"//{at}/{name or spec.body.__name__}")
+        except SystemStopped:
+            return None
 
     @overload
     def remote(self, body: Callable[P, Actor[M]], /, *, at: str, ahead: int = 1) -> Callable[P, Actor[M]]: ...

@@ -289,9 +289,8 @@ class Attempt:
 
     async def confirm(self) -> Contender | None:
         """Read the queue and return the holder, or None if it is this contender. Raises ClaimLost or a store error."""
-        result = await self._store.transact(
-            [Compare.created_at(self.key, self.token)], [List(self._prefix, keys_only=True)]
-        )
+        # With `keys_only`, etcd 3.7 omits the leases (etcd #22209).
+        result = await self._store.transact([Compare.created_at(self.key, self.token)], [List(self._prefix)])
         if not result.succeeded:
             self.lose("unseated")
             self.check()

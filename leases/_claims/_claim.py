@@ -7,7 +7,9 @@ from __future__ import annotations
 
 from contextlib import asynccontextmanager
 from datetime import timedelta
-from typing import TYPE_CHECKING
+from math import inf
+from typing import TYPE_CHECKING, Final
+from weakref import WeakKeyDictionary
 
 import attrs
 import trio
@@ -37,6 +39,10 @@ CLAIM_TTL = 15
 """Default TTL of a claim in seconds, clamped to the store's limits."""
 
 
+_HELD: Final = WeakKeyDictionary[trio.lowlevel.Task, dict[tuple[str, str], int]]()
+"""For each task, the lease of each lock that it holds, by the store's `uid` and the name."""
+
+
 @attrs.frozen
 class ClaimHolder:
     """The holder of a claim: its fencing token, lease ID and published value."""
@@ -55,6 +61,9 @@ class Claim:
     If the claim is lost, the block is canceled and raises ClaimLost. This happens before another contender can acquire
     it, unless the key is deleted (see `unseat`), the store ends the lease early, or this process is paused. To cover
     those cases, fence writes with `HeldClaim.compare` and call `HeldClaim.check` before other side effects.
+
+    A task that waits for a lock that it holds, through any claim, mutex or election, gets MutexReentered. Inside a
+    cancel scope with a deadline, that is only logged, and the wait lasts until the deadline.
 
     Leaving the block, or being canceled while waiting, deletes the key. This cleanup is shielded and takes at most one
     second. If it fails, a warning names the key, which expires with its lease.
@@ -153,6 +162,12 @@ class Claim:
 
     @asynccontextmanager
     async def _contend(self, *, wait: bool) -> AsyncGenerator[HeldClaim, None]:
+        own, key = _HELD.setdefault(trio.lowlevel.current_task(), {}), (self._store.uid, self._name)
+        # The wait queue refuses a second use of one lease by itself.
+        if wait and key in own and (self._lease is None or self._lease.lease_id != own[key]):
+            if trio.current_effective_deadline() == inf:
+                raise MutexReentered(self._name)
+            self._log.warning("reentered", "%s", MutexReentered(self._name))  # The caller may expect its timeout.
         if not wait and (holder := await self.holder()) is not None:
             raise ClaimTaken(self._name, holder.token, holder.lease_id, holder.value)
         lease = await self._acquire_lease()
@@ -161,16 +176,20 @@ class Claim:
         unsubscribe = lease.on_lost(attempt.check_lease)
 
         async def release() -> None:
+            if own.get(key) == lease.lease_id and is_held and not attempt.leaving:
+                del own[key]
             unsubscribe()
             await self._leave(attempt, lease)
 
         failure: BaseException | None = None
+        is_held = False
         try:
             async with trio.open_nursery() as nursery:
                 try:
                     with attempt.scope:
                         held = HeldClaim(attempt, release)
                         await self._acquire(attempt, nursery, wait=wait)
+                        own[key], is_held = lease.lease_id, True
                         yield held
                         if not attempt.leaving:
                             attempt.check()
@@ -294,8 +313,8 @@ class Mutex:
     `HeldClaim`. Because the lock can expire, it only protects operations fenced by `guard.compare()` or `guard.token`.
     Losing it cancels the block and raises ClaimLost.
 
-    The mutex is not reentrant: acquiring it twice in one task raises MutexReentered. Deadlocks between tasks are not
-    detected.
+    The mutex is not reentrant: acquiring its name twice in one task raises MutexReentered; see `Claim`. Deadlocks
+    between tasks are not detected.
     """
 
     def __init__(

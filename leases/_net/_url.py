@@ -20,6 +20,7 @@ if TYPE_CHECKING:
 
 _COMMON_OPTIONS = ("ca", "cert", "key", "password-file", "password-env", "timeout")
 _HOST = re.compile(r"(?:\[[0-9a-fA-F:.]+\]|(?P<name>[^\[\]:@/?#\s,]+))(?::(?P<port>[0-9]{1,5}))?")
+_MAY_HAVE_PASSWORD = re.compile(r"[^:/?#@\[]*:(?![0-9]*(?:[/?,]|$)).*@", re.DOTALL)
 _MAX_TIMEOUT = 3600.0
 _INLINE_PASSWORD = "inline passwords are not supported; use password-file= or password-env="
 
@@ -41,6 +42,8 @@ class StoreUrl:
         if not separator or self.scheme not in schemes:
             raise self.invalid("it must begin with " + " or ".join(f"'{scheme}://'" for scheme in schemes))
         location, _, query = rest.partition("?")
+        if _MAY_HAVE_PASSWORD.match(rest):  # first, because a password can contain any of the delimiters
+            raise self.invalid(_INLINE_PASSWORD)
         if "#" in rest:
             raise self.invalid("fragments are not supported; write '#' as %23")
         if "@" in query:

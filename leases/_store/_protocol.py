@@ -94,7 +94,7 @@ class CoordinationStore(LeaseStore, Protocol):
         """Return a page of the keys under `prefix`, in key order. An empty prefix matches all keys.
 
         The page has up to `limit` keys (0 for all) greater than `after`, as of `revision` (0 for the latest).
-        `keys_only` omits the values. Raises Compacted or RevisionNotReached.
+        `keys_only` omits the values, and on etcd 3.7 the leases. Raises Compacted or RevisionNotReached.
         """
         ...
 

@@ -34,6 +34,7 @@ EXISTS = 9
 _NOT_REACHED = "etcdserver: mvcc: required revision is a future revision"
 _NO_SPACE = "etcdserver: mvcc: database space exceeded"
 _TOO_MANY = "etcdserver: too many requests"
+_LEARNER = "etcdserver: rpc not supported for learner"  # Code 14 through 3.5, and code 9 since 3.6.
 _STALE_JWT = "auth: revision in header is old"  # 3.4.16 and 3.5.1 send this, with code 2, after any user or role change
 _LOGIN = frozenset(
     {
@@ -83,6 +84,8 @@ def error_of(status: int, body: bytes, *, store: str, operation: str, user: str 
         return StoreFull(store, operation)
     if code == _EXHAUSTED and message == _TOO_MANY:
         return StoreBusy(store, operation)
+    if message == _LEARNER:
+        return StoreUnavailable(store, operation, _strip_prefix(message))
     if write and code not in _NO_EFFECT:
         return OutcomeUnknown(store, operation, _strip_prefix(message))
     if code in _UNAVAILABLE:

@@ -7,17 +7,14 @@ from __future__ import annotations
 
 import random
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager, nullcontext
-from functools import partial
 from typing import TYPE_CHECKING
 
 import attrs
-import msgspec
 import trio
 
 from lifecycle._util._backoff import backoff_delay
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._rate_limited_log import RateLimitedLog
-from lifecycle._util._thread_limit import on_thread_limit
 
 from .._errors import (
     CertificateRefused,
@@ -30,11 +27,12 @@ from .._errors import (
 )
 from .._net._credentials import Credentials
 from .._net._limiter import CallLimiter
+from ._authenticator import Authenticator
 from ._error_mapping import error_of
 from ._protocol import HttpStatusError, ResponseTooLarge, SentUnanswered
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
+    from collections.abc import AsyncGenerator, Mapping, Sequence
 
     from .._errors import LeasesError, StoreError
     from .._net._endpoint import Endpoint
@@ -43,6 +41,7 @@ if TYPE_CHECKING:
 _AUTHENTICATE = "/v3/auth/authenticate"
 _MIN_WAIT_FOR_FAILURE = 0.5  # Minimum wait, in seconds, for a caller's timeout to count as an endpoint failure.
 _MAX_RELOGINS = 3  # Logins per call. Any user or role change makes etcd reject writes in flight.
+_LOGIN_TIMEOUTS = 6  # A login may take this many call timeouts.
 _IDEMPOTENT: frozenset[CallKind] = frozenset({"read", "keepalive"})
 
 _Retryable = NotSent | SentUnanswered | StoreUnavailable | NotAStore
@@ -57,11 +56,6 @@ INITIAL_BACKOFF = 0.2
 
 MAX_BACKOFF = 5.0
 """Maximum backoff in seconds."""
-
-REJECTION_CACHE_SECONDS = 5.0
-"""Seconds to cache a failed login. Each password check costs etcd about 0.2 s."""
-
-_NOT_ENABLED = 9  # FAILED_PRECONDITION: authentication is disabled.
 
 
 @attrs.frozen
@@ -177,9 +171,10 @@ class RpcClient:
     async def invoke_at(self, endpoint: Endpoint, path: str, body: bytes, *, kind: CallKind, operation: str) -> bytes:
         """Send a request to one endpoint without failover, using the `attempt` or `beat` timeout."""
         async with self.slot(kind, operation) as deadline:
-            deadline = self._attempt_deadline(kind, min(deadline, trio.current_effective_deadline()))
+            call = _RpcRequest(path, body, kind, operation, self.login)
+            deadline = self._attempt_deadline(call, min(deadline, trio.current_effective_deadline()))
             try:
-                return await self._attempt(endpoint, _RpcRequest(path, body, kind, operation, self.login), deadline)
+                return await self._attempt(endpoint, call, deadline)
             except _RETRYABLE as failure:
                 error = self._final_error(operation, {endpoint: failure})
             raise error
@@ -211,7 +206,9 @@ class RpcClient:
         await self._transport.reset(endpoint)
 
     async def aclose(self) -> None:
-        """Close the transport."""
+        """End a login in flight, and close the transport."""
+        if self.login is not None:
+            await self.login.aclose()
         await self._transport.aclose()
 
     # Attempts
@@ -224,7 +221,8 @@ class RpcClient:
                 await self._back_off(number, deadline)
             for endpoint in self.endpoints():
                 try:
-                    return await self._attempt(endpoint, call, self._attempt_deadline(call.kind, deadline))
+                    until = self._attempt_deadline(call, deadline, is_repeat=number > 0)
+                    return await self._attempt(endpoint, call, until)
                 except _RETRYABLE as failure:
                     failures.pop(endpoint, None)  # Keep the most recent failure last.
                     failures[endpoint] = failure
@@ -318,7 +316,7 @@ class RpcClient:
         raise StoreUnavailable(self.store, "the login", "timed out waiting for a response")
 
     async def _authenticate(self, body: bytes) -> bytes:
-        deadline = self._deadline(self.settings.timeout)
+        deadline = self._deadline(_LOGIN_TIMEOUTS * self.settings.timeout)
         return await self._call_with_failover(_RpcRequest(_AUTHENTICATE, body, "read", "the login", None), deadline)
 
     # Deadlines and errors
@@ -326,12 +324,14 @@ class RpcClient:
     def _deadline(self, limit: float) -> float:
         return min(trio.current_effective_deadline(), trio.current_time() + limit)
 
-    def _attempt_deadline(self, kind: CallKind, deadline: float) -> float:
+    def _attempt_deadline(self, call: _RpcRequest, deadline: float, *, is_repeat: bool = False) -> float:
         """Return an attempt's deadline. Idempotent requests reserve half the time for other endpoints."""
-        if kind not in _IDEMPOTENT or len(self._selector.endpoints) == 1:
+        if not call.idempotent or len(self._selector.endpoints) == 1:
             return deadline
         now = trio.current_time()
-        most = self.settings.beat if kind == "keepalive" else self.settings.attempt
+        most = self.settings.beat if call.kind == "keepalive" else self.settings.attempt
+        if call.path == _AUTHENTICATE and is_repeat:  # No member has replied in time, so all may just be slow.
+            most *= _LOGIN_TIMEOUTS
         return now + min(most, max(deadline - now, 0.0) / 2)
 
     async def _back_off(self, number: int, deadline: float) -> None:
@@ -406,81 +406,3 @@ class EndpointSelector:
         """Clear an endpoint's backoff after any valid response, including an error."""
         state = self._states[endpoint]
         state.failures, state.until = 0, 0.0
-
-
-class _AuthResponse(msgspec.Struct):
-    token: str = ""
-
-
-@attrs.define
-class Authenticator:
-    """A store's authentication token. `ask` sends the login request and raises store errors.
-
-    Concurrent callers share one login. A rejection is cached briefly so that a wrong password is not retried in a loop.
-    """
-
-    store: str
-    credentials: Credentials
-    _send_login: Callable[[bytes], Awaitable[bytes]] = attrs.field(alias="ask", repr=False)
-    logins: int = attrs.field(default=0, init=False)  # Successful logins.
-    _token: str | None = attrs.field(default=None, init=False, repr=False)
-    _valid: bool = attrs.field(default=False, init=False)
-    _refusal: tuple[float, str] | None = attrs.field(default=None, init=False)
-    _lock: trio.Lock = attrs.field(factory=trio.Lock, init=False)
-
-    async def token(self) -> str | None:
-        """Return the token, or None if authentication is disabled.
-
-        Raises LoginRefused or another store error. It is a checkpoint only if a login is needed; if canceled, the next
-        caller logs in.
-        """
-        if self._valid:
-            return self._token
-        async with self._lock:
-            if not self._valid:
-                self._raise_refusal()
-                self._token = await self._log_in()
-                self._valid = True
-                self.logins += 1
-            return self._token
-
-    def expired(self, token: str | None) -> None:
-        """Invalidate `token` unless it has already been replaced."""
-        if token == self._token:
-            self._valid = False
-
-    def forget(self) -> None:
-        """Force a new login before the next call."""
-        self._valid = False
-
-    async def _log_in(self) -> str | None:
-        try:
-            with on_thread_limit(partial(StoreUnavailable, self.store, "login")):
-                password = await self.credentials.read()
-        except (OSError, ValueError) as error:
-            raise self._refused(f"cannot read the password from {self.credentials.source}") from error
-        body = msgspec.json.encode({"name": self.credentials.user, "password": password})
-        try:
-            answer = await self._send_login(body)
-        except LoginRefused as error:
-            raise self._refused(error.problem) from error
-        except ServerError as error:
-            if error.code == _NOT_ENABLED:
-                return None
-            raise
-        try:
-            token = msgspec.json.decode(answer, type=_AuthResponse).token
-        except msgspec.MsgspecError:
-            token = ""  # Drop the exception, which could contain the token.
-        if not token or not token.isascii() or not token.isprintable():
-            raise self._refused("the login response contained no valid token")
-        return token
-
-    def _refused(self, problem: str) -> LoginRefused:
-        self._refusal = (trio.current_time() + REJECTION_CACHE_SECONDS, problem)
-        return LoginRefused(self.store, self.credentials.user, problem)
-
-    def _raise_refusal(self) -> None:
-        if self._refusal is not None and trio.current_time() < self._refusal[0]:
-            raise LoginRefused(self.store, self.credentials.user, self._refusal[1])
-        self._refusal = None

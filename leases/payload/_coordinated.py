@@ -12,10 +12,11 @@ from leases._store._payload_frame import FORMAT, UnreadablePayload, decode_frame
 from leases._store._payload_validation import check_names, check_values, contiguous
 from leases._store._transaction import Delete, Get, Put
 from leases._store._validation import check_lease_id
-from leases._store._values import KeyValue
+from leases._store._values import NO_LEASE, KeyValue
 from leases.payload._store import PayloadUsage
+from lifecycle._util._parse import backend_of
 
-from .._errors import NewerFormat, OutcomeUnknown, RecordDamaged, StoreClosed, StoreSilent, ValueTooLarge
+from .._errors import LeaseNotFound, NewerFormat, OutcomeUnknown, RecordDamaged, StoreClosed, StoreSilent, ValueTooLarge
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
@@ -35,12 +36,22 @@ PAYLOAD_KEYS: Final = KeyTable(
             operator="CoordinatedPayloads.delete",
             loss="readers find the payload missing",
         ),
+        KeyRule(
+            "payloads/{lease}",
+            holds="nothing; writing it checks that the lease of payloads without one still exists",
+            leases=(GIVEN,),
+            owner=None,
+            loss="nothing",
+        ),
     ),
+    permanent=("payloads/{lease}/{name...}",),
 )
 """The keys that `CoordinatedPayloads` writes."""
 
 _PREFIX_LENGTH = len("payloads/0123456789abcdef/")
 _READ_BATCH = 16  # Limits the response size.
+_PERMANENT_TTL = 50 * 365 * 86_400
+_MAX_KNOWN_LEASES = 1024
 
 _Taken = TypeVar("_Taken")
 
@@ -50,11 +61,16 @@ class CoordinatedPayloads:
 
     On etcd, it suits a few hundred small values per second, each under 1 MiB. It shares the underlying store's `uid`
     and leases, and does not close it. A put uses as few transactions as the limits allow, and each one is atomic.
+
+    For each put of a user other than root, etcd checks every key of the put's lease. So on etcd, the values of a lease
+    of 50 years or more are not attached to it, and only this class's `revoke` deletes them.
     """
 
     def __init__(self, store: CoordinationStore) -> None:
         self._store = store
         self._closed = False
+        self._is_etcd = backend_of(store.uid) == "etcd"
+        self._is_permanent: dict[int, bool] = {}
 
     def __repr__(self) -> str:
         return f"<CoordinatedPayloads {self.uid}{' closed' if self._closed else ''}>"
@@ -73,11 +89,15 @@ class CoordinatedPayloads:
         """Store values. Raises LeaseNotFound, StoreFull, ValueTooLarge, KeyRefused."""
         store = self._open()
         check_values(lease_id, values, self.limits)
+        lease, guards, limits = lease_id, list["Action"](), store.limits
+        if self._is_etcd and await self._never_expires(lease_id):
+            lease, guards = NO_LEASE, [Put(_key(lease_id, "").removesuffix("/"), b"", lease=lease_id)]
+            room = limits.max_transaction - _PREFIX_LENGTH
+            limits = attrs.evolve(limits, max_operations=limits.max_operations - 1, max_transaction=room)
         puts = [
-            Put(_key(lease_id, name), encode_frame([contiguous(part) for part in parts]), lease=lease_id)
+            Put(_key(lease_id, name), encode_frame([contiguous(part) for part in parts]), lease=lease)
             for name, parts in values.items()
         ]
-        limits = store.limits
         for name, put in zip(values, puts, strict=True):
             most = min(limits.max_value, limits.max_transaction - len(put.key.encode()))
             if len(put.value) > most:
@@ -85,7 +105,7 @@ class CoordinatedPayloads:
         if not puts:
             await store.time_to_live(lease_id)
         for some in _transactions(puts, limits):
-            await self._write("put", some)
+            await self._write("put", [*guards, *some])
 
     async def get(self, lease_id: int, names: Collection[str]) -> dict[str, Parts]:
         """Return values by name, omitting missing and expired ones.
@@ -129,6 +149,7 @@ class CoordinatedPayloads:
 
     async def grant(self, ttl: int, *, lease_id: int = 0) -> LeaseGrant:
         """Create a lease; see `CoordinationStore.grant`."""
+        self._is_permanent.pop(lease_id, None)
         return await self._open().grant(ttl, lease_id=lease_id)
 
     async def keep_alive(self, lease_ids: Collection[int]) -> dict[int, float]:
@@ -140,8 +161,17 @@ class CoordinatedPayloads:
         return await self._open().time_to_live(lease_id)
 
     async def revoke(self, lease_id: int) -> None:
-        """Revoke a lease and atomically delete everything attached to it. Raises LeaseNotFound."""
-        await self._open().revoke(lease_id)
+        """Revoke a lease and delete its values. Raises LeaseNotFound."""
+        store, missing = self._open(), None
+        self._is_permanent.pop(lease_id, None)
+        try:
+            await store.revoke(lease_id)
+        except LeaseNotFound as error:  # An earlier call may have ended here.
+            missing = error
+        if self._is_etcd:
+            await store.delete_prefix(_key(lease_id, ""))
+        if missing is not None:
+            raise missing
 
     async def aclose(self) -> None:
         """Make later calls raise StoreClosed. This is idempotent and leaves the underlying store open."""
@@ -154,6 +184,14 @@ class CoordinatedPayloads:
         if self._closed:
             raise StoreClosed(self.uid)
         return self._store
+
+    async def _never_expires(self, lease_id: int) -> bool:
+        if (known := self._is_permanent.get(lease_id)) is None:
+            known = (await self._store.time_to_live(lease_id)).ttl >= _PERMANENT_TTL
+            if len(self._is_permanent) >= _MAX_KNOWN_LEASES:
+                self._is_permanent.clear()
+            self._is_permanent[lease_id] = known
+        return known
 
     async def _write(self, operation: str, actions: Sequence[Action]) -> TransactionResult:
         """Commit idempotent writes, reporting an unknown outcome as the retryable StoreSilent."""

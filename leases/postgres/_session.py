@@ -286,7 +286,9 @@ class Session:
                 waiting.deadline = float("inf")
                 await self._write_confirmation(operation)
                 return
-        raise StoreUnavailable(self.uid, operation, "the server confirms no commit; a synchronous standby may be down")
+        raise StoreUnavailable(
+            self.uid, operation, "no commit was confirmed in time; check the network, and any synchronous standby"
+        )
 
     async def _write_confirmation(self, operation: str) -> None:
         if self._resolved is not (doubt := self.doubt):

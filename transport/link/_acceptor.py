@@ -35,6 +35,7 @@ if TYPE_CHECKING:
     import ssl
 
     from ._address import Address
+    from ._link import Link
     from ._links import Links
 
 _log = get_logger("tenure.transport")
@@ -48,11 +49,11 @@ class Acceptor:
     """A listener that turns incoming connections into links.
 
     `LinkSettings` limits the time and bytes available to an unauthenticated client. Connections beyond the limits below
-    are closed immediately.
+    are closed immediately, with a warning.
 
     Args:
         tls: A server context. Required on a non-loopback address unless `insecure` is set.
-        connections: The maximum number of open connections.
+        connections: The maximum number of connections that have not authenticated yet.
         per_address: The maximum from one IP address. Ignored for Unix sockets.
         timeout: The TLS handshake timeout in seconds.
 
@@ -82,6 +83,8 @@ class Acceptor:
         self._per_address = per_address
         self._timeout = timeout
         self._open: Counter[str] = Counter()
+        self._handshakes: dict[trio.abc.Stream, tuple[str, Link | None]] = {}
+        """The source and link of each connection that had not authenticated at the last check."""
         self._warnings = RateLimitedLog(_log)
 
     def __repr__(self) -> str:
@@ -135,14 +138,23 @@ class Acceptor:
                 continue
             policy.accepted()
             source = self._source(stream)
-            if self.connections >= self._connections or (
-                self._open[source] >= self._per_address and isinstance(self.address, TcpAddress)
-            ):
+            if self._is_full(source):
                 self.refused["full"] += 1
+                text = "Refused a connection from %s, because too many have not authenticated yet. A node will retry."
+                self._warnings.warning("full", text, source)
                 stream.socket.close()
             else:
                 self._open[source] += 1
+                self._handshakes[stream] = source, None
                 nursery.start_soon(self._serve, stream, source)
+
+    def _is_full(self, source: str) -> bool:
+        pending = {key: each for key, each in self._handshakes.items() if each[1] is None or each[1].peer is None}
+        self._handshakes = pending
+        from_source = sum(other == source for other, _ in pending.values())
+        return len(pending) >= self._connections or (
+            from_source >= self._per_address and isinstance(self.address, TcpAddress)
+        )
 
     def _source(self, stream: trio.SocketStream) -> str:
         if isinstance(self.address, UnixAddress):
@@ -154,9 +166,10 @@ class Acceptor:
 
     async def _serve(self, stream: trio.abc.Stream, source: str) -> None:
         try:
-            if self._tls is not None:
-                stream = await self._encrypted(stream, self._tls, source)
-            await self._links.carry(self._links.make(stream, dials=False, address=source))
+            secured = stream if self._tls is None else await self._encrypted(stream, self._tls, source)
+            link = self._links.make(secured, dials=False, address=source)
+            self._handshakes[stream] = source, link
+            await self._links.carry(link)
         except HandshakeFailed as exc:
             self.refused[exc.code] += 1
             self._log_refusal(exc)
@@ -164,6 +177,7 @@ class Acceptor:
             report_caught(error, "a link handler")
             _log.exception("Unexpected error on a connection from %s", source)
         finally:
+            self._handshakes.pop(stream, None)
             self._open[source] -= 1
             if not self._open[source]:
                 del self._open[source]

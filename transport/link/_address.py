@@ -113,7 +113,11 @@ async def connect(address: Address, me: Identity, tls: ssl.SSLContext | None, na
     except OSError as exc:
         raise ConnectFailed(str(address), f"the peer is unreachable ({exc.strerror or exc})") from exc
     if tls is None:
-        remote = str(stream.socket.getpeername()[0])
+        try:
+            remote = str(stream.socket.getpeername()[0])
+        except OSError as exc:
+            stream.socket.close()
+            raise ConnectFailed(str(address), "the peer reset the connection") from exc
         if address.loopback and not ipaddress.ip_address(remote.partition("%")[0]).is_loopback:
             await trio.aclose_forcefully(stream)
             raise InsecureRefused(str(address), f"the host name resolves to the non-loopback address {remote}")

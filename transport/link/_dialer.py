@@ -135,6 +135,8 @@ class Dialer:
                     held = await self._run_link(link)
             except HandshakeFailed as exc:
                 self._log_failure(exc)
+            except OSError as exc:  # One socket's error must not end the node, and with it all other links.
+                self._log_failure(ConnectFailed(str(self.address), f"the connection failed ({exc.strerror or exc})"))
             pause = self._redial.failed(held)
 
     def stop(self) -> None:

@@ -88,6 +88,11 @@ class ChannelKeys:
         """The prefix of all messages, including dead letters."""
         return f"{self.root}/log/"
 
+    @property
+    def backlog(self) -> tuple[str, str]:
+        """The prefixes of the keys whose number grows with the backlog; see `backlog_lease`."""
+        return self.logs, f"{self.root}/offsets/"
+
     def log(self, sub: str, producer: str = "") -> str:
         """Return the prefix of a sub-channel's batches, optionally of one producer only."""
         return f"{self.root}/log/{sub}/{producer}/" if producer else f"{self.root}/log/{sub}/"
@@ -311,5 +316,6 @@ CHANNEL_KEYS: Final = KeyTable(
             loss="a repeated copy is refused instead of skipped",
         ),
     ),
+    permanent=("channels/{cluster}/{channel}/log/{rest...}", "channels/{cluster}/{channel}/offsets/{rest...}"),
 )
 """The keys of channels. Channel ids come from the permanent counter `ids/channels/{cluster}`."""

@@ -16,7 +16,7 @@ from lifecycle._util._struct import replace
 from ._keys import DEAD
 from ._records import Meta, read
 from ._retention import ensure_lease, renew_lease, revoke_lease
-from ._settings import CAPACITY_SETTINGS, WORKER_SETTINGS
+from ._settings import CAPACITY_SETTINGS, WORKER_SETTINGS, backlog_lease
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Mapping
@@ -73,6 +73,11 @@ class ChannelMembership:
         changeable = (*WORKER_SETTINGS, *CAPACITY_SETTINGS, "retention")
         self.stored = replace(self.stored, **{name: getattr(meta, name) for name in changeable})
         self.meta = replace(self.stored, **self.overrides)
+
+    @property
+    def backlog_lease(self) -> int:
+        """The lease of the channel's batches and offsets."""
+        return backlog_lease(self.meta, self.context.control.uid)
 
     @property
     def name(self) -> str:

@@ -18,12 +18,13 @@ from __future__ import annotations
 from contextlib import ExitStack
 from typing import TYPE_CHECKING, Final
 
-from leases import NO_LEASE, Compare, CompareFailed, LeaseExists, LeaseNotFound, Put, TtlMismatch
+from leases import NO_LEASE, Compare, CompareFailed, DeletePrefix, LeaseExists, LeaseNotFound, Put, TtlMismatch
 from lifecycle._util._struct import replace
 
 from ._keys import name_key
 from ._limits import PrefixScan
 from ._records import Migration, encode_json
+from ._settings import backlog_lease
 
 if TYPE_CHECKING:
     from leases import KeyValue, LeaseHandle, LeaseStore
@@ -76,6 +77,8 @@ async def finish_migration(context: ClientContext, keys: ChannelKeys, item: KeyV
         if shared is None:
             if new.lifetime >= old.lifetime or await control.get(item.key) != item:
                 return  # the lease has not expired: the channel was deleted or migrated, or the store was restored
+            if backlog_lease(old, control.uid) == NO_LEASE:
+                await control.transact([_unchanged(item)], [*map(DeletePrefix, keys.backlog)])
         else:
             stack.callback(shared.release)
             payload = await renew_lease(context, context.payloads, new.payload_lease, new.ttl, label)
@@ -98,7 +101,7 @@ async def _move(context: ClientContext, keys: ChannelKeys, item: KeyValue, old: 
         await revoke_lease(control, lease)
     await _copy_payloads(context, old.payload_lease, new.payload_lease)
     try:
-        await _rebind_keys(context, keys, item, new.shared_lease)
+        await _rebind_keys(context, keys, item, new)
         writes = [Put(item.key, encode_json(new), lease=new.shared_lease)]
         named = None if old.name is None else await control.get(name_key(context.cluster, old.name))
         if named is not None and named.lease == old.shared_lease:  # otherwise the name belongs to another channel
@@ -153,13 +156,18 @@ async def _copy_payloads(context: ClientContext, old: int, new: int) -> None:
         await payloads.put(new, await payloads.get(old, names[start : start + _PAYLOADS_PER_CALL]))
 
 
-async def _rebind_keys(context: ClientContext, keys: ChannelKeys, meta: KeyValue, lease: int) -> None:
-    """Bind all keys but `meta` to `lease`. No value can change while `meta` is unchanged: there are no members."""
-    scan = PrefixScan(context.control, f"{keys.root}/")
+async def _rebind_keys(context: ClientContext, keys: ChannelKeys, meta: KeyValue, new: Meta) -> None:
+    """Bind all keys but `meta` to their new leases. No value can change while `meta` doesn't: there are no members."""
+    scan, backlog = PrefixScan(context.control, f"{keys.root}/"), backlog_lease(new, context.control.uid)
+
+    def lease_of(item: KeyValue) -> int:
+        return backlog if item.key.startswith(keys.backlog) else new.shared_lease
+
     while scan.has_more:
-        items = [item for item in await scan.next() if item.lease == meta.lease and item.key != meta.key]
-        for group in context.limits.split(items, lambda item: len(item.value)):
-            await context.control.commit([_unchanged(meta)], [Put(one.key, one.value, lease=lease) for one in group])
+        items = [item for item in await scan.next() if item.lease in {meta.lease, NO_LEASE} - {lease_of(item)}]
+        for group in context.limits.split([item for item in items if item.key != meta.key], lambda one: len(one.value)):
+            puts = [Put(one.key, one.value, lease=lease_of(one)) for one in group]
+            await context.control.commit([_unchanged(meta)], puts)
 
 
 def _unchanged(item: KeyValue) -> Compare:

@@ -8,7 +8,9 @@ from typing import TYPE_CHECKING, Any, Final, get_args
 import attrs
 
 from actors.mq._errors import ChannelDiffers, SettingRefused
+from leases import NO_LEASE
 from lifecycle._util._durations import to_optional_seconds, to_optional_whole_seconds
+from lifecycle._util._parse import backend_of
 from lifecycle._util._validation import is_integer, is_number
 
 from ._records import DeadLetterPolicy, Kind, Meta, Scope
@@ -27,7 +29,10 @@ MPMC: Final = "mpmc"
 DEFAULT_TTL: Final = 90
 DEFAULT_CAPACITY: Final = 65_536
 DEFAULT_DELIVERIES: Final = 10
-DEFAULT_DEAD_LETTERS: Final = 10_000
+FORMER_DEAD_LETTERS: Final = 10_000
+"""The default `max_dead_letters` of releases up to 0.4.0."""
+UNLIMITED: Final = 2**53
+"""The stored form of no `max_dead_letters`."""
 FOREVER: Final = 100 * 365 * 86_400
 """The stored form of `retention=math.inf`, because a lease needs a finite TTL."""
 
@@ -57,8 +62,8 @@ class ChannelSettings:
     `kind` is "mpmc" (default) or "mpsc". `capacity` limits the unacknowledged messages (default 65,536) and
     `capacity_bytes` their size (default: no limit). With `scope="sub-channel"` both apply to each sub-channel.
 
-    A message becomes a dead letter after `max_deliveries` failures (default 10). Beyond `max_dead_letters` (default
-    10,000), `dead_letter_policy` applies: "drop_oldest" (default) or "drop_newest".
+    A message becomes a dead letter after `max_deliveries` failures (default 10). Beyond `max_dead_letters` (default:
+    no limit), `dead_letter_policy` applies: "drop_oldest" (default) or "drop_newest".
 
     `ChannelClient.configure` changes the stored settings. A `ChannelWorker` uses its own `ttl`, `max_deliveries` and
     dead-letter limits, if it has them, instead of the stored ones.
@@ -117,7 +122,9 @@ class ChannelSettings:
         """Raise ChannelDiffers if the stored channel has other settings."""
         for setting in attrs.fields(type(self)):
             asked, found = getattr(self, setting.name), getattr(meta, setting.name)
-            if asked is not None and asked != found and setting.name != "retention":
+            # A program may spell out the former default, beside another that creates the channel without it.
+            is_former_default = (setting.name, asked, found) == ("max_dead_letters", FORMER_DEAD_LETTERS, UNLIMITED)
+            if asked is not None and asked != found and setting.name != "retention" and not is_former_default:
                 raise ChannelDiffers(channel, setting.name, asked, found)
 
     def meta(self, name: str | None, shared_lease: int, payload_lease: int, payload_store: str, least_ttl: int) -> Meta:
@@ -130,13 +137,22 @@ class ChannelSettings:
             capacity_bytes=self.capacity_bytes,
             scope=self.scope or "channel",
             max_deliveries=self.max_deliveries or DEFAULT_DELIVERIES,
-            max_dead_letters=self.max_dead_letters or DEFAULT_DEAD_LETTERS,
+            max_dead_letters=self.max_dead_letters or UNLIMITED,
             dead_letter_policy=self.dead_letter_policy or "drop_oldest",
             shared_lease=shared_lease,
             payload_lease=payload_lease,
             payload_store=payload_store,
             retention=stored_retention(self),
         )
+
+
+def backlog_lease(meta: Meta, store: str) -> int:
+    """Return the lease of a channel's batches and offsets in the store with this `uid`.
+
+    For each put of a user other than root, etcd checks every key of the put's lease. So a channel that never expires
+    keeps these keys off its lease there, and deleting the channel deletes them by prefix.
+    """
+    return NO_LEASE if meta.retention == FOREVER and backend_of(store) == "etcd" else meta.shared_lease
 
 
 def stored_retention(settings: ChannelSettings) -> int | None:
@@ -153,4 +169,6 @@ def stated(settings: ChannelSettings, names: Iterable[str]) -> dict[str, Any]:
 def settings_of(meta: Meta) -> ChannelSettings:
     """Return the settings of a stored channel. Raises SettingRefused if they are invalid."""
     settings = ChannelSettings(**{field.name: getattr(meta, field.name) for field in attrs.fields(ChannelSettings)})
+    if meta.max_dead_letters == UNLIMITED:
+        settings = attrs.evolve(settings, max_dead_letters=None)
     return attrs.evolve(settings, retention=inf) if meta.retention == FOREVER else settings

@@ -325,12 +325,15 @@ class Backlog:
         if (is_alive or len(self.in_flight) != self.settlements.freed.in_flight) and self.batches.producers:
             self.settlements.changed[next(iter(self.batches.producers.values()))] = None
 
-    def close(self, *, failed: bool = False) -> None:
+    def close(self, *, failed: bool = False, error: str = "") -> None:
         """Return the messages in flight and lower the high-water marks, so that closing creates no suspects.
 
-        The deliveries count toward `max_deliveries` only if the consumer has `failed`.
+        The deliveries count toward `max_deliveries` only if the consumer has `failed` with `error`.
         """
         for item in list(self.in_flight):
+            if failed and error and not item.is_crashed and item.failed_deliveries + 1 >= self.limits.max_deliveries:
+                self.nack(item, 0.0, error=error)  # The next consumer would not know the error.
+                continue
             if failed:
                 self._fail(item)
             else:

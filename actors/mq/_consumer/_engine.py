@@ -64,8 +64,8 @@ class ConsumerEngine(EndpointEngine):
         self.receiver: MessageReceiver = MessageReceiver(context, options)
         self.is_draining: bool = False
         """Whether delivery was stopped on request, so that `async for` ends without an error."""
-        self.has_failed: bool = False
-        """Whether the application is closing it because of an exception."""
+        self.failure: str = ""
+        """The exception because of which the application is closing it, if any."""
         self.set_aside: Mapping[str, LeasesError] = {}
         """Sub-channels with unreadable offsets, and their errors."""
         self._deferred_until: ShutdownDeadline | None = None
@@ -162,7 +162,7 @@ class ConsumerEngine(EndpointEngine):
             with trio.move_on_after(FINISH_WITHIN):
                 async with trio.open_nursery() as nursery:
                     for feed in feeds:
-                        nursery.start_soon(partial(feed.finish, failed=self.has_failed))
+                        nursery.start_soon(partial(feed.finish, failure=self.failure))
         finally:
             for feed in feeds:
                 feed.end()

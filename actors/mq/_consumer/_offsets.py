@@ -52,6 +52,7 @@ from actors.mq._channel._records import (
     encode_packed,
     read,
 )
+from actors.mq._channel._settings import UNLIMITED
 from leases import (
     Compare,
     CompareFailed,
@@ -100,8 +101,8 @@ MAX_CANDIDATES: Final = 1000
 """Keys of droppable dead letters that are kept between scans."""
 
 _DROPPED: Final = (
-    "Dropped %d of the failed jobs of channel %s, because it has more than max_dead_letters=%d dead letters. Retry or "
-    "discard the others."
+    "Dropped %d of the dead letters of channel %s, because it has more than max_dead_letters=%d. Raise that limit, or "
+    "redrive or discard the others."
 )
 
 _log = get_logger("tenure.mq")
@@ -273,7 +274,7 @@ class OffsetWriter:
         return self._transaction(backlog, changes, moves)
 
     def _transaction(self, backlog: Backlog, changes: OffsetCommit, moves: MovePlan | None) -> _Transaction:
-        keys, lease = self._membership.keys, self._membership.meta.shared_lease
+        keys, lease = self._membership.keys, self._membership.backlog_lease
         compares = [Compare.unmodified(self._owner, self._token), Compare.unmodified(self._freed, self._revision)]
         total = backlog.settlements.freed
         total.in_flight = len(backlog.in_flight)
@@ -293,7 +294,8 @@ class OffsetWriter:
             actions += moves.actions
             total = Total(FORMAT, total.count + moves.freed.count, total.size + moves.freed.size, total.in_flight)
         freed = encode_packed(total)
-        return _Transaction(changes, moves, freed, compares, [Put(self._freed, freed, lease=lease), *actions])
+        count = Put(self._freed, freed, lease=self._membership.meta.shared_lease)
+        return _Transaction(changes, moves, freed, compares, [count, *actions])
 
     def _dead_letter(self, item: UnackedMessage) -> Put:
         """Return the write of a dead letter. Its payload stays in place."""
@@ -316,7 +318,7 @@ class OffsetWriter:
         )
         batch = Batch(batch_format([item.body]), item.put_at, 1, [item.body], None, info)
         key = keys.batch(DEAD, member, self._dead[item])
-        return Put(key, encode_packed(batch), lease=self._membership.meta.shared_lease)
+        return Put(key, encode_packed(batch), lease=self._membership.backlog_lease)
 
     def _written(self, backlog: Backlog, transaction: _Transaction, revision: int) -> None:
         changes, moves = transaction.changes, transaction.moves
@@ -325,7 +327,6 @@ class OffsetWriter:
         self._finished_bundles += [entry.bundle for entry in changes.entries if entry.bundle]
         keys, member = self._membership.keys, self._membership.member
         self._dead_limit.written += [keys.batch(DEAD, member, self._dead.pop(item)) for item in changes.dead]
-        self._dead_limit.logs_drops = backlog.limits.logs_failures
         for item in changes.dead:
             if not (item.is_crashed and backlog.limits.delivers_crashed):
                 self._log_dead_letter(item, logs_failures=backlog.limits.logs_failures)
@@ -442,7 +443,7 @@ class MovePlanner:
             origins=origins,
         )
         key = self._membership.keys.batch(target, moved_name(producer, self._name), first)
-        plan.actions.append(Put(key, encode_packed(batch), lease=self._membership.meta.shared_lease))
+        plan.actions.append(Put(key, encode_packed(batch), lease=self._membership.backlog_lease))
         plan.positions[target, producer] = (first + len(items), before + sum(item.size for item in items))
 
 
@@ -451,7 +452,6 @@ class DeadLetterLimit:
 
     def __init__(self, context: ClientContext, membership: ChannelMembership) -> None:
         self.written: list[str] = []  # keys of the dead letters added since the limit was last enforced
-        self.logs_drops: bool = False
         self._context: ClientContext = context
         self._membership: ChannelMembership = membership
         self._prefix: str = membership.keys.log(DEAD)
@@ -461,6 +461,8 @@ class DeadLetterLimit:
         """Drop the surplus, if dead letters were `written`. After a store error the next call tries again."""
         membership, control = self._membership, self._context.control
         newest, self.written = self.written, []
+        if membership.meta.max_dead_letters == UNLIMITED:
+            return
         try:
             while newest and (surplus := await control.count(self._prefix) - membership.meta.max_dead_letters) > 0:
                 count = min(surplus, MAX_DROPS, self._context.limits.keys)
@@ -469,9 +471,8 @@ class DeadLetterLimit:
                     candidates = self._oldest = self._oldest or await self._find_oldest()
                 try:
                     membership.add_orphans(await self._drop(candidates[-count:]))
-                    if self.logs_drops:
-                        count = min(count, len(candidates))
-                        _log.error(_DROPPED, count, membership.name, membership.meta.max_dead_letters)
+                    count = min(count, len(candidates))
+                    _log.error(_DROPPED, count, membership.name, membership.meta.max_dead_letters)
                     del candidates[-count:]
                 except CompareFailed:  # some are gone, or another consumer is dropping too
                     self._oldest = []

@@ -245,13 +245,13 @@ class SubChannelReader:
             self._release_isolation()
         self.end(self._writer.lost)
 
-    async def finish(self, *, failed: bool = False) -> None:
+    async def finish(self, *, failure: str = "") -> None:
         """Write all settlements and return the messages in flight; see `Backlog.close`.
 
         This is safe after `end`, because the store fences the writes of a former owner.
         """
         if self.backlog.is_loaded:
-            self.backlog.close(failed=failed)
+            self.backlog.close(failed=bool(failure), error=failure)
             while self._has_unwritten and not self._writer.lost:
                 await self._write()
             await self._writer.clean_up()

@@ -27,7 +27,19 @@ from actors.mq._channel._keys import DEAD, PAGE_SIZE, ChannelKeys, ids_name, nam
 from actors.mq._channel._limits import PrefixScan, TransactionLimits
 from actors.mq._channel._records import Batch, Meta, PayloadRef, encode_json, read
 from actors.mq._channel._retention import ensure_lease, revoke_lease
-from leases import NO_LEASE, Compare, Get, IdAllocator, KeyValue, LeasesError, Put, RecordDamaged, ValueTooLarge
+from actors.mq._channel._settings import backlog_lease
+from leases import (
+    NO_LEASE,
+    Compare,
+    DeletePrefix,
+    Get,
+    IdAllocator,
+    KeyValue,
+    LeasesError,
+    Put,
+    RecordDamaged,
+    ValueTooLarge,
+)
 from lifecycle._util._environment import id_random
 from lifecycle._util._struct import Struct, replace
 
@@ -215,12 +227,13 @@ class ChannelCopy:
             # Changing the marker fences a publication that is still in flight.
             compares = [Compare.unmodified(item.key, item.mod_revision), Compare.absent(keys.meta)]
             fence = Put(item.key, encode_json(replace(marker, version=(0, 0))), lease=item.lease)
-            if (await control.transact(compares, [fence])).succeeded:
+            if (await control.transact(compares, [fence, *map(DeletePrefix, keys.backlog)])).succeeded:
                 await revoke_lease(self._target.payloads, marker.payload_lease)
                 await revoke_lease(control, item.lease)
 
     async def _commit(self, compares: Sequence[Compare], writes: Sequence[Record]) -> None:
-        puts = [Put(key, value, lease=self.meta.shared_lease) for key, value in writes]
+        shared, backlog = self.meta.shared_lease, backlog_lease(self.meta, self._target.control.uid)
+        puts = [Put(key, data, lease=backlog if key.startswith(self._keys.backlog) else shared) for key, data in writes]
         if not (await self._target.control.transact([*compares, Compare.absent(self._keys.meta)], puts)).succeeded:
             raise CopyFailed(
                 f"another process created or deleted {self.source.label} in the target during the copy; stop it and "

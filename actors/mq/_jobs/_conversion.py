@@ -10,7 +10,7 @@ import attrs
 import msgspec
 
 from actors.mq._channel._records import DeadLetterInfo
-from actors.mq._channel._settings import DEFAULT_DEAD_LETTERS, DEFAULT_DELIVERIES, MPMC, MPSC, ChannelSettings
+from actors.mq._channel._settings import DEFAULT_DELIVERIES, FORMER_DEAD_LETTERS, MPMC, MPSC, ChannelSettings
 from actors.mq._errors import PayloadDamaged
 from actors.mq._payload._codec import SECRET_HEADER, Unpacked, unpack
 from actors.mq._stats._failed_messages import FailedMessage
@@ -66,7 +66,7 @@ def queue_settings(queue: QueueRecord, channel: ChannelSettings | None = None) -
             dead_letter_policy="drop_oldest",
             retention=inf,
         )
-    own_limit = None if channel.max_dead_letters == DEFAULT_DEAD_LETTERS else channel.max_dead_letters
+    own_limit = None if channel.max_dead_letters == FORMER_DEAD_LETTERS else channel.max_dead_letters
     limit = queue.max_failed or own_limit
     return attrs.evolve(channel, **stored_settings(queue), capacity=queue.capacity, max_dead_letters=limit)
 

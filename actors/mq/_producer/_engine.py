@@ -287,7 +287,7 @@ class ProducerEngine(EndpointEngine):
         if committer is None or committer.capacity.was_reset:
             committer = context.committers[membership.meta.shared_lease] = GroupCommitter(context, membership)
         buffer = SendBuffer(
-            membership.keys, membership.meta, roster, committer.capacity, membership.member, self.weight
+            membership.keys, membership.backlog_lease, roster, committer.capacity, membership.member, self.weight
         )
         buffer.revision, buffer.stream = membership.created, self._stream
         self._stream = self._stream or membership.member

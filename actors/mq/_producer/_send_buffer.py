@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from actors.mq._channel._capacity import CapacityReservation, CapacityTracker
     from actors.mq._channel._keys import ChannelKeys
     from actors.mq._channel._members import ChannelMembers, SubChannel
-    from actors.mq._channel._records import Meta, PayloadRef
+    from actors.mq._channel._records import PayloadRef
     from leases import Action
 
 MAX_MESSAGES: Final = 1024
@@ -74,7 +74,7 @@ class SendBuffer:
     """
 
     def __init__(
-        self, keys: ChannelKeys, meta: Meta, roster: ChannelMembers, capacity: CapacityTracker, member: str, weight: int
+        self, keys: ChannelKeys, lease: int, roster: ChannelMembers, capacity: CapacityTracker, member: str, weight: int
     ) -> None:
         self.waiting: deque[PendingMessage] = deque()
         self.weight: int = weight
@@ -83,7 +83,7 @@ class SendBuffer:
         self.stream: str = ""
         """The first member id of a producer that has rejoined; consumers keep its messages in order."""
         self._keys = keys
-        self._lease = meta.shared_lease
+        self._lease = lease
         self._roster = roster
         self._capacity = capacity
         self._member = member

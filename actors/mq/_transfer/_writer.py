@@ -85,7 +85,7 @@ class MessageWriter:
         id_ = message.id or f"{DEAD}/{member.member}/{number}"
         info = replace(cause, producer=member.member, number=number, id=id_, error=error, location=location)
         batch = Batch(batch_format([body]), message.put_at, 1, [body], None, info)
-        return Put(member.keys.batch(DEAD, member.member, number), encode_packed(batch), lease=member.meta.shared_lease)
+        return Put(member.keys.batch(DEAD, member.member, number), encode_packed(batch), lease=member.backlog_lease)
 
     async def _commit(self, page: list[tuple[StoredMessage, bytes | PayloadRef]], writes: list[Action]) -> None:
         member, keys, context = self._member, self._member.keys, self._member.context
@@ -109,7 +109,7 @@ class MessageWriter:
         reservation = CapacityReservation(room)
         reservation.add(sub, len(page), size)
         reserved, counters = reservation.plan()
-        put = Put(keys.batch(sub, member.member, first), encode_packed(batch), lease=member.meta.shared_lease)
+        put = Put(keys.batch(sub, member.member, first), encode_packed(batch), lease=member.backlog_lease)
         is_open = Compare.unmodified(target.key, target.mod_revision)
         await self._lock.commit([is_open, *reserved], [put, *counters, *writes])
         self._positions[sub] = (first + len(page), before + size)

@@ -109,6 +109,10 @@ class ExportTable:
         except KeyError:
             raise NotExported(self._node, name[:200]) from None
 
+    def takes_messages(self, name: str) -> bool:
+        """Return whether an actor is exported under `name`, and has not been asked to stop."""
+        return name in self._names and not self._names[name].cell.stop_target.stop_requested
+
     def entry(self, address: str) -> ExportEntry | None:
         """Return the live actor at `address`, or None."""
         return self._entries.get(address)

@@ -10,7 +10,7 @@ import msgspec
 import trio
 
 from actors._core._links import links_of
-from actors._errors import ActorError, NotABody
+from actors._errors import ActorError, NotABody, SystemStopped
 from actors.node._errors import NotGranted
 from lifecycle._metrics._label_limit import LabelLimiter
 from lifecycle._util._logs import get_logger
@@ -196,6 +196,8 @@ class LocalNode:
     def find(self, session: PeerSession, frame: Frame) -> None:
         """Reply with the address of an exported actor."""
         asked = _read_find(frame.meta)
+        if self.system.is_shutting_down_ and not self.export_table.takes_messages(asked.name):
+            return  # The link will close, and the peer then asks the next incarnation, as after a crash.
         try:
             entry = self.export_table.found(asked.name)
             check_actor_type(entry.cell, asked.specimen)
@@ -238,6 +240,9 @@ class LocalNode:
         assert self._nursery is not None
         # Decode here, where an invalid frame counts against the link. In the task it would crash the node.
         asked = _read_spawn(frame.meta)
+        if self.system.is_shutting_down_:
+            session.refuse(frame.id, SystemStopped(self.system.name))
+            return
         scope = trio.CancelScope(deadline=frame.deadline)
         session.spawn_cancellers[frame.id] = scope.cancel
         self._nursery.start_soon(self._spawn, session, frame.id, asked, scope)

@@ -19,6 +19,7 @@ from actors.tubes._jobs._store import TubeStore
 from actors.tubes._jobs._tube import ClientState
 from actors.tubes._wal._records import CHANGE_SIZE
 from lifecycle._lanes._draining import DrainingLane
+from lifecycle._util._environment import wall_time
 from lifecycle._util._logs import get_logger
 from transport.beanstalk import Bury, Kick, KickJob, Put, Release, ReserveJob
 
@@ -218,6 +219,8 @@ class Owner(Actor[Batch]):
     def _advance(self) -> None:
         """Advance the store's clock and deliver what has become due."""
         store, now = self._store, trio.current_time()
+        if self._log is not None:
+            self._log.set_offset(wall_time() - now)
         if now < store.timers.next:
             store.now = now
         else:

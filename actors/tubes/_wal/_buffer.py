@@ -108,8 +108,13 @@ class WalBuffer:
         self._ids: array[int] = array("Q")
         if self.used and not self.used[-1].is_sealed:
             last = self.used[-1]
-            self._switch_to(last, max(0, last.size - END_SIZE - last.used))
+            last.size = max(last.size, last.used + END_SIZE)  # The file may have been truncated.
+            self._switch_to(last, last.size - END_SIZE - last.used)
         self._begin_group()
+
+    def set_offset(self, offset: float) -> None:
+        """Set the difference between Unix time and the owner's clock, which a clock step or a suspend changes."""
+        self._offset = offset
 
     def wake(self) -> None:
         """Notify the writer of the first record since `is_idle` was set. Overridden by `SlotLog`."""

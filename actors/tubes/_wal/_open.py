@@ -103,6 +103,8 @@ def _prepare_for_append(log_dir: LogDirectory, found: RecoveredLog) -> None:
     The tail is rewritten first: after a failed fsync, another fsync can succeed without writing the data.
     """
     if found.incomplete is not None:
+        text = "Removing %s, which is empty or has no header. If a crash did not cause that, restore it from a backup."
+        _log.warning(text, log_dir.file_path(found.incomplete))
         log_dir.remove(found.incomplete)
     torn = found.torn
     if torn is not None:

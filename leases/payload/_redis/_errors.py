@@ -141,7 +141,9 @@ def _setup_problem(url: RedisUrl, error: BaseException) -> str:
     if "not allowed in cluster mode" in message:
         return WRONG_MODE[b"cluster"]
     if "DB index is out of range" in message:
-        return f"database {url.db} does not exist; check the URL and the server's `databases` setting"
+        # Valkey also gives this reply in cluster mode.
+        remedy = "check the URL and the server's `databases` setting, and that it is not a Redis Cluster node"
+        return f"database {url.db} does not exist; {remedy}"
     return ""
 
 

@@ -15,10 +15,11 @@ local function drop(key, name)
 end
 """
 
+# The milliseconds are built as text, because Redis 7.2 formats a large Lua number with an exponent (Redis #13113).
 GRANT = b"""
 if redis.call('EXISTS', KEYS[1]) == 1 then return 0 end
 redis.call('HSET', KEYS[1], 'ttl', ARGV[1])
-local expiry = redis.pcall('PEXPIRE', KEYS[1], ARGV[1] * 1000)
+local expiry = redis.pcall('PEXPIRE', KEYS[1], ARGV[1] .. '000')
 if type(expiry) == 'table' then
   redis.call('HDEL', KEYS[1], 'ttl')
   return expiry
@@ -32,7 +33,7 @@ local answers = {}
 for number, key in ipairs(KEYS) do
   local ttl = redis.pcall('HGET', key, 'ttl')
   if type(ttl) == 'table' and not string.find(ttl.err, 'WRONGTYPE') then return ttl end
-  answers[number] = type(ttl) == 'string' and redis.call('PEXPIRE', key, ttl * 1000) == 1 and tonumber(ttl) or 0
+  answers[number] = type(ttl) == 'string' and redis.call('PEXPIRE', key, ttl .. '000') == 1 and tonumber(ttl) or 0
 end
 return answers
 """

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -15,9 +15,10 @@ from leases import _errors
 from leases._errors import NotSent
 from leases._net._credentials import Credentials
 from leases._net._endpoint import Endpoint
+from leases.etcd._authenticator import REJECTION_CACHE_SECONDS
 from leases.etcd._gateway import Gateway
 from leases.etcd._protocol import HttpStatusError, SentUnanswered
-from leases.etcd._rpc_client import REJECTION_CACHE_SECONDS, RpcClient
+from leases.etcd._rpc_client import RpcClient
 from leases.etcd._watch import ClusterIdTracker, WatchRange, open_watch
 from tests.leases._etcd import EtcdServer
 from tests.leases._etcd_queries import EtcdFailed
@@ -100,6 +101,30 @@ def calls_over(transport: AuthServer, variable: str | None) -> RpcClient:
 
 async def ask(calls: RpcClient, kind: str = "read") -> bytes:
     return await calls.invoke("/v3/kv/x", b"{}", kind=kind, operation="get 'k'")  # type: ignore[arg-type]
+
+
+@pytest.mark.parametrize("endpoints", [[A], [A, Endpoint("b.test", 2379), Endpoint("c.test", 2379)]], ids=["1", "3"])
+@pytest.mark.parametrize("seconds", [3.5, 9])
+async def test_slow_login_outlasts_its_callers(autojump_clock, variable, endpoints, seconds):
+    class SlowServer(AuthServer):
+        hashes = 0
+
+        async def call(self, endpoint, path, body, **options):
+            if path == "/v3/auth/authenticate":
+                self.hashes += 1
+                with trio.move_on_at(options["deadline"]) as scope:
+                    await trio.sleep(seconds)
+                if scope.cancelled_caught:
+                    raise SentUnanswered("timed out")
+            return await super().call(endpoint, path, body, **options)
+
+    server, reply = SlowServer(), None
+    calls = RpcClient(server, endpoints, store="etcd", credentials=Credentials("app", password_env=variable), seed=1)
+    while reply is None and trio.current_time() < 30:
+        with trio.move_on_after(1), suppress(_errors.StoreUnavailable):
+            reply = await ask(calls)
+    await calls.aclose()
+    assert (reply, server.hashes) == (b"ok", 1 if len(endpoints) == 1 else 4)
 
 
 # ---------------------------------------------------------------- password sources

@@ -342,12 +342,12 @@ async def test_unauthenticated_connections_are_bounded() -> None:
         nursery.start_soon(a.dialer(address).run)
         link = await eventually(lambda: a.links.to("b"))
         strangers = [await trio.open_tcp_stream("127.0.0.1", address.port) for _ in range(20)]
-        await eventually(lambda: acceptor.refused["full"] == 17)
-        assert acceptor.connections == 4
+        await eventually(lambda: acceptor.refused["full"] == 16)
+        assert acceptor.connections == 5
         link.post(b"still here")
         await eventually(lambda: b.frames == [("a", b"still here")])
         await eventually(lambda: acceptor.connections == 1)  # Their handshakes timed out.
-        assert acceptor.refused["late"] == 3
+        assert acceptor.refused["late"] == 4
         for stream in strangers:
             await stream.aclose()
         assert link.is_up

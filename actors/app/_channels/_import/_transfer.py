@@ -36,7 +36,7 @@ import msgspec
 
 from actors.app._queues import failover_time
 from actors.mq import DeadLetterInfo, PayloadDamaged
-from actors.mq._channel._settings import DEFAULT_DEAD_LETTERS, DEFAULT_DELIVERIES
+from actors.mq._channel._settings import DEFAULT_DELIVERIES, FORMER_DEAD_LETTERS, UNLIMITED
 from actors.mq._jobs._conversion import ID_HEADER, ORIGIN_HEADER, TIME_HEADER, TRACE_HEADER, failed_message
 from actors.mq._jobs._transfers import Marker, committed_token, marker_key, sources
 from actors.mq._payload._codec import SECRET_HEADER, pack, unpack
@@ -145,7 +145,7 @@ async def import_settings(stores: StoreContext, table: JobStore, queue: str, set
         return
     defaults = {**_ONLY_STORED, "ttl": failover_time(stores.control)}
     others = {name: value for name, default in defaults.items() if (value := getattr(settings, name)) != default}
-    max_failed = None if settings.max_dead_letters == DEFAULT_DEAD_LETTERS else settings.max_dead_letters
+    max_failed = None if settings.max_dead_letters == FORMER_DEAD_LETTERS else settings.max_dead_letters
     if others or max_failed is not None:
         text = msgspec.json.encode(others).decode() if others else None
         await table.configure(queue, max_failed=max_failed, settings=text)
@@ -159,8 +159,8 @@ def exported_settings(queue: QueueRecord, channel: ChannelSettings, dead_letters
     failed = queue.failed + dead_letters
     if queue.max_failed is not None:
         wanted["max_dead_letters"] = queue.max_failed
-    elif failed >= (channel.max_dead_letters or 0):  # The next failure there would drop the surplus.
-        wanted["max_dead_letters"] = failed + DEFAULT_DEAD_LETTERS
+    elif failed >= (channel.max_dead_letters or UNLIMITED):  # The next failure there would drop the surplus.
+        wanted["max_dead_letters"] = failed + FORMER_DEAD_LETTERS
     return {name: value for name, value in wanted.items() if value != getattr(channel, name)}
 
 

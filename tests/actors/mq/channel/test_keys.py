@@ -54,8 +54,8 @@ def test_lease_and_channel_key_tables_are_disjoint() -> None:
         CHANNEL_KEYS.find(counter)
 
 
-def test_every_channel_key_requires_a_lease() -> None:
-    assert not any(CHANNEL_KEYS.may_stay(key) for key in EVERY)
+def test_only_the_keys_of_a_backlog_may_lack_a_lease() -> None:
+    assert all(CHANNEL_KEYS.may_stay(key) == key.startswith(KEYS.backlog) for key in EVERY)
     assert CHANNEL_KEYS.find(KEYS.producer(MEMBER)).lease_in(KEYS.producer(MEMBER)) == 77
 
 

@@ -83,7 +83,7 @@ class Producer:
         self.channel = channel
         self.room = CapacityTracker("memory", KEYS, channel.meta, TransactionLimits(), Random(member))
         roster: Any = channel.roster
-        self.buffer = SendBuffer(KEYS, channel.meta, roster, self.room, member, weight=1)
+        self.buffer = SendBuffer(KEYS, channel.meta.shared_lease, roster, self.room, member, weight=1)
         record = Put(KEYS.producer(member), b"{}", lease=LEASE)
         self.buffer.revision = channel.engine.transact("put", [], [record], []).revision
         self.buffer.update_targets()

@@ -191,7 +191,7 @@ async def test_snapshot_shows_settings_and_members(autojump_clock: trio.testing.
         (seen,) = await kv.channels()
         assert (seen.id, seen.name, seen.revision) == (producer.channel, "frames", store.state().revision)
         given = ChannelSettings(ttl=60, capacity=77, kind="mpmc", scope="channel", max_deliveries=10)
-        assert seen.settings == attrs.evolve(given, max_dead_letters=10_000, dead_letter_policy="drop_oldest")
+        assert seen.settings == attrs.evolve(given, dead_letter_policy="drop_oldest")
         assert seen.age == pytest.approx(30, abs=1)
         assert [(one.member, one.instance, one.weight) for one in seen.producers] == [(producer.member, "host-1", 3)]
         assert [(one.member, one.instance) for one in seen.consumers] == [(consumer.member, "host-1")]
