@@ -89,6 +89,7 @@ COMPATIBILITY_PATHS = (
     "tests/actors/mq/payload/test_typed_messages.py::test_format_2_fixtures",
     "tests/actors/mq/processes/test_configure_upgrade.py",
     "tests/actors/mq/processes/test_dead_consumers.py::test_released_processes",
+    "tests/actors/mq/processes/test_etcd_authentication.py",
     "tests/actors/mq/processes/test_upgrade.py",
     "tests/actors/node/test_released_names.py",
     "tests/actors/node/test_rolling_upgrade.py",

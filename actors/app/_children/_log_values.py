@@ -109,10 +109,10 @@ def _has_large_text(value: object) -> bool:
 
 @lru_cache(maxsize=1024)
 def _shows_content(kind: type) -> bool:
-    is_container = issubclass(kind, (Sized, BaseException, SimpleNamespace))
     is_model = any(hasattr(kind, name) for name in ("__dataclass_fields__", "__struct_fields__", "__pydantic_fields__"))
     return hasattr(kind, "__attrs_attrs__") or (
-        (is_container or is_model) and _comes_from(kind, "__repr__") in _SHOWS_ALL
+        _comes_from(kind, "__repr__") in _SHOWS_ALL
+        and (is_model or issubclass(kind, (Sized, BaseException, SimpleNamespace)))
     )
 
 
@@ -154,9 +154,9 @@ def _builtin_base(kind: type) -> Any:
 
 def _rebuild_error(kind: type, args: tuple[object, ...], attributes: dict[str, object]) -> object:
     base = _builtin_base(kind)
-    error = base.__new__(kind, *args)
+    error: object = base.__new__(kind, *args)
     base.__init__(error, *args)
-    vars(error).update(attributes)
+    error.__dict__.update(attributes)
     return error
 
 

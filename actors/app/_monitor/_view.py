@@ -246,7 +246,7 @@ class Search:
     def matches(self, job: JobView) -> bool:
         call, (kind, key) = job.call(), job.entity or ("", "")
         # The dashboard shows a value's `repr`, and the command its plain form.
-        arguments = (", ".join(call.texts(show)) for show in (repr, lambda value: repr(plain(value, as_json=False))))
+        arguments = (", ".join(call.texts(show)) for show in (repr, _plain_text))
         others = job.error, job.lock_key, job.unique_key, f"{kind} {key}"
         parts = [f"{call.task}({each})" if call.task else each for each in arguments]
         parts += [re.sub(r"\\[nrt]", " ", each) for each in parts]  # Otherwise an escape would join the next word.
@@ -261,6 +261,10 @@ class Search:
 def _is_other_task(term: str, task: str) -> bool:
     """Return whether `term` is the path of a task, and `task` has the same one below another package."""
     return term.count(".") > 1 and task.endswith(f".{term}")
+
+
+def _plain_text(value: object) -> str:
+    return repr(plain(value, as_json=False))
 
 
 def _folded(text: str) -> str:

@@ -47,6 +47,8 @@ MEANT: list[tuple[int, str, type[LeasesError], type[LeasesError]]] = [
     (2, "auth: revision in header is old", LoginRefused, LoginRefused),
     (14, "etcdserver: no leader", StoreUnavailable, OutcomeUnknown),
     (14, "etcdserver: request timed out", StoreUnavailable, OutcomeUnknown),
+    (14, "etcdserver: rpc not supported for learner", StoreUnavailable, StoreUnavailable),
+    (9, "etcdserver: rpc not supported for learner", StoreUnavailable, StoreUnavailable),
     (4, "context deadline exceeded", StoreUnavailable, OutcomeUnknown),
     (1, "grpc: the client connection is closing", StoreUnavailable, OutcomeUnknown),
     (2, "context canceled", ServerError, OutcomeUnknown),
