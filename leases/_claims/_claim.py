@@ -39,8 +39,8 @@ CLAIM_TTL = 15
 """Default TTL of a claim in seconds, clamped to the store's limits."""
 
 
-_HELD: Final = WeakKeyDictionary[trio.lowlevel.Task, dict[tuple[str, str], int]]()
-"""For each task, the lease of each lock that it holds, by the store's `uid` and the name."""
+_HELD: Final = WeakKeyDictionary[trio.lowlevel.Task, dict[tuple[str, str], set[int]]]()
+"""For each task, the tokens of the locks that it holds, by the store's `uid` and the name."""
 
 
 @attrs.frozen
@@ -160,14 +160,21 @@ class Claim:
         """
         return self._contend(wait=False)
 
+    async def _refuse_reentry(self, tokens: set[int]) -> None:
+        holder = await self.holder()  # The name is not enough: etcd stores with different prefixes have one `uid`.
+        if holder is None or holder.token not in tokens:
+            return
+        if self._lease is not None and self._lease.lease_id == holder.lease_id:
+            return  # The wait queue refuses a second use of one lease.
+        if trio.current_effective_deadline() == inf:
+            raise MutexReentered(self._name)
+        self._log.warning("reentered", "%s", MutexReentered(self._name))  # The caller may expect its timeout.
+
     @asynccontextmanager
     async def _contend(self, *, wait: bool) -> AsyncGenerator[HeldClaim, None]:
         own, key = _HELD.setdefault(trio.lowlevel.current_task(), {}), (self._store.uid, self._name)
-        # The wait queue refuses a second use of one lease by itself.
-        if wait and key in own and (self._lease is None or self._lease.lease_id != own[key]):
-            if trio.current_effective_deadline() == inf:
-                raise MutexReentered(self._name)
-            self._log.warning("reentered", "%s", MutexReentered(self._name))  # The caller may expect its timeout.
+        if wait and key in own:
+            await self._refuse_reentry(own[key])
         if not wait and (holder := await self.holder()) is not None:
             raise ClaimTaken(self._name, holder.token, holder.lease_id, holder.value)
         lease = await self._acquire_lease()
@@ -176,20 +183,21 @@ class Claim:
         unsubscribe = lease.on_lost(attempt.check_lease)
 
         async def release() -> None:
-            if own.get(key) == lease.lease_id and is_held and not attempt.leaving:
-                del own[key]
+            if (tokens := own.get(key)) is not None:
+                tokens.discard(attempt.token)
+                if not tokens:
+                    del own[key]
             unsubscribe()
             await self._leave(attempt, lease)
 
         failure: BaseException | None = None
-        is_held = False
         try:
             async with trio.open_nursery() as nursery:
                 try:
                     with attempt.scope:
                         held = HeldClaim(attempt, release)
                         await self._acquire(attempt, nursery, wait=wait)
-                        own[key], is_held = lease.lease_id, True
+                        own.setdefault(key, set()).add(attempt.token)
                         yield held
                         if not attempt.leaving:
                             attempt.check()

@@ -326,11 +326,12 @@ class RpcClient:
 
     def _attempt_deadline(self, call: _RpcRequest, deadline: float, *, is_repeat: bool = False) -> float:
         """Return an attempt's deadline. Idempotent requests reserve half the time for other endpoints."""
+        now, is_login = trio.current_time(), call.path == _AUTHENTICATE
         if not call.idempotent or len(self._selector.endpoints) == 1:
-            return deadline
-        now = trio.current_time()
+            # Every renewal waits for the login, so one that was lost is repeated before the leases expire.
+            return min(deadline, now + self.settings.timeout) if is_login and not is_repeat else deadline
         most = self.settings.beat if call.kind == "keepalive" else self.settings.attempt
-        if call.path == _AUTHENTICATE and is_repeat:  # No member has replied in time, so all may just be slow.
+        if is_login and is_repeat:  # No member has replied in time, so all may just be slow.
             most *= _LOGIN_TIMEOUTS
         return now + min(most, max(deadline - now, 0.0) / 2)
 

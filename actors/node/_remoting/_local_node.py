@@ -196,8 +196,9 @@ class LocalNode:
     def find(self, session: PeerSession, frame: Frame) -> None:
         """Reply with the address of an exported actor."""
         asked = _read_find(frame.meta)
-        if self.system.is_shutting_down_ and not self.export_table.takes_messages(asked.name):
-            return  # The link will close, and the peer then asks the next incarnation, as after a crash.
+        if not self.export_table.takes_messages(asked.name) and session.deferral.applies():
+            session.deferral.hold(lambda: self.find(session, frame))
+            return
         try:
             entry = self.export_table.found(asked.name)
             check_actor_type(entry.cell, asked.specimen)
@@ -240,7 +241,7 @@ class LocalNode:
         assert self._nursery is not None
         # Decode here, where an invalid frame counts against the link. In the task it would crash the node.
         asked = _read_spawn(frame.meta)
-        if self.system.is_shutting_down_:
+        if session.deferral.applies():
             session.refuse(frame.id, SystemStopped(self.system.name))
             return
         scope = trio.CancelScope(deadline=frame.deadline)

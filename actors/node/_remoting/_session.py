@@ -42,6 +42,7 @@ from transport.link import FrameTooLarge, Lane
 from transport.wire import Operation, WireError
 
 from ._control import ControlRequests
+from ._deferral import Deferral
 from ._error_codec import decode_exit, encode_exit, pack
 from ._groups import Announcements, GroupMemberships
 from ._inbound import FrameDispatcher
@@ -108,6 +109,7 @@ class PeerSession:
         self.proxied: RemoteCell | None = None
         """The actor that `LocalNode.proxy` represents."""
         self.control: ControlRequests = ControlRequests(self)
+        self.deferral: Deferral = Deferral(self)
         self.memberships: GroupMemberships = GroupMemberships()
         self.announcements: Announcements = Announcements(self)
         self.lost: NodeLost | None = None

@@ -8,6 +8,7 @@ import trio
 from leases import ClaimTaken, List, MutexReentered, open_leases
 from leases.memory import MemoryStore
 from lifecycle._util._struct import replace
+from tests.leases._etcd import EtcdServer
 
 WAYS = {
     "mutex": lambda leases: leases.mutex("accounts/17"),
@@ -61,3 +62,17 @@ async def test_waiter_takes_over_although_a_listing_of_keys_has_no_leases(autoju
         for number in range(3):
             nursery.start_soon(work, number)
     assert sorted(order) == [0, 1, 2]
+
+
+@pytest.mark.system
+async def test_one_name_under_two_prefixes_is_two_locks():
+    with EtcdServer() as etcd:
+        async with (
+            open_leases(etcd.url("staging")) as staging,
+            open_leases(etcd.url("production")) as production,
+            open_leases(etcd.url("staging")) as staging_again,
+            staging.mutex("migrate"),
+            production.mutex("migrate"),
+        ):
+            with pytest.raises(MutexReentered):
+                await staging_again.mutex("migrate").__aenter__()

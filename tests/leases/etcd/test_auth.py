@@ -104,8 +104,8 @@ async def ask(calls: RpcClient, kind: str = "read") -> bytes:
 
 
 @pytest.mark.parametrize("endpoints", [[A], [A, Endpoint("b.test", 2379), Endpoint("c.test", 2379)]], ids=["1", "3"])
-@pytest.mark.parametrize("seconds", [3.5, 9])
-async def test_slow_login_outlasts_its_callers(autojump_clock, variable, endpoints, seconds):
+@pytest.mark.parametrize(("first", "later", "within"), [(3.5, 3.5, 11), (9, 9, 16), (1000, 0, 6)])
+async def test_slow_login_outlasts_its_callers(autojump_clock, variable, endpoints, first, later, within):
     class SlowServer(AuthServer):
         hashes = 0
 
@@ -113,7 +113,7 @@ async def test_slow_login_outlasts_its_callers(autojump_clock, variable, endpoin
             if path == "/v3/auth/authenticate":
                 self.hashes += 1
                 with trio.move_on_at(options["deadline"]) as scope:
-                    await trio.sleep(seconds)
+                    await trio.sleep(first if self.hashes == 1 else later)
                 if scope.cancelled_caught:
                     raise SentUnanswered("timed out")
             return await super().call(endpoint, path, body, **options)
@@ -124,7 +124,9 @@ async def test_slow_login_outlasts_its_callers(autojump_clock, variable, endpoin
         with trio.move_on_after(1), suppress(_errors.StoreUnavailable):
             reply = await ask(calls)
     await calls.aclose()
-    assert (reply, server.hashes) == (b"ok", 1 if len(endpoints) == 1 else 4)
+    assert reply == b"ok"
+    assert server.hashes <= len(endpoints) + 1
+    assert trio.current_time() < within
 
 
 # ---------------------------------------------------------------- password sources

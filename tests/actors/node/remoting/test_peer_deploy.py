@@ -6,8 +6,8 @@ import attrs
 import pytest
 import trio
 
-from actors import Child, Inbox, Request, one_for_one, open_system
-from actors.node import Node, NodeActor, NodeSettings
+from actors import ActorStopped, Child, Inbox, Request, one_for_one, open_system
+from actors.node import Node, NodeActor, NodeSettings, NotExported
 from actors.testing import eventually
 
 pytestmark = pytest.mark.tenure_simulation(seeds=1)
@@ -71,3 +71,34 @@ async def test_many_nodes_connect_from_one_address(simulation):
             nursery.start_soon(work, number)
         await eventually(lambda: len(found) == 20, 60, poll=1)
         nursery.cancel_scope.cancel()
+
+
+@pytest.mark.parametrize(("how", "error"), [("find", NotExported), ("spawn_on", ActorStopped)])
+async def test_peer_that_calls_back_does_not_block_the_shutdown(simulation, how, error):
+    replies = []
+
+    async def call_back(inbox: Inbox[Release], node) -> None:
+        async for msg in inbox:
+            with pytest.raises(error):
+                await (
+                    node.find("absent", service, at="server") if how == "find" else node.spawn_on("server", service, 1)
+                )
+            inbox.reply(msg, 0)
+
+    async def ask_peer(inbox: Inbox[int], peer) -> None:
+        async for _ in inbox:
+            reply = await peer.ask(Release())
+            replies.append(reply)
+
+    async with open_system() as other:
+        client = Node(NodeSettings("client", seeds=ADDRESS, token=TOKEN))
+        client.export(await other.spawn(call_back, client), "peer")
+        await other.spawn(NodeActor, client)
+        async with open_system() as system:
+            server = Node(NodeSettings("server", listen=ADDRESS, token=TOKEN, grants={"client": ["spawn"]}))
+            server.allow(service)
+            await system.spawn(NodeActor, server)
+            worker = await system.spawn(ask_peer, await server.find("peer", call_back, at="client"))
+            for number in range(50):
+                worker.tell(number)
+    assert replies == [0] * 50
