@@ -177,7 +177,7 @@ def failing(tmp_path_factory: pytest.TempPathFactory) -> str:
 @pytest.mark.parametrize(
     ("test", "reason"),
     [
-        ("test_leak", r"Tasks leaked.*1 leaked.*/ignore_cancel"),
+        ("test_leak", r"Tasks leaked.*/ignore_cancel was still running.*1 task still running"),
         ("test_unhealthy", "The shutdown report is unhealthy"),
         ("test_unread[inline]", "Actor /broken failed permanently with ValueError"),
         ("test_unread[queued]", "Actor /broken failed permanently with ValueError"),
