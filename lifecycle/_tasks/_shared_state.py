@@ -40,7 +40,10 @@ class TaskTreeState:
         "shutdown_within",
     )
 
-    cleanup_reserve = staticmethod(cleanup_reserve)
+    @staticmethod
+    def cleanup_reserve(within: float) -> float:
+        """Return how many of a shutdown's `within` seconds are kept for cleanup."""
+        return cleanup_reserve(within)
 
     def __init__(self, shutdown_within: float, on_failure: Callable[[TaskRecord, Exception], None]) -> None:
         self.deadline: ShutdownDeadline = ShutdownDeadline()
