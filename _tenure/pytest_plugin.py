@@ -118,29 +118,7 @@ def _run(
     with explain_shadowing():
         from actors.testing import run_virtual
 
-    try:
-        return run_virtual(main, seed=seed, clock=clock, instruments=instruments)
-    except Exception as error:
-        if _waited_for_a_thread(error):
-            error.add_note(
-                "The virtual clock of this test does not wait for threads, files or sockets: "
-                "mark it with @pytest.mark.actor_system(real_clock=True)."
-            )
-        raise
-
-
-def _waited_for_a_thread(error: Exception) -> bool:
-    """Return whether `error` is, contains or was caused by a timeout of a blocking call."""
-    from lifecycle import LaneTaskTimedOut, leaves
-
-    causes: list[BaseException | None] = [*leaves(error)]
-    while causes:
-        cause = causes.pop()
-        if isinstance(cause, LaneTaskTimedOut):
-            return True
-        if cause is not None:
-            causes.append(cause.__cause__)
-    return False
+    return run_virtual(main, seed=seed, clock=clock, instruments=instruments)
 
 
 async def actor_system(request: pytest.FixtureRequest) -> AsyncIterator[System]:

@@ -7,7 +7,7 @@ from contextlib import suppress
 from contextvars import copy_context
 from functools import partial
 from threading import get_ident
-from typing import TYPE_CHECKING, TypeVar, final
+from typing import TYPE_CHECKING, Any, Final, TypeVar, cast, final
 
 import trio
 
@@ -26,6 +26,9 @@ if TYPE_CHECKING:
 M_contra = TypeVar("M_contra", contravariant=True)
 T = TypeVar("T")
 
+WAIT: Final = trio.lowlevel.RunVar["Callable[[Future[Any]], Any]"]("tenure_bridge_wait", default=Future[Any].result)
+"""How a thread waits for a call into the run. `App.testing` sets it, because the run may need the caller's loop."""
+
 
 @final
 class Bridge:
@@ -37,12 +40,13 @@ class Bridge:
     def __init__(self, name: str) -> None:
         self._name = name
         self._token = trio.lowlevel.current_trio_token()
-        self._thread = get_ident()
+        self._wait = WAIT.get()
+        self.thread: int = get_ident()
 
     @property
     def is_own_thread(self) -> bool:
         """Whether the caller is in the thread of the run, possibly as an asyncio task."""
-        return get_ident() == self._thread
+        return get_ident() == self.thread
 
     async def call(self, function: Callable[[], Awaitable[T]]) -> T:
         """Await `function()` in the run, from any event loop."""
@@ -64,7 +68,7 @@ class Bridge:
             return trio.from_thread.run(function, trio_token=self._token)
         future = self._submit(function)
         try:
-            return future.result()
+            return cast("T", self._wait(future))
         finally:
             future.cancel()
 

@@ -29,6 +29,11 @@ _log = get_logger("tenure.actors")
 
 _THREAD_LOOP: Final = trio.lowlevel.RunVar["asyncio.AbstractEventLoop | None"]("tenure_asyncio_loop", default=None)
 
+BORROW_LOOP: Final = trio.lowlevel.RunVar["Callable[[], asyncio.AbstractEventLoop | None]"](
+    "tenure_borrow_loop", default=lambda: None
+)
+"""Returns a loop of another thread to use in place of the run's own. `App.testing` sets it."""
+
 
 async def call_asyncio(coroutine: Awaitable[T], /) -> T:
     """Await an asyncio coroutine from an actor or other Trio code: `await aio.call_asyncio(pool.fetch(query))`.
@@ -66,7 +71,7 @@ async def run_on_asyncio(coroutine: Awaitable[T], *, guards_exits: bool = False)
         await trio.lowlevel.checkpoint_if_cancelled()
         if (environment := simulated_environment()) is not None:
             environment.refuse("asyncio (aio.call_asyncio)")
-        task = _AsyncioTask(host_loop() or _thread_loop(), coroutine, guards_exits)
+        task = _AsyncioTask(host_loop() or BORROW_LOOP.get()() or _thread_loop(), coroutine, guards_exits)
     except BaseException:
         discard(coroutine)
         raise

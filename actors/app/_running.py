@@ -73,12 +73,12 @@ async def serve(
         if registry.served_jobs(served):
             stack.enter_context(noting_stop_signals())
         # The hooks are left last, so that a slow one cannot keep the results of jobs from being written.
-        hooks = registry.hooks
+        hooks, test = registry.hooks, settings.test_block
         hooks.start()
-        entries = [await stack.enter_async_context(holding(system, hook, hooks.loop)) for hook in hooks.around_run]
+        around_run = hooks.around_run if test is None else test.hooks_to_enter(hooks.around_run)
+        entries = [await stack.enter_async_context(holding(system, hook, hooks.loop)) for hook in around_run]
         client = await stack.enter_async_context(open_channels(url, cluster=registry.name, system=system))
         leases = Leases(client.stores.control, client.stores.manager, client.stores.hub)
-        test = settings.test_block
         jobs = await _open_table(client, registry) if test is None else test.jobs
         in_children = [job for job in registry.served_jobs(served) if job.process and not _has_virtual_time()]
         requests: list[JobDefinition] = []

@@ -17,13 +17,14 @@ from lifecycle._util._validation import is_integer
 from ._framework import Framework
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Callable, Iterable, Sequence
     from contextlib import AbstractAsyncContextManager
 
     from actors.entities import Entities, EntitySettings, MemoryEntityStore
     from leases._jobs._protocol import JobStore
 
     from ._registry._definition import Registry
+    from ._registry._hooks import RunHook
     from ._registry._imports import Imports
 
 
@@ -46,6 +47,10 @@ class TestBlock(Protocol):
 
     def report_error(self, error: BaseException, /) -> None:
         """Take the error of a turn that has no caller."""
+        ...
+
+    def hooks_to_enter(self, hooks: Sequence[RunHook], /) -> Sequence[RunHook]:
+        """Return what a run that is starting enters in place of its `around_run` hooks."""
         ...
 
     def hosting(

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from typing import TYPE_CHECKING, Final, final
 
 from actors._errors import InvalidSetting
@@ -12,6 +12,7 @@ from lifecycle._util._validation import is_number
 
 from ._retry import MAX_DELAY
 from ._testing._apps import BlockApps
+from ._testing._asyncio_loops import AsyncioLoops
 from ._testing._client import BlockClient
 from ._testing._clock import BlockClock
 from ._testing._process_clock import unfreeze_event_loops
@@ -35,10 +36,11 @@ def testing(route: Route, open_app: OpenApp, is_eager: bool) -> Generator[JobTes
         unfreeze_event_loops(stack)
         clock = BlockClock(stack.enter_context(ExitStack()))
         table = ManualStore(route.registry.name, clock.now)
-        apps = BlockApps(route, open_app, table, clock)
+        loops = stack.enter_context(closing(AsyncioLoops(route.registry)))
+        apps = BlockApps(route, open_app, table, clock, loops)
         stack.callback(setattr, route, "override", route.override)
         stack.callback(apps.stop)
-        runner = Runner(route.registry, table, clock, apps, stack, MAX_ATTEMPTS)
+        runner = Runner(route.registry, table, clock, apps, MAX_ATTEMPTS)
         route.override = client = BlockClient(route.registry, table, apps, runner, is_eager)
 
         def check_caller() -> None:
@@ -79,7 +81,9 @@ class JobTester:
         """Run the due jobs and those that they enqueue, one at a time, and return the number of attempts.
 
         Hooks, priorities, lock keys, retries and timeouts apply, and entities get their due messages. A `def` job runs
-        in this thread, and so in the test's database transaction, without a child process.
+        in this thread, and so in the test's database transaction, without a child process. An asyncio job runs on the
+        event loop of an open `TestClient` or of an async test, whose other tasks then run too. No job sees the context
+        variables that were set inside the block.
 
         Args:
             advance: Seconds by which the clock jumps first, as in an outage. What has become due runs once, and a

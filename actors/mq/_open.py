@@ -17,7 +17,7 @@ from actors._supervision._policy import one_for_one
 from leases import CoordinatedPayloads, InstantStore, LeaseManager, WatchHub, open_payloads, open_store
 from lifecycle._metrics._discovery import observed
 from lifecycle._util._durations import to_seconds
-from lifecycle._util._environment import new_random, simulated_environment
+from lifecycle._util._environment import id_random, new_random, seeded_process, simulated_environment
 from lifecycle._util._event_loop import require_trio
 from lifecycle._util._wall_clock import WallClock
 
@@ -82,8 +82,8 @@ async def open_channels(
     require_trio("open_channels")
     close_within = to_seconds(close_within)
     if instance is None:
-        environment = simulated_environment()
-        instance = f"{socket.gethostname()}:{os.getpid()}" if environment is None else environment.name
+        process = seeded_process()  # The name is part of actor paths, to which a `replay=` of `explore` refers.
+        instance = f"{socket.gethostname()}:{os.getpid()}" if process is None else process.name
     async with AsyncExitStack() as stack:
         store = await stack.enter_async_context(open_store(control, limits=limits))
         min_ttl = store.limits.min_ttl if isinstance(payload, str) else None
@@ -94,7 +94,7 @@ async def open_channels(
             system = await stack.enter_async_context(open_system(name=f"kv {instance}"))
         seed = _seed(system) if isinstance(store, InstantStore) else None
         manager, hub = LeaseManager(name=f"kv {instance}", seed=seed), monitor or WatchHub(store, seed=seed)
-        random = new_random(None if seed is None else seed + 1)
+        random = new_random(id_random().getrandbits(64) if seed is None else seed + 1)
         inline = min(inline, TransactionLimits.of(store.limits).size)
         has_own_payload_store = (
             not isinstance(store, InstantStore)

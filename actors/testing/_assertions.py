@@ -14,10 +14,10 @@ from typing import TYPE_CHECKING, Final, final
 from actors._core._current import CURRENT
 from lifecycle._util._environment import simulated_environment
 from lifecycle._util._error_observers import ERROR_OBSERVERS
-from lifecycle._util._exception_tree import members
+from lifecycle._util._exception_tree import members, related_errors
 from lifecycle._util._text import MAX_LINE, describe_error, encodable, error_text
 
-from ._source import related_errors, skipped_assertion
+from ._source import skipped_assertion
 
 if TYPE_CHECKING:
     from collections.abc import Generator

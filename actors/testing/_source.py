@@ -9,16 +9,16 @@ from collections import ChainMap
 from functools import lru_cache
 from itertools import dropwhile, pairwise
 from traceback import walk_stack, walk_tb
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import trio
 
 from lifecycle import leaves
+from lifecycle._util._exception_tree import related_errors
 from lifecycle._util._frames import caller_frame
 from lifecycle._util._tracebacks import is_library, module_of
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
     from types import FrameType
 
 KIT: Final = __name__.rpartition(".")[0]
@@ -91,21 +91,6 @@ def holds_lock() -> bool:
         if isinstance(node, ast.With)
         for item in node.items
     )
-
-
-def related_errors(error: BaseException) -> Iterator[BaseException]:
-    """Yield `error`, its members, and everything that its traceback would show as a cause or context."""
-    todo, visited = [error], set[int]()
-    while todo:
-        each = todo.pop()
-        if id(each) in visited:
-            continue
-        visited.add(id(each))
-        yield each
-        if (earlier := each.__cause__ if each.__suppress_context__ else each.__context__) is not None:
-            todo.append(earlier)
-        if isinstance(each, BaseExceptionGroup):
-            todo.extend(reversed(cast("BaseExceptionGroup[BaseException]", each).exceptions))
 
 
 def skipped_assertion(error: BaseException) -> str | None:

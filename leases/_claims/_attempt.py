@@ -25,6 +25,7 @@ from leases._store._base import listed
 from leases._store._transaction import Compare, Delete, Get, List, Put
 from leases._store._values import KeyValue
 from lifecycle._util._backoff import backoff_delay
+from lifecycle._util._environment import VIRTUAL_PROCESS, new_random
 
 from ._wait_queue import (
     AtHead,
@@ -101,7 +102,8 @@ class Attempt:
         self._moved: trio.Event = trio.Event()
         self._position: QueuePosition = NotYetVisible()
         self._failure: Exception | None = None
-        self._random: Random = Random(self._record.nonce)
+        # The nonce repeats in a simulation, whose stored replays rely on this seed, but not in other tests.
+        self._random: Random = Random(self._record.nonce) if VIRTUAL_PROCESS.get() is None else new_random()
 
     # Loss detection
 

@@ -9,7 +9,7 @@ import attrs
 
 from leases._store._values import StoreLimits
 from lifecycle._util._durations import to_seconds
-from lifecycle._util._environment import new_random
+from lifecycle._util._environment import id_random, new_random
 
 from ._client import MemoryClient
 from ._faults import MemoryFaults, check_duration
@@ -59,7 +59,7 @@ class MemoryStore(MemoryClient):
     ) -> None:
         self._seed = new_random().getrandbits(32) if seed is None else seed
         server = MemoryServer(
-            f"memory:{new_random().getrandbits(64):016x}",
+            f"memory:{id_random().getrandbits(64):016x}",
             limits=limits or StoreLimits(),
             random=Random(self._seed),
             retention=retention or Retention(),

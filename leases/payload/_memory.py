@@ -12,7 +12,7 @@ from leases._store._payload_validation import check_name, check_names, freeze_pa
 from leases._store._validation import check_binding, check_lease_id, check_lease_ids, check_prefix, check_ttl
 from leases._store._values import LeaseGrant, LeaseInfo, StoreLimits
 from leases.payload._store import PayloadUsage
-from lifecycle._util._environment import new_random
+from lifecycle._util._environment import id_random, new_random
 
 from .._errors import LeaseExists, LeaseNotFound, PayloadsFull, StoreClosed
 
@@ -43,7 +43,7 @@ class MemoryPayloads:
     """
 
     def __init__(self, *, max_bytes: int = 2**30, limits: StoreLimits | None = None, seed: int | None = None) -> None:
-        self._uid = f"memory-payloads:{new_random().getrandbits(64):016x}"
+        self._uid = f"memory-payloads:{id_random().getrandbits(64):016x}"
         self._limits = limits or MEMORY_PAYLOAD_LIMITS
         self._max_bytes = max_bytes
         self._random = new_random(seed)

@@ -3,6 +3,9 @@
 In production, `simulated_environment()` is None and the functions here use the operating system. A simulation sets
 `ENVIRONMENT` for the tasks of each host. The network and threads need no seam: it replaces them in Trio.
 
+Any other test on the test kit's virtual clock replaces only the `SeededProcess` part. It keeps the real date, which its
+own code can read, and random IDs, because its stores may outlive it. So no delay or order may depend on an ID.
+
 Look the environment up on each use. An object may be a module global, which all hosts and seeds share.
 """
 
@@ -65,12 +68,28 @@ class EntityStoreConnection(Protocol):
         ...
 
 
-class Environment(Protocol):
-    """What a simulated process uses in place of the operating system. Types from higher layers appear as `Any`."""
+class SeededProcess(Protocol):
+    """A process whose run must depend only on a seed."""
 
     name: str
     """The host name and process number, as `HOST:NUMBER`."""
     random: Random
+
+
+@final
+class VirtualProcess:
+    """The `SeededProcess` of a test on the virtual clock, outside a simulation."""
+
+    def __init__(self, seed: int) -> None:
+        self.name: str = "test:1"
+        self.random: Random = Random(f"{seed} {self.name}")
+        self.cron_start: float | None = None
+        """The real time from which the cron schedules of an app have counted, if there were any."""
+
+
+class Environment(SeededProcess, Protocol):
+    """What a simulated process uses in place of the operating system. Types from higher layers appear as `Any`."""
+
     state: dict[object, Any]
     """The values of `PerProcess` variables."""
 
@@ -104,13 +123,20 @@ ENVIRONMENT: Final[ContextVar[Environment | None]] = ContextVar("tenure_environm
 
 simulated_environment: Final = ENVIRONMENT.get
 
+VIRTUAL_PROCESS: Final[ContextVar[VirtualProcess | None]] = ContextVar("tenure_virtual_process", default=None)
+
 _SYSTEM_RANDOM: Final = SystemRandom()
 
 
+def seeded_process() -> SeededProcess | None:
+    """Return the process of a simulation or of another test on the virtual clock, or None in production."""
+    return simulated_environment() or VIRTUAL_PROCESS.get()
+
+
 def new_random(seed: int | None = None) -> Random:
-    """Return a new generator. Without `seed`, it is seeded by the operating system or the simulation."""
-    environment = simulated_environment()
-    return Random(environment.random.getrandbits(64) if seed is None and environment is not None else seed)
+    """Return a new generator. Without `seed`, it is seeded by the operating system or the test kit."""
+    process = seeded_process()
+    return Random(process.random.getrandbits(64) if seed is None and process is not None else seed)
 
 
 def id_random() -> Random:

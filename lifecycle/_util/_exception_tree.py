@@ -2,6 +2,11 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING, cast
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
 
 def leaves(exc: BaseException) -> list[BaseException]:
     """Flatten nested exception groups in order, each group once. A plain exception gives a one-element list."""
@@ -90,3 +95,18 @@ def is_worker_traceback(exc: BaseException | None) -> bool:
 def members(exc: BaseException) -> tuple[BaseException, ...]:
     """Return the direct members of an exception group, and none for any other exception."""
     return exc.exceptions if isinstance(exc, BaseExceptionGroup) else ()  # pyright: ignore[reportUnknownMemberType, reportUnknownVariableType]
+
+
+def related_errors(error: BaseException) -> Iterator[BaseException]:
+    """Yield `error`, its members, and everything that its traceback would show as a cause or context."""
+    todo, visited = [error], set[int]()
+    while todo:
+        each = todo.pop()
+        if id(each) in visited:
+            continue
+        visited.add(id(each))
+        yield each
+        if (earlier := each.__cause__ if each.__suppress_context__ else each.__context__) is not None:
+            todo.append(earlier)
+        if isinstance(each, BaseExceptionGroup):
+            todo.extend(reversed(cast("BaseExceptionGroup[BaseException]", each).exceptions))

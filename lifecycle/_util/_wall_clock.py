@@ -22,14 +22,15 @@ class WallClock:
     Trio's clock is virtual, which it detects from the clock's rate.
     """
 
-    __slots__ = ("_asked", "_environment", "_offset", "_real", "_ticks")
+    __slots__ = ("_asked", "_environment", "_offset", "_real", "_ticks", "created_at")
 
     def __init__(self) -> None:
         self._ticks = trio.lowlevel.current_clock().current_time
         self._asked = self._ticks()
         self._real = monotonic()
         self._environment = simulated_environment()
-        self._offset = (time() if self._environment is None else self._environment.time()) - self._asked
+        self.created_at: float = time() if self._environment is None else self._environment.time()
+        self._offset = self.created_at - self._asked
 
     @classmethod
     def of_run(cls) -> WallClock:

@@ -36,7 +36,9 @@ TRIO_NAMES = {
     "_subprocess": "_open_process",
     # A child that was forked in a worker thread ends when that thread does.
     "_core._thread_cache.WorkerThread": "_handle_job _thread_cache",
+    # Without these two, a test that fails because the virtual clock skipped a thread does not say so.
     "_core._thread_cache.ThreadCache": "_idle_workers",
+    "_core._thread_cache": "THREAD_CACHE",
     # freezegun stops the sleeps and timeouts in `app.testing()`.
     "_core._run.SystemClock": "offset",
     # A peer whose TLS handshake is refused does not learn the reason.
@@ -45,6 +47,9 @@ TRIO_NAMES = {
 """Each owner's path below `trio`, and its members. Prefer a public name to adding one."""
 
 OTHER_NAMES = {
+    # Without these, `app.testing()` does not run a job on the loop of an async test that blocks in `run`.
+    "asyncio.tasks": "_enter_task _leave_task",
+    "asyncio.BaseEventLoop": "_ready _run_once",
     "coredis.connection.BaseConnection": "_connect",
     "etcd3.Client": "_get_prefix _raise_for_status _retrieve_version _session _verify_version",
     "trio_websocket.WebSocketConnection": "_reader_task",  # and `transport.link._websocket.REPLACED`

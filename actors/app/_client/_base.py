@@ -22,6 +22,7 @@ from leases._jobs._control import run_blocking
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
+    from concurrent.futures import Executor
 
     from actors.app._queues import JobRequest
     from actors.app._registry._definition import Registry
@@ -129,6 +130,8 @@ class Client(ABC):
     """Whether it stores a job at once, even if that has a `connection=`."""
     clock_offset: float = 0.0
     """A lower bound of the store's time minus `wall_time`, from the last poll of a request to an entity."""
+    threads: Executor | None = None
+    """Where the calls of asyncio tasks run, or None for the default executor of their loop."""
 
     def __init__(self, registry: Registry, url: str) -> None:
         self.registry: Registry = registry
@@ -143,7 +146,7 @@ class Client(ABC):
                 return await trio.to_thread.run_sync(run, abandon_on_cancel=True)
             import asyncio
 
-            return await asyncio.to_thread(run)
+            return await asyncio.get_running_loop().run_in_executor(self.threads, run)
         finally:
             abandoned.set()
 

@@ -13,6 +13,7 @@ from actors._store_retry import CallRetry
 from actors.app._queues import EnqueueFailed, JobRequest
 from leases import NO_LEASE, InstantStore, LeasesError, Put
 from leases._jobs._values import QueueDeclaration
+from lifecycle._util._environment import VIRTUAL_PROCESS
 from lifecycle._util._rate_limited_log import RateLimitedLog
 
 from ._ticks import CHECK_INTERVAL, is_displaced, plan, read_record, record_key, tick_id
@@ -64,6 +65,8 @@ class Scheduler:
         self._is_failing = False
         self._unrecorded = set[float]()
         """The ticks that this process has enqueued, until the record includes them."""
+        if (process := VIRTUAL_PROCESS.get()) is not None:
+            process.cron_start = self._stores.clock.created_at
 
     async def __call__(self, inbox: Inbox[Never], /) -> None:
         # Even a kill lets it finish: stopping between a put and its record would make another process repeat the tick.

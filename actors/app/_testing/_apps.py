@@ -5,16 +5,19 @@ Invariants:
   the same event loop as the endpoints of a web client. The other runs reach them through its bridge.
 
 Design: The app is started in a background thread only for what needs it, and only if the test has not opened it.
+That run sends its asyncio code to the loop that `AsyncioLoops` has borrowed. If that loop closes, it leaves its hooks,
+and the next use of the app starts another run.
 """
 
 from __future__ import annotations
 
+import asyncio
 import threading
 from collections import deque
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, suppress
 from contextvars import Context
-from functools import cached_property, partial
+from functools import cached_property, partial, wraps
 from math import inf
 from typing import TYPE_CHECKING, Final, TypeAlias, final
 
@@ -22,20 +25,24 @@ import attrs
 import trio
 
 from actors._errors import SystemStopped
+from actors.aio._bridge import WAIT
+from actors.aio._to_asyncio import BORROW_LOOP
 
 from ._virtual_clock import call_through, move_on_after_real_time, virtual_stopwatch
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Callable
+    from collections.abc import AsyncGenerator, Callable, Sequence
     from contextlib import AbstractAsyncContextManager
 
     from actors.app._client._route import Route, RunningApp
+    from actors.app._registry._hooks import RunHook
     from actors.app._settings import AppSettings
     from actors.entities import Entities, MemoryEntityStore
     from leases._jobs._ends import EndMessage
     from leases._jobs._manual import ManualStore
     from leases._jobs._protocol import JobStore
 
+    from ._asyncio_loops import AsyncioLoops
     from ._clock import BlockClock
 
 OpenApp: TypeAlias = "Callable[[], AbstractAsyncContextManager[object]]"
@@ -51,7 +58,10 @@ ROUNDING: Final = 1e-5
 class BlockApps:
     """The `TestBlock` of the app's settings."""
 
-    def __init__(self, route: Route, open_app: OpenApp, table: ManualStore, clock: BlockClock) -> None:
+    def __init__(
+        self, route: Route, open_app: OpenApp, table: ManualStore, clock: BlockClock, loops: AsyncioLoops
+    ) -> None:
+        self.loops: AsyncioLoops = loops
         self.jobs: JobStore = table.jobs
         self.message_errors: deque[BaseException] = deque(maxlen=1)
         """The last error that no call of the test has raised, as that of a turn without a caller."""
@@ -60,7 +70,11 @@ class BlockApps:
         self._url = table.uid
         self._clock = clock
         self._background = ExitStack()
-        self._starting = threading.Lock()
+        self._starting = threading.RLock()  # Another task of the borrowed loop can run while its thread holds this.
+        self._started: Future[RunningApp | None] | None = None
+        """The result of the `start` that is in progress."""
+        self._background_thread: int | None = None
+        self._has_left_hooks = False
         self._runs: dict[RunningApp, Host] = {}
         self._host: RunningApp | None = None
         self._hosted = AsyncExitStack()
@@ -78,7 +92,7 @@ class BlockApps:
         """Return the settings of a run that is about to start."""
         registry = self._route.registry
         # Two runs of a hook would replace and close each other's resources. Refs to actors must stay valid, though.
-        if registry.hooks.around_run and not registry.actors and not self._starting.locked():
+        if registry.hooks.around_run and not registry.actors and self._started is None:
             self.stop()
         return attrs.evolve(settings, store=self._url, jobs="none", address=None, test_block=self)
 
@@ -87,13 +101,31 @@ class BlockApps:
         running = self._route.running()
         return running if running is not None and running.jobs is self.jobs else None
 
+    def is_opened_by_test(self) -> bool:
+        return (running := self.running()) is not None and running.bridge.thread != self._background_thread
+
     def start(self) -> RunningApp:
         """Run the app until `stop`, unless it is running already. Raises like `App.open`."""
+        if self._has_left_hooks and threading.get_ident() != self._background_thread:
+            self.stop()
         if (running := self.running()) is not None:  # Its own actors and hooks can get here while it starts.
             return running
+        self.loops.choose()
+        with self._starting:
+            try:
+                running = self.running() or self.loops.wait(self._started or self._start_in_background())
+            finally:
+                self._started = None
+        assert running is not None
+        return running
+
+    def _start_in_background(self) -> Future[RunningApp | None]:
         started, stop = Future["RunningApp | None"](), threading.Event()
 
         async def main() -> None:
+            self._background_thread = threading.get_ident()
+            BORROW_LOOP.set(self.loops.take)
+            WAIT.set(self.loops.wait)
             async with self._open_app():
                 started.set_result(self.running())
                 await trio.to_thread.run_sync(stop.wait, abandon_on_cancel=True)
@@ -102,15 +134,41 @@ class BlockApps:
             if not started.done():
                 started.set_exception(ended.exception() or RuntimeError("The app has stopped while it was starting"))
 
-        with self._starting:
-            if (running := self.running()) is None:
-                thread = self._background.enter_context(ThreadPoolExecutor(1, "tenure-testing"))
-                (ended := thread.submit(Context().run, lambda: trio.run(main))).add_done_callback(report)
-                self._background.callback(lambda: started.exception() or ended.result())
-                self._background.callback(stop.set)
-                running = started.result()
-        assert running is not None
-        return running
+        def end() -> None:
+            stop.set()
+            try:
+                self.loops.wait(ended)
+            except BaseException:
+                if not started.done() or started.exception() is None:  # Otherwise `start` has raised it.
+                    raise
+            finally:
+                self._background_thread, self._has_left_hooks = None, False
+
+        self._started = started
+        thread = self._background.enter_context(ThreadPoolExecutor(1, "tenure-testing"))
+        (ended := thread.submit(Context().run, lambda: trio.run(main))).add_done_callback(report)
+        self._background.callback(end)
+        return started
+
+    def hooks_to_enter(self, hooks: Sequence[RunHook]) -> Sequence[RunHook]:
+        """Return the `around_run` hooks of a run that is starting."""
+        if threading.get_ident() != self._background_thread or (borrowed := self.loops.borrowed) is None:
+            return hooks
+        if (outer := self._route.running()) is not None and outer.bridge.thread == borrowed.thread:
+            return ()  # A lifespan that began before the block holds their resources on that loop.
+        return [self._until_loop_closes(hook) for hook in hooks]
+
+    def _until_loop_closes(self, hook: RunHook) -> RunHook:
+        @wraps(hook)
+        @asynccontextmanager
+        async def enter() -> AsyncGenerator[None, None]:
+            async with hook():
+                try:
+                    yield
+                except asyncio.CancelledError:  # noqa: ASYNC103 (a loop cancels all its tasks before it closes)
+                    self._has_left_hooks = True
+
+        return enter
 
     def stop(self) -> None:
         """End the run that `start` has begun, if there is one."""
@@ -210,7 +268,8 @@ class BlockApps:
     def deliver(self) -> None:
         """Let the entities handle all that is due, and start the app if that takes it."""
         self._has_delivered = True
-        if self._host is None and self._route.registry.entities and self.next_due() <= self.now():
+        is_due = self._host is None and self._route.registry.entities and self.next_due() <= self.now()
+        if is_due or (self._has_left_hooks and self._host is not None):
             self.start()
         if (host := self._host) is None or (entities := host.entities) is None:
             return

@@ -1,7 +1,7 @@
 """Run one attempt of a claimed job, with its time limit and its cancellation.
 
-A `def` job always runs in the caller's thread. So does an async one, on an event loop of its own, unless the app is
-running or that loop is not available.
+A `def` job always runs in the caller's thread. An async one runs in the app if that is running, and otherwise on the
+loop that `AsyncioLoops` chooses, or in a Trio run of its own. If that is not possible, it starts the app.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ import asyncio
 import signal
 import threading
 from contextlib import ExitStack, suppress
-from functools import cached_property, partial
+from functools import partial
 from inspect import isawaitable
 from typing import TYPE_CHECKING, Final, final
 
@@ -35,6 +35,8 @@ from actors.app._retry import is_retry
 from leases._jobs._values import Failure, Settlement
 from lifecycle._util._fresh_context import fresh_context
 
+from ._asyncio_loops import explain_other_loop, is_on_event_loop
+
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
     from random import Random
@@ -50,27 +52,13 @@ _INTERRUPT: Final = signal.SIGURG
 
 
 @final
-class AsyncioLoop:
-    """One loop for the block, to which a job's connection pool is bound. It is never the thread's default."""
-
-    def __init__(self, stack: ExitStack) -> None:
-        self.in_use: threading.Lock = threading.Lock()
-        self._stack = stack
-
-    @cached_property
-    def runner(self) -> asyncio.Runner:
-        return self._stack.enter_context(asyncio.Runner(loop_factory=asyncio.new_event_loop))
-
-
-@final
 class ManualAttempt:
     """`run` is for one thread, and `cancel` for any."""
 
-    def __init__(self, job: JobDefinition, row: ClaimedJob, apps: BlockApps, loop: AsyncioLoop) -> None:
+    def __init__(self, job: JobDefinition, row: ClaimedJob, apps: BlockApps) -> None:
         self.row: ClaimedJob = row
         self._job = job
         self._apps = apps
-        self._loop = loop
         self._record = Attempt(is_awaited=bool(row.entity))
         self._is_cancelled = self._was_interrupted = False
         self._interrupt: Callable[[], object] = lambda: None
@@ -177,24 +165,27 @@ class ManualAttempt:
     # ---------------------------------------------------------------- async jobs
 
     def _await(self, call: Callable[[], object]) -> None:
-        on_trio = partial(self._await_on_trio, call)
-        if self._apps.running() is not None or _is_on_event_loop():
-            error = self._apps.start().bridge.call_blocking(on_trio)
-        elif self._job.loop == "trio":
-            error = trio.run(on_trio)
-        elif django_connections() is not None:  # This brings the queries of the async ORM back to the test's thread.
-            from asgiref.sync import async_to_sync
-
-            error = async_to_sync(self._await_on_asyncio)(call)
-        elif self._loop.in_use.acquire(blocking=False):
-            try:
-                error = self._loop.runner.run(self._await_on_asyncio(call), context=fresh_context())
-            finally:
-                self._loop.in_use.release()
-        else:  # Another job has that loop, and may be waiting for this one.
-            error = self._apps.start().bridge.call_blocking(on_trio)
-        if error is not None:
+        if (error := self._await_on_some_loop(call)) is not None:
+            explain_other_loop(error)
             raise error
+
+    def _await_on_some_loop(self, call: Callable[[], object]) -> BaseException | None:
+        apps, loops, on_trio = self._apps, self._apps.loops, partial(self._await_on_trio, call)
+        if self._job.loop == "asyncio" and not apps.is_opened_by_test():
+            loops.choose()
+            if apps.running() is None and (borrowed := loops.take()) is not None:
+                return loops.wait(asyncio.run_coroutine_threadsafe(self._await_on_asyncio(call), borrowed))
+        if apps.running() is None and not is_on_event_loop():
+            if self._job.loop == "trio":
+                return trio.run(on_trio)
+            if django_connections() is not None:  # This brings the queries of the async ORM back to the test's thread.
+                from asgiref.sync import async_to_sync
+
+                return async_to_sync(self._await_on_asyncio)(call)
+            with loops.own_loop() as runner:
+                if runner is not None:  # Otherwise another job has it, and may be waiting for this one.
+                    return runner.run(self._await_on_asyncio(call), context=fresh_context())
+        return apps.start().bridge.call_blocking(on_trio)
 
     async def _await_on_trio(self, call: Callable[[], object]) -> BaseException | None:
         """Await an attempt as a worker does, and return its error."""
@@ -206,7 +197,7 @@ class ManualAttempt:
         self._was_interrupted = scope.cancelled_caught and record.error is None
         return record.error
 
-    async def _await_on_asyncio(self, call: Callable[[], Awaitable[object] | object]) -> Exception | None:
+    async def _await_on_asyncio(self, call: Callable[[], Awaitable[object] | object]) -> BaseException | None:
         job, loop, task = self._job, asyncio.get_running_loop(), asyncio.current_task()
         assert task is not None
         limit = asyncio.timeout(job.timeout)
@@ -221,15 +212,10 @@ class ManualAttempt:
             if not self._is_cancelled:
                 raise
             self._was_interrupted = True
+        except BaseException as error:  # noqa: ASYNC103 (the caller raises it; here SystemExit would stop the loop)
+            return error  # noqa: ASYNC104
         return None
 
 
 def _packages_of(job: JobDefinition) -> set[str]:
     return {str(getattr(job.function, "__module__", "")).partition(".")[0], *Framework.job_packages}
-
-
-def _is_on_event_loop() -> bool:
-    try:
-        return trio.lowlevel.in_trio_run() or asyncio.get_running_loop().is_running()
-    except RuntimeError:
-        return False

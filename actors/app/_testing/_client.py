@@ -49,6 +49,7 @@ class BlockClient(ManualClient, Override):
     def __init__(self, registry: Registry, table: ManualStore, apps: BlockApps, runner: Runner, is_eager: bool) -> None:
         super().__init__(registry, table)
         self.is_eager = is_eager
+        self.threads = apps.loops.threads
         self._apps = apps
         self._runner = runner
         self._deferred = ContextVar[tuple[ExitStack, list[str]] | None]("tenure_deferred_jobs", default=None)
@@ -73,6 +74,7 @@ class BlockClient(ManualClient, Override):
         has_thread = asgiref and getattr(asgiref.AsyncToSync.executors, "current", None) is not None
         if runs_jobs and has_thread and not trio.lowlevel.in_trio_task():
             return cast("T", await asgiref.sync_to_async(self.call_blocking)(function))
+        self._apps.loops.note_caller()
         return await super().call(function)
 
     async def enqueue(self, requests: Sequence[JobRequest], is_batch: bool) -> list[str]:

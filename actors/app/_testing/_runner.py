@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import threading
 from contextlib import contextmanager
-from contextvars import Context, ContextVar, copy_context
+from contextvars import ContextVar, copy_context
 from math import inf
 from random import Random
 from typing import TYPE_CHECKING, Final, NamedTuple, final
@@ -21,11 +21,10 @@ from actors.app._registry._definition import CRON_PREFIX
 from leases._jobs._control import UNFINISHED_STATES, run_blocking
 from lifecycle._util._fresh_context import fresh_context
 
-from ._attempt import AsyncioLoop, ManualAttempt
+from ._attempt import ManualAttempt
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Generator, Sequence
-    from contextlib import ExitStack
 
     from actors.app._registry._definition import JobDefinition, Registry
     from leases._jobs._control import JobDetails
@@ -45,9 +44,8 @@ OTHER_THREAD_TIMEOUT: Final = 30.0
 
 @attrs.define
 class _Call:
-    """An outermost call. Its attempts get copies of `context`."""
+    """An outermost call."""
 
-    context: Context
     stops_at_error: bool = False
     attempts: int = 0
     error: BaseException | None = None
@@ -62,18 +60,15 @@ class _Level(NamedTuple):
 class Runner:
     """Its methods block. One call makes at most `limit` attempts, and stops the clock at most that often."""
 
-    def __init__(
-        self, registry: Registry, table: ManualStore, clock: BlockClock, apps: BlockApps, stack: ExitStack, limit: int
-    ) -> None:
+    def __init__(self, registry: Registry, table: ManualStore, clock: BlockClock, apps: BlockApps, limit: int) -> None:
         self._registry = registry
         self._table = table
         self._clock = clock
         self._apps = apps
         self._limit = limit
-        self._loop = AsyncioLoop(stack)
         self._random = Random(0)
         self._block_context = copy_context()
-        """That of eager jobs. Their caller's would show them its request or tenant, which no worker has."""
+        """Each attempt gets a copy. Its caller's would show it a request or tenant, which no worker has."""
         self._level = ContextVar[_Level | None]("tenure_test_level", default=None)
         self._changed = threading.Condition()
         self._running: dict[str, ManualAttempt] = {}
@@ -88,7 +83,7 @@ class Runner:
 
     def run(self, advance: float, during: float, raises: bool) -> int:
         """See `JobTester.run`."""
-        level = _Level(call := _Call(copy_context(), raises))
+        level = _Level(call := _Call(raises))
         self._deliver(level, 0.0)
         self._clock.skip(advance)
         if during:
@@ -124,6 +119,8 @@ class Runner:
 
     def _wait_for_other_thread(self, ids: Sequence[str], ended: int) -> bool:
         """Return whether to try again, because an attempt has ended that may be one of these jobs or hold them up."""
+        if self._apps.loops.is_nested:  # That attempt may be further up this thread's stack. Its caller runs the rest.
+            return False
         with self._changed:
             if not any(found.state in ("waiting", "running") for found in map(self._find, ids) if found is not None):
                 return False
@@ -163,7 +160,7 @@ class Runner:
     @contextmanager
     def _inside_call(self) -> Generator[_Level, None, None]:
         """Join the call that runs the current job. Outside a job, begin one, and raise its first error at the end."""
-        level = self._level.get() or _Level(_Call(self._block_context))
+        level = self._level.get() or _Level(_Call())
         yield level
         if not level.depth and level.call.error is not None:
             if current_cell() is None:
@@ -231,10 +228,10 @@ class Runner:
         with self._changed:
             if (row := self._table.claim(self._may_start, id)) is None:
                 return False
-            attempt = self._running[row.id] = ManualAttempt(self._job_of(row.queue), row, self._apps, self._loop)
+            attempt = self._running[row.id] = ManualAttempt(self._job_of(row.queue), row, self._apps)
         level.call.attempts += 1
         try:
-            error = fresh_context(level.call.context).run(self._run_attempt, level, attempt)
+            error = fresh_context(self._block_context).run(self._run_attempt, level, attempt)
         finally:
             with self._changed:
                 if self._running.get(row.id) is attempt:  # Another thread may have claimed its retry.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from itertools import count
+from math import inf
 from typing import TYPE_CHECKING, Any, Final, final
 from urllib.parse import quote
 
@@ -71,10 +72,15 @@ class ActivationTable:
         self._waiting: OrderedDict[Activation, None] = OrderedDict()
         """Activations that have no actor yet, because `max_active` entities are busy."""
         self._idle: OrderedDict[Activation, float] = OrderedDict()
-        """The time at which each became idle, oldest first."""
+        """The `_idle_clock` at which each became idle, oldest first."""
         self._has_idle = Wakeup()
+        self._skipped = 0.0
+        """The seconds by which `App.testing` has moved its clock without a wait."""
+        self._test_clock_offset = inf
 
     def submit(self, call: Call, /) -> str | Exception | None:
+        if self.context.has_test_clock:  # `run` does not wake up when a test skips time.
+            self._passivate_idle(len(self._idle))
         partition = self.partitions.open.get(call.partition)
         if partition is None or not self.partitions.admits(partition, call):
             return "the partition is moving"
@@ -107,7 +113,7 @@ class ActivationTable:
         if activation.is_closed:
             del self._activations[activation.entity]
         else:
-            self._idle[activation] = trio.current_time()
+            self._idle[activation] = self._idle_clock()
             self._has_idle.set()
         if self._waiting or len(self._activations) > self.context.settings.max_active:
             self._start_waiting()
@@ -118,12 +124,26 @@ class ActivationTable:
         while True:
             if not self._idle:
                 await self._has_idle.wait()
-            await trio.sleep_until(next(iter(self._idle.values()), trio.current_time()) + timeout)
-            for _ in range(min(PASSIVATIONS_PER_STEP, len(self._idle))):
-                activation, since = next(iter(self._idle.items()))
-                if since + timeout > trio.current_time():
-                    break
-                self.close(activation)
+            since = next(iter(self._idle.values()), self._idle_clock())
+            await trio.sleep_until(since - self._skipped + timeout)
+            self._passivate_idle(PASSIVATIONS_PER_STEP)
+
+    def _passivate_idle(self, limit: int) -> None:
+        """Passivate up to `limit` of the entities that have been idle for `idle_timeout`."""
+        now, timeout = self._idle_clock(), self.context.settings.idle_timeout
+        for _ in range(min(limit, len(self._idle))):
+            activation, since = next(iter(self._idle.items()))
+            if since + timeout > now:
+                break
+            self.close(activation)
+
+    def _idle_clock(self) -> float:
+        """Return Trio's time, plus all the time that a test has skipped."""
+        now = trio.current_time()
+        if self.context.has_test_clock:
+            earlier, self._test_clock_offset = self._test_clock_offset, self.context.clock.now() - now
+            self._skipped += max(0.0, self._test_clock_offset - earlier)
+        return now + self._skipped
 
     def _start_waiting(self) -> None:
         """Start waiting activations and get back within `max_active`, as far as passivating idle ones allows."""

@@ -106,6 +106,7 @@ class EntityContext:
         """The kind of each partition that this process can serve."""
         tester = None if app is None else app.tester
         self.clock: Clock = tester or WallClock.of_run()
+        self.has_test_clock: bool = tester is not None
         self.trio_clock: trio.abc.Clock = trio.lowlevel.current_clock()
         """For the path of every request, because it is cheaper than `trio.current_time`."""
         self.log: RateLimitedLog = RateLimitedLog(LOGGER, store=store.uid)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import gc
 import logging
 from collections import Counter
 from contextlib import contextmanager
@@ -92,7 +91,7 @@ class ScheduleRunner:
 
         failure: BaseException | None = None
         watchdog = Watchdog(self.longest, CHECK_EVERY, grace=0)
-        with _gc_disabled(), ready_list(tasks):
+        with ready_list(tasks):
             try:
                 run_watched(main, watchdog, seed=seed)
             except (KeyboardInterrupt, SystemExit):
@@ -128,18 +127,6 @@ def _yield_often(system: System) -> None:
     system.slice.skips_yields = False
     system.slice.seconds = 0.0
     system.slice.clock = count().__next__
-
-
-@contextmanager
-def _gc_disabled() -> Generator[None]:
-    """Disable the garbage collector, whose timing depends on earlier allocations and would break determinism."""
-    enabled = gc.isenabled()
-    gc.disable()
-    try:
-        yield
-    finally:
-        if enabled:
-            gc.enable()
 
 
 def _failed_at(error: BaseException | None) -> Generator[FailureSite]:

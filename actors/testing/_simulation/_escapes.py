@@ -93,7 +93,7 @@ def is_tooling(frames: list[FrameType]) -> bool:
 
 def report_escape(process: Process, kind: str, detail: str) -> None:
     """Record that the caller's stack uses a real resource."""
-    frames = current_stack()
+    frames = current_stack()[1:]  # This frame would form a cycle that keeps the callers' variables alive.
     if is_tooling(frames):
         return
     if any(module_of(frame).startswith("asyncio.") for frame in frames) and kind != FILE:

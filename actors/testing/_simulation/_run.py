@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import gc
 import logging
 import random
 import warnings
@@ -21,7 +20,7 @@ from actors.testing._errors import UNSEEN_ASSERTION
 from actors.testing._explore._ready_list import ready_list
 from actors.testing._locations import task_location
 from actors.testing._open import unshield
-from actors.testing._scheduler import seeded_scheduler
+from actors.testing._scheduler import seeded_scheduler, without_automatic_collection
 from lifecycle import leaves
 from lifecycle._util._callables import name_of
 from lifecycle._util._durations import to_seconds
@@ -208,14 +207,11 @@ def _run_once(
             nursery.cancel_scope.cancel()
         return _Result(trace, world.error, world.escapes)
 
-    with seeded_scheduler(seed), ready_list(scheduler), ExitStack() as stack:
+    with seeded_scheduler(seed), ready_list(scheduler), without_automatic_collection(), ExitStack() as stack:
         stack.callback(random.setstate, random.getstate())
         random.seed(seed)
         stack.callback(setattr, logger, "propagate", logger.propagate)
         logger.propagate = False
-        if gc.isenabled():
-            stack.callback(gc.enable)
-            gc.disable()
         result = trio.run(main, clock=scheduler.clock, instruments=[_HostAssigner()])
     for leaf in () if result.error is None else leaves(result.error):
         if not _is_failure(leaf):

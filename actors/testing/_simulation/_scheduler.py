@@ -40,6 +40,7 @@ from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias, final, get_arg
 
 import trio
 
+from actors.testing._scheduler import COLLECT_EVERY
 from lifecycle._util._environment import ENVIRONMENT, simulated_environment
 from lifecycle._util._trio_internals import require_internals
 
@@ -52,9 +53,6 @@ Reason: TypeAlias = Literal["down", "paused", "blocked"]
 
 MAX_BUSY_BATCHES: Final = 200_000
 """Batches without idle time after which a run counts as a livelock."""
-
-COLLECT_EVERY: Final = 100_000
-"""Batches between garbage collections. Automatic collection is off, because finalizers would run at varying times."""
 
 _STEP: Final = struct.Struct("<dq")
 _creation_order: Final = attrgetter("_counter")

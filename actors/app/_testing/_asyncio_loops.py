@@ -1,0 +1,218 @@
+"""Choose the event loop for the asyncio code of a block: its jobs, its `around_run` hooks and `aio.call_asyncio`.
+
+A connection pool is bound to one loop, and jobs often share theirs with the endpoints under test. So the block borrows
+the loop of those endpoints if it can find one: that of an open `TestClient`, or else that of an async test. Otherwise
+it uses a loop of its own.
+
+Invariants:
+    - The choice lasts until the borrowed loop is closed, because a pool that only jobs use is bound to it too.
+    - Nothing is sent to a borrowed loop that does not respond, because its thread may be waiting for the sender.
+
+Design: An async test calls `JobTester.run` and leaves the block on the borrowed loop itself. Those calls block, so
+`wait` runs further iterations of the loop inside them. That takes private names of asyncio, which uvloop lacks.
+
+Rejected: Borrowing the loop of whichever request enqueues a job. A `TestClient` that is used without `with` has a new
+loop for each request, which would break the pools that only jobs use.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import sys
+import threading
+from concurrent import futures
+from contextlib import contextmanager, suppress
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar, cast, final
+
+import trio
+
+from actors.app._attempt._django_connections import django_connections
+from lifecycle._util._exception_tree import related_errors
+from lifecycle._util._text import error_text
+
+if TYPE_CHECKING:
+    from collections.abc import Generator
+
+    from actors.app._registry._definition import Registry
+
+T = TypeVar("T")
+
+RESPONSE_TIMEOUT: Final = 2.0
+"""Seconds after which a borrowed loop counts as blocked."""
+
+_OTHER_LOOP: Final = ("attached to a different loop", "bound to a different event loop", "Event loop is closed")
+"""Parts of the errors that asyncio raises for an object of another loop."""
+
+
+class RunningLoop(NamedTuple):
+    loop: asyncio.AbstractEventLoop
+    thread: int
+
+
+@final
+class AsyncioLoops:
+    """Create it in the thread that enters the block. Any thread may use it."""
+
+    def __init__(self, registry: Registry) -> None:
+        self.threads = futures.ThreadPoolExecutor(sys.maxsize, "tenure-testing")
+        """For awaited calls. They wait for jobs on their own loop, which may need the few threads that it has."""
+        self._registry = registry
+        self._test_thread = threading.get_ident()
+        self._of_test = _running_loop()
+        self.borrowed: RunningLoop | None = None
+        self._has_used_own_loop = False
+        self._response = threading.Event()
+        self._response.set()
+        self._nested_waits = 0
+        self._own = asyncio.Runner(loop_factory=asyncio.new_event_loop)  # It is never a thread's default loop.
+        self._own_in_use = threading.Lock()
+
+    def close(self) -> None:
+        if is_on_event_loop():  # Closing a loop runs it, which this thread then cannot.
+            self.threads.submit(self._own.close).result()
+        else:
+            self._own.close()
+        self.threads.shutdown(wait=False)
+
+    # ---------------------------------------------------------------- the choice
+
+    def note_caller(self) -> None:
+        """Remember the loop of an async test, which is not running yet if a fixture enters the block."""
+        if threading.get_ident() == self._test_thread:
+            self._of_test = _running_loop() or self._of_test
+
+    def choose(self) -> None:
+        """Borrow a loop if there is one, unless the choice has been made."""
+        self.note_caller()
+        if self.borrowed is not None and self.borrowed.loop.is_closed():
+            self.borrowed = None
+        if self.borrowed is None and self._may_borrow():
+            found = _loop_of_test_client() or self._of_test
+            has_hooks = bool(self._registry.hooks.around_run)  # Leaving them can take a nested wait.
+            if found is not None and found.loop.is_running() and (_can_nest(found.loop) or not has_hooks):
+                self.borrowed = found if self._responds(found) else None
+
+    def _may_borrow(self) -> bool:
+        registry = self._registry
+        if self._has_used_own_loop or django_connections() is not None:  # Its ORM needs the test's thread.
+            return False
+        if registry.hooks.around_run and registry.actors:  # The app restarts when the loop of its hooks closes.
+            return False
+        return registry.hooks.loop == "asyncio" or any(job.loop == "asyncio" for job in registry.jobs.values())
+
+    def take(self) -> asyncio.AbstractEventLoop | None:
+        """Return the loop that `choose` has borrowed if it can run a task now, or else None for the block's own."""
+        if (borrowed := self.borrowed) is None:
+            self._has_used_own_loop = True
+        return borrowed.loop if borrowed is not None and self._responds(borrowed) else None
+
+    def _responds(self, running: RunningLoop) -> bool:
+        if running.thread == threading.get_ident():
+            return running == _running_loop() and _can_nest(running.loop)
+        if not running.loop.is_running() or not self._response.is_set():  # It has not answered the last time either.
+            return False
+        response = threading.Event()
+        with suppress(RuntimeError):  # It has just been closed.
+            running.loop.call_soon_threadsafe(response.set)
+        if not response.wait(RESPONSE_TIMEOUT):
+            self._response = response
+        return response.is_set()
+
+    @contextmanager
+    def own_loop(self) -> Generator[asyncio.Runner | None, None, None]:
+        """Yield the block's own loop for a job, or None if another job has it."""
+        is_free = self._own_in_use.acquire(blocking=False)
+        try:
+            yield self._own if is_free else None
+        finally:
+            if is_free:
+                self._own_in_use.release()
+
+    # ---------------------------------------------------------------- waiting
+
+    @property
+    def is_nested(self) -> bool:
+        """Whether the caller is a task of the borrowed loop that runs inside another task's `wait`."""
+        return self._nested_waits > 0 and self.borrowed == _running_loop()
+
+    def wait(self, future: futures.Future[T]) -> T:
+        """Block for a result that may need the borrowed loop. In the thread of that loop, run it meanwhile."""
+        borrowed = self.borrowed
+        if borrowed is None or borrowed.thread != threading.get_ident() or borrowed.loop.is_closed():
+            return future.result()
+        if borrowed.loop.is_running() and _can_nest(borrowed.loop):
+            self._nested_waits += 1
+            try:
+                _run_nested(borrowed.loop, future)
+            finally:
+                self._nested_waits -= 1
+        elif _running_loop() is None:  # as in the teardown of a fixture
+            borrowed.loop.run_until_complete(borrowed.loop.run_in_executor(self.threads, futures.wait, [future]))
+        return future.result()
+
+
+def explain_other_loop(error: BaseException) -> None:
+    """Add the remedy to the error of a job that has used a connection of another event loop."""
+    texts = [error_text(each) for each in related_errors(error) if isinstance(each, RuntimeError)]
+    if any(sign in text for text in texts for sign in _OTHER_LOOP):
+        error.add_note(
+            "The job used an object of another asyncio event loop, such as a pooled connection. Inside the block of "
+            "app.testing(), run all jobs and requests within one `with TestClient(api):` that has the app's lifespan, "
+            "or within `async with app.open():`. Or give the SQLAlchemy engine poolclass=NullPool in tests."
+        )
+
+
+def is_on_event_loop() -> bool:
+    try:
+        return trio.lowlevel.in_trio_run() or asyncio.get_running_loop().is_running()
+    except RuntimeError:
+        return False
+
+
+def _running_loop() -> RunningLoop | None:
+    try:
+        return None if trio.lowlevel.in_trio_task() else RunningLoop(asyncio.get_running_loop(), threading.get_ident())
+    except RuntimeError:
+        return None
+
+
+def _loop_of_test_client() -> RunningLoop | None:
+    """Return the loop of a Starlette `TestClient` that is inside its `with` block. No registry lists those."""
+    client_class: Any = getattr(sys.modules.get("starlette.testclient"), "TestClient", None)
+    if client_class is None or threading.active_count() == 1:
+        return None
+    instances: list[Any] = gc.get_referrers(client_class, *client_class.__subclasses__())
+    for client in instances:
+        if client_class in type(client).__mro__ and client.portal is not None:
+            try:
+                return cast("RunningLoop | None", client.portal.call(_running_loop))
+            except RuntimeError:  # A portal refuses calls from its own thread.
+                return _running_loop()
+    return None
+
+
+def _can_nest(loop: asyncio.AbstractEventLoop) -> bool:
+    return hasattr(loop, "_run_once") and hasattr(loop, "_ready") and hasattr(asyncio, "_leave_task")
+
+
+def _run_nested(loop: Any, future: futures.Future[Any]) -> None:
+    """Run iterations of `loop` from one of its callbacks, until `future` is done."""
+    private: Any = asyncio
+    task, queued = asyncio.current_task(), len(loop._ready)
+
+    def wake(_: object = None) -> None:
+        with suppress(RuntimeError):  # The wait was interrupted, and the loop has been closed since.
+            loop.call_soon_threadsafe(lambda: None)
+
+    future.add_done_callback(wake)
+    if task is not None:
+        private._leave_task(loop, task)
+    try:
+        while not future.done():
+            loop._run_once()
+    finally:
+        if task is not None:
+            private._enter_task(loop, task)
+        for _ in range(queued):  # The outer iteration has counted its callbacks, and still takes that many.
+            wake()
