@@ -121,7 +121,7 @@ soak: $(VENV)/.test servers
 	$(BIN)/python -m tests.actors.mq.model --postgres --count 50
 	$(BIN)/python -m tests.actors.app.model --count 1000
 	$(BIN)/python -m tests.actors.app.model --entities --count 300
-	TENURE_TEST_FULL=1 TENURE_TEST_JOB_SEEDS=100 $(BIN)/python -m pytest -q tests/leases/jobs/test_model.py
+	TENURE_TEST_FULL=1 TENURE_TEST_JOB_SEEDS=100 $(BIN)/python -m pytest -q tests/actors/job_table/test_model.py
 	TENURE_TEST_SOAK=1 $(PYTEST) -q $(WORKERS) $$(grep -rl --include='test_*.py' 'soak=' tests)
 	$(BIN)/python -m tests.actors.testing.simulation --seeds 2000
 	$(BIN)/python -m tests.soak --full-size

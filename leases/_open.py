@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from contextlib import aclosing, asynccontextmanager
-from importlib.util import find_spec
 from typing import TYPE_CHECKING
 
 from lifecycle._util._environment import simulated_environment
@@ -13,6 +12,7 @@ from lifecycle._util._redact import redact
 from lifecycle._util._setup_errors import opening
 
 from ._errors import StoreError, StoreUrlInvalid
+from .postgres._driver import require_psycopg
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
@@ -77,12 +77,6 @@ def _from_url(url: str, limits: StoreLimits | None) -> AbstractAsyncContextManag
     raise StoreUrlInvalid(
         redact(url), f"expected {EMBEDDED!r}, 'sqlite:PATH', 'postgresql://HOST/DATABASE' or 'etcd://HOST:PORT'"
     )
-
-
-def require_psycopg(url: str) -> None:
-    """Raise `StoreUrlInvalid` if the driver for a PostgreSQL URL is not installed."""
-    if find_spec("psycopg") is None:
-        raise StoreUrlInvalid(redact(url), "it needs the extra `postgres`; run `pip install 'psycopg[binary]'`")
 
 
 @asynccontextmanager

@@ -1,7 +1,13 @@
 """Inline dispatch: run an idle actor's `def` handler in another task, which saves the switch to the actor's own.
 
-`run_inline` is the only place that does so. It serves asks from Trio and from asyncio, messages from other nodes, and
-the *hand-off*: between two of its own messages, a loop runs those that it has told to idle actors.
+An ordinary ask takes two trips through Trio's scheduler, one to the actor and one back. Each costs more than a small
+handler. But a `def` handler cannot await, so no task could observe where it ran. If the actor is idle, the caller can
+simply call it. `run_inline` is the only place that does so, for asks from Trio and from asyncio, and for messages from
+other nodes.
+
+A tell cannot do the same, because its sender is in the middle of a handler. Instead, the message is queued, and waking
+the receiver is *postponed*. Once the sender's handler has returned, its loop runs the receiver's handler. That is the
+*hand-off*. If A tells B, and B tells C, all three handlers run in the task of A, one after another.
 
 Invariants:
 
@@ -30,7 +36,8 @@ from math import inf
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from actors._errors import ActorCrashed
-from actors._mailbox._queue import INLINE, NO_HANDLERS
+from actors._mailbox._envelopes import INLINE
+from actors._mailbox._queue import NO_HANDLERS
 from lifecycle import ContractViolation
 from lifecycle._util._callables import refuse_coroutine
 from lifecycle._util._error_observers import report_received
@@ -45,7 +52,7 @@ if TYPE_CHECKING:
 
     from trio.lowlevel import Task
 
-    from actors._mailbox._queue import MessageEnvelope
+    from actors._mailbox._envelopes import MessageEnvelope
 
     from ._cell import Cell
     from ._loop import TimeSlice

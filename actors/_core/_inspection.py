@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final, final
 
 import trio
 
-from actors._mailbox._queue import NO_ITEM
+from actors._mailbox._envelopes import NO_ITEM
 from actors._telemetry._dump import ActorDump, TreeDump
 from lifecycle import task_stack
 from lifecycle._metrics._label_limit import LabelLimiter

@@ -25,7 +25,8 @@ if TYPE_CHECKING:
 
     from actors._core._cell import Cell
 
-    from ._queue import MessageEnvelope, MessageQueue, SystemEnvelope
+    from ._envelopes import MessageEnvelope, SystemEnvelope
+    from ._queue import MessageQueue
 
 
 @final

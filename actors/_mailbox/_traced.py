@@ -9,12 +9,13 @@ from typing import TYPE_CHECKING, final
 
 from actors._telemetry._tracing import TracedMessage
 
-from ._queue import MessageQueue, TracedEnvelope
+from ._envelopes import TracedEnvelope
+from ._queue import MessageQueue
 
 if TYPE_CHECKING:
     from actors._core._cell import Cell
 
-    from ._queue import MessageEnvelope
+    from ._envelopes import MessageEnvelope
     from ._settings import Mailbox
 
     _Base = MessageQueue

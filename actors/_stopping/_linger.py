@@ -1,5 +1,10 @@
 """Keep idle actors open in a shutdown, for the messages that handlers still send. `_linger_policy` says for how long.
 
+A shutdown asks all actors to finish their messages and stop. Suppose that a parser still has ten files to read, and
+tells each result to a writer, whose mailbox is empty. If the writer stopped at once, those results would be lost, and
+nothing says in advance which actors a handler will send to. So the writer *lingers*: its mailbox is closed to new work
+from outside, but it accepts the messages of other actors until none of them has work left.
+
 An actor lingers for the work in its *scope*, which is normally the whole system. If another actor stops only after it,
 such as an earlier sibling or one that it needs, its scope is its own subtree. The other one waits for that work anyway.
 
@@ -21,7 +26,7 @@ from math import inf
 from typing import TYPE_CHECKING, Never, cast, final
 
 from actors._core._body import inbox_protocol
-from actors._mailbox._queue import INLINE, timer_of
+from actors._mailbox._envelopes import INLINE, timer_of
 
 from ._linger_policy import LingerPolicy, Workload
 from ._origin import origin_of, running_jobs
@@ -34,7 +39,7 @@ if TYPE_CHECKING:
 
     from actors._core._cell import Cell
     from actors._core._system import System
-    from actors._mailbox._queue import MessageEnvelope
+    from actors._mailbox._envelopes import MessageEnvelope
 
 
 @final

@@ -15,7 +15,7 @@ from actors._core._deferred import take_inline_ask
 from actors._core._inline import PENDING, run_inline
 from actors._core._ref import Ref
 from actors._core._reply import check_timeout
-from actors._mailbox._queue import INLINE
+from actors._mailbox._envelopes import INLINE
 
 from ._to_trio import call
 

@@ -10,6 +10,7 @@ from threading import get_ident
 from typing import TYPE_CHECKING, Any, Final, TypeVar, cast, final
 
 import trio
+from trio.lowlevel import RunVar
 
 from actors import aio
 from actors._core._ref import Ref
@@ -17,6 +18,7 @@ from actors._errors import SystemStopped
 from lifecycle._util._environment import simulated_environment
 
 if TYPE_CHECKING:
+    from asyncio import AbstractEventLoop
     from collections.abc import Awaitable, Callable
     from datetime import timedelta
 
@@ -26,8 +28,11 @@ if TYPE_CHECKING:
 M_contra = TypeVar("M_contra", contravariant=True)
 T = TypeVar("T")
 
-WAIT: Final = trio.lowlevel.RunVar["Callable[[Future[Any]], Any]"]("tenure_bridge_wait", default=Future[Any].result)
+WAIT: Final[RunVar[Callable[[Future[Any]], Any]]] = RunVar("tenure_bridge_wait", default=Future[Any].result)
 """How a thread waits for a call into the run. `App.testing` sets it, because the run may need the caller's loop."""
+
+BORROW_LOOP: Final[RunVar[Callable[[], AbstractEventLoop | None]]] = RunVar("tenure_borrow_loop", default=lambda: None)
+"""Returns a loop of another thread that `call_asyncio` uses in place of the run's own. `App.testing` sets it."""
 
 
 @final

@@ -16,6 +16,7 @@ from lifecycle._util._inherited_run import exit_child
 from lifecycle._util._logs import get_logger
 from lifecycle._util._thread_limit import on_thread_limit
 
+from ._bridge import BORROW_LOOP
 from ._exit_guard import ExitGuard
 from ._guest import host_loop
 from ._to_trio import check_awaitable, discard
@@ -28,11 +29,6 @@ T = TypeVar("T")
 _log = get_logger("tenure.actors")
 
 _THREAD_LOOP: Final = trio.lowlevel.RunVar["asyncio.AbstractEventLoop | None"]("tenure_asyncio_loop", default=None)
-
-BORROW_LOOP: Final = trio.lowlevel.RunVar["Callable[[], asyncio.AbstractEventLoop | None]"](
-    "tenure_borrow_loop", default=lambda: None
-)
-"""Returns a loop of another thread to use in place of the run's own. `App.testing` sets it."""
 
 
 async def call_asyncio(coroutine: Awaitable[T], /) -> T:

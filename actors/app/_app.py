@@ -11,10 +11,10 @@ import attrs
 
 from actors import aio
 from actors._errors import InvalidSetting
+from actors._job_table._blocking import no_fork
 from actors._supervision._backoff import Backoff
 from actors._supervision._child import Child
 from actors._workers._base import DEFAULT_BACKOFF
-from leases._jobs._blocking import no_fork
 from lifecycle._util._callables import call_target, name_of
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._logs import get_logger

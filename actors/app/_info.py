@@ -12,14 +12,14 @@ import attrs
 import msgspec
 
 from actors._errors import ActorError
-from leases._jobs._control import UNFINISHED_STATES, JobState as JobState, Position
-from leases._jobs._values import AttemptRecord
+from actors._job_table._control import UNFINISHED_STATES, JobState as JobState, Position
+from actors._job_table._values import AttemptRecord
 from lifecycle._util._error_classes import exported_from
 from transport.wire._values import MASK, shown_value
 
 if TYPE_CHECKING:
-    from leases._jobs._control import JobDetails
-    from leases._jobs._values import StoredJob
+    from actors._job_table._control import JobDetails
+    from actors._job_table._values import StoredJob
 
     from ._registry._definition import ArgumentCodec, JobDefinition
 

@@ -13,8 +13,8 @@ import msgspec
 
 from actors._core._current import current_cell
 from actors._errors import InvalidSetting
-from leases._jobs._control import run_blocking
-from leases._jobs._values import MAX_KEY_BYTES
+from actors._job_table._control import run_blocking
+from actors._job_table._values import MAX_KEY_BYTES
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._environment import id_random, wall_time
 from lifecycle._util._validation import is_integer, is_number
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     import builtins
     from collections.abc import Awaitable
 
-    from leases._jobs._values import NewJob
+    from actors._job_table._values import NewJob
 
     from ._client._route import Route
     from ._info import JobInfo, JobState
@@ -335,6 +335,10 @@ class Job(Generic[P, R_co]):
     def connection_(self) -> object:
         """Its option of that name."""
         return self._options.connection
+
+    @property
+    def app_name_(self) -> str:
+        return self._route.registry.name
 
     @property
     def route_(self) -> Route:

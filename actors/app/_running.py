@@ -14,12 +14,12 @@ from typing import TYPE_CHECKING, Any
 import trio
 
 from actors._errors import ActorStopped, SystemStopped
+from actors._job_table._open import open_job_store
 from actors._supervision._child import Child
 from actors._supervision._policy import one_for_one
 from actors.aio._bridge import BridgedRef
 from actors.mq import open_channels
 from leases import InstantStore, Leases, PermissionRefused
-from leases._jobs._protocol import open_job_store
 from lifecycle._metrics._discovery import observed
 from lifecycle._util._address import split_host_port
 from lifecycle._util._environment import id_random, simulated_environment
@@ -39,10 +39,11 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
 
     from actors import System
+    from actors._job_table._protocol import JobStore
     from actors.entities import Entities
     from actors.mq import ChannelClient
     from actors.node import Cluster
-    from leases._jobs._protocol import JobStore
+    from actors.page._job_source import JobMonitor as ShownMonitor
 
     from ._client._route import Route
     from ._registry._definition import JobDefinition, Registry
@@ -102,8 +103,9 @@ async def serve(
         stack.enter_context(route.using(app))
         channels = ChannelJobs(client)
         monitor = JobMonitor(channels, registry.jobs)
-        stack.enter_context(system.showing_("jobs", monitor))
-        stack.enter_context(observed("jobs", monitor))
+        shown: ShownMonitor = monitor
+        stack.enter_context(system.showing_("jobs", shown))
+        stack.enter_context(observed("jobs", shown))
 
         def worker(job: JobDefinition) -> Any:
             body = worker_of(job, runners.get(job.name) or Runner(prepare, job_handler))

@@ -20,8 +20,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
     from contextlib import AbstractAsyncContextManager
 
+    from actors._job_table._protocol import JobStore
     from actors.entities import Entities, EntitySettings, MemoryEntityStore
-    from leases._jobs._protocol import JobStore
 
     from ._registry._definition import Registry
     from ._registry._hooks import RunHook

@@ -6,7 +6,7 @@ from contextlib import ExitStack, closing, contextmanager
 from typing import TYPE_CHECKING, Final, final
 
 from actors._errors import InvalidSetting
-from leases._jobs._manual import ManualStore
+from actors._job_table._manual import ManualStore
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._validation import is_number
 

@@ -16,9 +16,9 @@ from urllib.parse import unquote, urlsplit
 import trio
 from django.db import DEFAULT_DB_ALIAS, connections
 
+from actors._job_table._open import open_job_store
 from actors.app._framework import Framework
 from leases import LeasesError, open_store
-from leases._jobs._protocol import open_job_store
 from lifecycle._util._background import running
 from lifecycle._util._logs import get_logger
 
@@ -26,8 +26,8 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from actors import Inbox
+    from actors._job_table._protocol import JobStore
     from actors.app import App
-    from leases._jobs._protocol import JobStore
 
 RELEASE_DEPTH: Final = 3
 """The most levels by which a release's folder can be above the link."""

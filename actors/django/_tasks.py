@@ -60,7 +60,18 @@ def run_task(
     """Run one attempt of the task with the dotted path `task`. `queue` is set if that has no job of its own."""
     job = current_job()
     try:
-        result = stored_result(job.id, job.name, task, args, kwargs, enqueued_at, backend, priority, run_after, queue)
+        result = stored_result(
+            job.id,
+            job.name,
+            task,
+            args,
+            kwargs,
+            enqueued_at,
+            backend=backend,
+            priority=priority,
+            run_after=run_after,
+            queue=queue,
+        )
     except ImportError as error:
         if (age := (datetime.now(UTC) - job.scheduled_at).total_seconds()) > DEPLOY_TIME:
             raise DoNotRetry(f"No worker could import the task {task} within {DEPLOY_TIME:g} s: {error}") from error

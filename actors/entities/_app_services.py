@@ -2,18 +2,50 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, ParamSpec, Protocol, TypeVar
 
 import attrs
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping, Sequence
 
-    from leases._jobs._values import NewJob
+    from actors._job_table._values import NewJob
 
     from ._stores._protocol import StoredMessage
 
+M_contra = TypeVar("M_contra", contravariant=True)
+P = ParamSpec("P")
 T = TypeVar("T")
+
+
+class RegisteredJob(Protocol[P]):
+    """An `actors.app.Job` whose function has the parameters `P`."""
+
+    @property
+    def name(self) -> str: ...
+
+    @property
+    def app_name_(self) -> str: ...
+
+    def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> object: ...
+
+    def for_turn_(self, args: tuple[Any, ...], kwargs: dict[str, Any], now: float, entity: str, /) -> NewJob:
+        """Return the row that a turn's commit inserts. Raises `TypeError` and `InvalidSetting`."""
+        ...
+
+
+class RegisteredTopic(Protocol[M_contra]):
+    """An `actors.app.AppTopic`."""
+
+    @property
+    def name(self) -> str: ...
+
+    @property
+    def outbox_(self) -> str: ...
+
+    def for_outbox_(self, key: bytes, message: M_contra, /) -> bytes:
+        """Return the data that a turn's commit stores. Raises `TypeError` and `ValueError`."""
+        ...
 
 
 class Bridge(Protocol):

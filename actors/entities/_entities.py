@@ -13,9 +13,9 @@ from actors._core._current import current_cell
 from actors._core._deadlock import TrackedWait
 from actors._core._reply import check_timeout
 from actors._errors import ActorStopped, AskCycle, WrongThread
+from actors._job_table._ends import EndMessage, Recipient
 from actors._telemetry._tracing import TracedMessage
 from actors.node import DeliveryUnknown
-from leases._jobs._ends import EndMessage, Recipient
 
 from ._call_chain import waiting_turn
 from ._errors import path_of
@@ -30,7 +30,7 @@ from ._partition_map import (
     partitions_of,
 )
 from ._runtime._activation import EntityActor
-from ._runtime._call import BYSTANDER, Call
+from ._runtime._call import BYSTANDER_BLAME, Call
 from ._stores._memory import MemoryEntityClient
 from ._stores._protocol import IMMEDIATELY
 
@@ -152,7 +152,7 @@ class Entities:
             has_generated_id=request.request_id.startswith(GENERATED_ID_PREFIX),
             may_be_applied=blame is not None,
             has_strict_deadline=True,
-            blame=0 if blame is None else max(blame, BYSTANDER),
+            blame=0 if blame is None else max(blame, BYSTANDER_BLAME),
         )
         call.announce_stake = lambda stake: record(call.blame + stake)
         try:

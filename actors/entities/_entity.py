@@ -11,9 +11,9 @@ from actors._errors import InvalidSetting
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from actors.app import AppTopic, Job
     from actors.mq import Payload
 
+    from ._app_services import RegisteredJob, RegisteredTopic
     from ._entities import Entities
     from ._runtime._effects import TurnEffects
 
@@ -112,7 +112,7 @@ class Entity(Generic[M_contra, S]):
     @overload
     def publish(self, channel: str, payload: Payload, /) -> None: ...
     @overload
-    def publish(self, channel: AppTopic[M], payload: M, /, *, key: str | None = None) -> None: ...
+    def publish(self, channel: RegisteredTopic[M], payload: M, /, *, key: str | None = None) -> None: ...
     def publish(self, channel: Any, payload: Any, /, *, key: str | None = None) -> None:
         """Publish `payload` after this turn commits, to a topic of this entity's `App` or to a channel.
 
@@ -132,7 +132,7 @@ class Entity(Generic[M_contra, S]):
         else:
             self._turn().publish(channel, payload)
 
-    def enqueue(self, job: Job[P, Any], /, *args: P.args, **kwargs: P.kwargs) -> str:
+    def enqueue(self, job: RegisteredJob[P], /, *args: P.args, **kwargs: P.kwargs) -> str:
         """Enqueue a job of this entity's `App` if and when this turn commits, and return the job's id.
 
         The turn's commit inserts the job, even if its queue is at its `capacity`. So the caller and this entity's later

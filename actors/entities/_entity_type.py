@@ -12,7 +12,7 @@ import msgspec
 from actors._core._handlers import check_complete, compile_handlers, message_annotations, message_classes
 from actors._core._message import Request
 from actors._errors import InvalidSetting, MessageRefused, NameInvalid, NotABody
-from leases._jobs._ends import MESSAGE_TYPE as JOB_ENDED
+from actors._job_table._ends import MESSAGE_TYPE as JOB_ENDED
 from lifecycle import LifecycleError
 from lifecycle._util._annotations import base_arguments, evaluate, expand
 from lifecycle._util._callables import call_target, is_async, layers, name_of, synchronous

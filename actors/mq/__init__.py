@@ -3,7 +3,7 @@
 A `ChannelClient` opens producers and consumers, each a supervised actor with its own lease. Producers (`_producer`)
 append batches to sub-channels. Each sub-channel is owned by one consumer (`_consumer`), which delivers its messages and
 deletes finished batches. Every write is a fenced transaction, so there is no broker and no coordinator. `_channel`
-holds what both sides share, `_payload` serializes message bodies, `_stats` reports on channels, and `_jobs`
+holds what both sides share, `_payload` serializes message bodies, `_stats` reports on channels, and `_job_queues`
 presents the queues of an app's job table as channels.
 """
 

@@ -68,13 +68,12 @@ class EndpointActor(Actor[M_contra]):
 
         async def run() -> None:
             await operation(reply)
-            cell.current = None
+            cell.finish_deferred()
 
         if self.schedule_ is None:  # called by a custom message loop or by another behavior
             self.context.start_soon(operation, reply)
         else:
-            # While the message is current, abandoning its ask cancels the operation, and a crash or a kill reports it.
-            cell.current = envelope
+            cell.resume_deferred(envelope)
             self.schedule_(run)
         return reply
 

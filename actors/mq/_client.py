@@ -26,7 +26,7 @@ from ._consumer._consumer import Consumer
 from ._consumer._engine import ConsumerEngine
 from ._consumer._receiver import ConsumerOptions
 from ._errors import ChannelNotFound, ClientClosed, SettingRefused
-from ._jobs import _admin as _queue_admin
+from ._job_queues import _admin as _queue_admin
 from ._producer._engine import ProducerEngine
 from ._producer._producer import Producer
 from ._stats._counters import ClientCounters

@@ -13,7 +13,7 @@ from lifecycle._util._text import printable
 from ._text import MAX_NAME, MAX_TEXT, REDACTED, PublicText, public
 
 if TYPE_CHECKING:
-    from actors.app._monitor import Call, JobView
+    from ._job_source import Call, JobView
 
 
 def _repr(length: int, items: int) -> reprlib.Repr:
@@ -74,9 +74,12 @@ def _row(job: JobView, call: Call | None) -> dict[str, object]:
         "arguments": (REDACTED * job.has_arguments if call is None else _arguments(call)) or None,
         "entity": entity and entity_row(*entity, redacted=call is None),
         "error": job.error or None,
-        "reason": reason
-        and {"code": public(reason.code), "text": public(reason.text), "detail": reason.detail or None},
+        "reason": reason and _reason_row(*reason),
     }
+
+
+def _reason_row(code: str, text: str, detail: str) -> dict[str, object]:
+    return {"code": public(code), "text": public(text), "detail": detail or None}
 
 
 def job_page(job: JobView, stack: tuple[str, ...], *, redacted: bool) -> dict[str, object]:

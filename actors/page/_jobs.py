@@ -15,8 +15,11 @@ from ._tables import MAX_ROWS, ColumnFormat, Table, mark_stale, table
 from ._text import public
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from actors._core._system import System
-    from actors.app._monitor import JobMonitor, JobStatus
+
+    from ._job_source import JobMonitor, JobStatus
 
 POLL_INTERVAL: Final = 2.0
 """Seconds between polls. Each poll counts the rows of the job table, or on etcd makes about ten calls per job."""
@@ -34,7 +37,7 @@ _SCHEDULE_COLUMNS: Final[tuple[tuple[str, ColumnFormat], ...]] = (
 
 @attrs.frozen
 class _Poll:
-    jobs: list[JobStatus]
+    jobs: Sequence[JobStatus]
     at: float
     """The time on Trio's clock."""
     wall_time: float
@@ -69,7 +72,7 @@ class JobsPanel:
 
     def job_tables(self) -> list[Table]:
         """Return the table of jobs."""
-        from leases._jobs._control import JOB_STATES  # A dashboard without an app does not import `leases`.
+        from actors._job_table._control import JOB_STATES  # A dashboard without an app does not import `leases`.
 
         poll = self.polls.get()
         if poll is None:

@@ -28,10 +28,10 @@ from ._text import PublicText, public
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from actors.app._monitor import JobBrowser, JobMonitor, JobSelection, JobStatus
-    from leases._jobs._control import Action, JobState, Position
+    from actors._job_table._control import Action, JobState, Position
     from transport import HttpRequest, HttpResponse
 
+    from ._job_source import JobBrowser, JobMonitor, JobSelection, JobStatus
     from ._jobs import JobsPanel
     from ._presenter import Presenter
 
@@ -196,7 +196,7 @@ class JobsApi:
         _log.warning(_REQUESTED, browser.monitor.name, *what, job.name)
         try:
             changed = await browser.change(action, job, target.id)
-        except browser.NotChanged as error:
+        except browser.not_changed_error as error:
             raise Refused(404, f"Cannot {action} {which}: {error}.") from None
         return {"count": 1, "id": changed.id} if changed.state == "schedule" else {"count": 1}
 
@@ -220,7 +220,7 @@ def _required(query: dict[str, str], name: str) -> str:
 
 
 def _state(query: dict[str, str]) -> JobState | None:
-    from leases._jobs._control import JOB_STATES
+    from actors._job_table._control import JOB_STATES
 
     if (state := query.get("state")) is None or state in JOB_STATES:
         return state
@@ -228,7 +228,7 @@ def _state(query: dict[str, str]) -> JobState | None:
 
 
 def _position(text: str) -> Position:
-    from leases._jobs._control import Position
+    from actors._job_table._control import Position
 
     try:
         return Position.parse(text)

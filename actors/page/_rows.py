@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 import trio
 
 from actors._core._inspection import cells_of, dump_actor
-from actors._mailbox._queue import SystemEnvelope
+from actors._mailbox._envelopes import SystemEnvelope
 from lifecycle._util._struct import Struct
 
 from ._text import public, public_path

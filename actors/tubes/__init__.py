@@ -4,7 +4,7 @@ Run the `TubeServer` actor under a supervisor, or run `tenure tubes`. `TubeClien
 beanstalkd. `TubeWorker` runs a handler for each job of a tube.
 
 Tubes are sharded into slots by a hash of their name. Each slot has one owner actor (`_owner`), which holds a sans-I/O
-job store (`_jobs`) and, with a data directory (`_datadir`), a write-ahead log (`_wal`). The frontend actor
+job store (`_job_store`) and, with a data directory (`_datadir`), a write-ahead log (`_wal`). The frontend actor
 (`_frontend`) serves all connections: it parses commands and sends them to the owners in batches.
 """
 

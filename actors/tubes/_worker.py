@@ -1,9 +1,9 @@
 """A supervised worker for the jobs of one tube. `JobHistory` infers a job's deliveries from the server's statistics.
 
 The counters alone overstate crashes. A dying process is handed the jobs of its own closed connections, and a job that
-waits for isolation is reserved again and again. So before a worker runs a job that may have been in a crash, it records
-the start: it releases the job with a characteristic delay, and reserves it again by id. The statistics show that delay
-until the job is released again.
+waits for isolation is reserved again and again. So before a worker runs a *suspect*, a job that may have been in a
+crash, it records the start: it releases the job with a characteristic delay, and reserves it again by id. The
+statistics show that delay until the job is released again.
 """
 
 from __future__ import annotations

@@ -13,12 +13,12 @@ from importlib import import_module
 from typing import Any, Final, TypeAlias
 from urllib.parse import urlsplit
 
+from actors._job_table._control import run_blocking
 from actors.app import App, Job
 from benchmarks._common._harness import CaseFailed, Sample
 from benchmarks._peers._jobs import argument
 from benchmarks._peers._worker import Stopwatch
 from benchmarks.jobs._deployment import Library
-from leases._jobs._control import run_blocking
 from tests._postgres import sql
 
 Write: TypeAlias = Callable[[str], Awaitable[None]]

@@ -10,10 +10,10 @@ import time
 from typing import TYPE_CHECKING
 
 from actors.tubes._datadir._ids import IdSequences
-from actors.tubes._jobs._executor import CommandExecutor
-from actors.tubes._jobs._large_kick import LargeKick
-from actors.tubes._jobs._store import TubeStore
-from actors.tubes._jobs._tube import ClientState
+from actors.tubes._job_store._executor import CommandExecutor
+from actors.tubes._job_store._large_kick import LargeKick
+from actors.tubes._job_store._store import TubeStore
+from actors.tubes._job_store._tube import ClientState
 from transport import beanstalk as commands
 
 if TYPE_CHECKING:

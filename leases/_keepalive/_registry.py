@@ -267,16 +267,16 @@ class Registry:
         return LeaseManagerSnapshot(
             self.name,
             running,
-            tuple(_lease_snapshot(entry, now) for entry in entries),
-            len(self._entries) - len(entries),
-            self._scheduler.snapshot(now, most),
-            self._handles,
-            self._scheduler.in_flight,
-            self._scheduler.calls,
-            self._renewals,
-            self._failures,
-            self._losses,
-            None if first is None else first.deadline - now,
+            leases=tuple(_lease_snapshot(entry, now) for entry in entries),
+            left_out=len(self._entries) - len(entries),
+            backends=self._scheduler.snapshot(now, most),
+            handles=self._handles,
+            calls_in_flight=self._scheduler.in_flight,
+            calls=self._scheduler.calls,
+            renewals=self._renewals,
+            failures=self._failures,
+            losses=self._losses,
+            first_loss_in=None if first is None else first.deadline - now,
         )
 
     # Entries

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 import trio
 
 from leases._store._base import StoreBase, changes_something, succeeded
+from leases._store._database import MemoryDatabase
 from leases._store._validation import (
     check_binding,
     check_key,
@@ -33,7 +34,6 @@ if TYPE_CHECKING:
     from types import TracebackType
     from typing import Self
 
-    from leases._jobs._protocol import JobStore
     from leases._store._base import TransactionCall
     from leases._store._protocol import CoordinationStore
     from leases._store._transaction import Action, Compare, Get, List, TransactionResult
@@ -276,11 +276,10 @@ class MemoryClient(StoreBase):
         """End a partition. Waiting calls proceed."""
         self._network.heal()
 
-    async def open_jobs_(self, app: str, *, create: bool = True) -> JobStore | None:
-        """Internal: see `open_job_store`. Faults for *commit* affect its writes, and those for *range* its reads."""
-        from leases._jobs._memory import open_memory_jobs
-
-        return await open_memory_jobs(self._network, None, app, create=create)
+    @property
+    def database_(self) -> MemoryDatabase:
+        """Internal: see `database_of`."""
+        return MemoryDatabase(self._network, None)
 
     def simulated_(self, connection: StoreConnection) -> CoordinationStore:
         """Internal: route this client's requests through a simulation's network, and return the store to use."""

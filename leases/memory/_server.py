@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 from heapq import heappop, heappush
 from math import inf
-from typing import TYPE_CHECKING, NoReturn, TypeVar
+from typing import TYPE_CHECKING, NoReturn, Protocol, TypeVar
 
 import attrs
 import trio
@@ -17,7 +17,6 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from random import Random
 
-    from leases._jobs._memory import MemoryTables
     from leases._store._values import StoreLimits
 
     from ..payload import MemoryPayloads
@@ -25,6 +24,14 @@ if TYPE_CHECKING:
     from ._watch import MemoryWatch
 
 _Result = TypeVar("_Result")
+
+
+class BorrowerTables(Protocol):
+    """What a higher layer keeps in the server; see `database_of`."""
+
+    def clear(self) -> None:
+        """Lose all data, because the server has."""
+        ...
 
 
 class MemoryServer:
@@ -53,7 +60,7 @@ class MemoryServer:
         self._deferred: list[Callable[[], None]] = []  # Callbacks from `before_next`.
         self._payloads: MemoryPayloads | None = None
         self.engine: Engine = self._new()
-        self.jobs: MemoryTables | None = None
+        self.borrower_tables: BorrowerTables | None = None
 
     @property
     def payloads(self) -> MemoryPayloads:
@@ -137,8 +144,8 @@ class MemoryServer:
         """Replace the database with a new, empty cluster."""
         self.engine = self._new()
         self._late.clear()
-        if self.jobs is not None:
-            self.jobs.clear()
+        if self.borrower_tables is not None:
+            self.borrower_tables.clear()
 
     def _start(self, time: float) -> None:
         self.running = True

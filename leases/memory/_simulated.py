@@ -17,6 +17,7 @@ import attrs
 
 from leases._errors import WatchLost
 from leases._store._base import StoreBase
+from leases._store._database import MemoryDatabase
 from leases._store._validation import check_transaction
 
 from ._network import SimulatedNetwork, SimulatedRequest
@@ -24,7 +25,6 @@ from ._network import SimulatedNetwork, SimulatedRequest
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Collection, Sequence
 
-    from leases._jobs._protocol import JobStore
     from leases._store._base import TransactionCall
     from leases._store._protocol import WatchStream
     from leases._store._transaction import Action, Compare, TransactionResult
@@ -63,12 +63,10 @@ class SimulatedStore(StoreBase):
         store._limits = attrs.evolve(limits, max_value=min(max_value, limits.max_value))
         return CoordinatedPayloads(store)
 
-    async def open_jobs_(self, app: str, *, create: bool = True) -> JobStore | None:
-        from leases._jobs._memory import open_memory_jobs
-
-        if not self._connection.is_database:
-            return None
-        return await open_memory_jobs(self._client._network, self._connection, app, create=create)
+    @property
+    def database_(self) -> MemoryDatabase | None:
+        """Internal: see `database_of`."""
+        return MemoryDatabase(self._client._network, self._connection) if self._connection.is_database else None
 
     async def status(self) -> StoreStatus:
         return await self._client.status()

@@ -19,11 +19,11 @@ from ._error_mapping import StatementFailed
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator
 
+    from ._connection import Connection
     from ._url import PostgresUrl
 
 CHANNEL: Final = "tenure"
-JOB_CHANNEL: Final = "tenure_jobs"
-"""Jobs have a channel of their own, because an unknown payload on the other makes every watch read the log."""
+"""The channel of the coordination store. An unknown payload on it makes every watch read the log."""
 
 # The server keeps every notification until all listeners have it, so it must disconnect one that stopped reading.
 _LISTEN: Final = f"SET tcp_user_timeout = '60s'; LISTEN {CHANNEL}"
@@ -39,14 +39,18 @@ _log = get_logger("tenure.leases.postgres")
 
 @final
 class Listener:
-    """Passes each notification to all `subscribers`. They get an empty one whenever some may have been missed."""
+    """Passes each notification on `CHANNEL` to all `subscribers`, and an empty one whenever some may have been missed.
+
+    A higher layer can `subscribe` to a channel of its own on the same connection.
+    """
 
     def __init__(self, url: PostgresUrl) -> None:
         self.subscribers: list[Callable[[bytes], None]] = []
         self.is_listening: bool = False
         self._url = url
-        self._job_subscribers: list[Callable[[bytes], None]] = []
-        self._hears_jobs = False
+        self._other_subscribers: dict[str, list[Callable[[bytes], None]]] = {}
+        self._other_channels: set[str] = set()
+        """Those on which the current connection listens."""
         self._waiting = trio.CancelScope()
         self._running = trio.Lock()
         self._session = trio.CancelScope()
@@ -55,19 +59,23 @@ class Listener:
         self._replacements = 0  # of silent connections, since the last notification
 
     @contextmanager
-    def subscribe_to_jobs(self, subscriber: Callable[[bytes], None]) -> Generator[None]:
-        """Pass on the notifications of `JOB_CHANNEL` for a `with` block, and an empty one when they begin to arrive."""
-        self._job_subscribers.append(subscriber)
-        self._waiting.cancel()
+    def subscribe(self, channel: str, subscriber: Callable[[bytes], None]) -> Generator[None]:
+        """Pass on the notifications of another channel in a `with` block, and an empty one when they begin to arrive.
+
+        `channel` must be an SQL identifier in lowercase.
+        """
+        self._other_subscribers.setdefault(channel, []).append(subscriber)
+        if channel not in self._other_channels:
+            self._waiting.cancel()
         try:
             yield
         finally:
-            self._job_subscribers.remove(subscriber)
+            self._other_subscribers[channel].remove(subscriber)
 
-    def hint_own_workers(self, payload: bytes) -> None:
+    def notify_locally(self, channel: str, payload: bytes) -> None:
         """Pass on a notification that this process has sent, unless it will come back from the server."""
-        if not (self._hears_jobs and self.is_listening):
-            self._publish_jobs(payload)
+        if not (channel in self._other_channels and self.is_listening):
+            self._publish_other(channel, payload)
 
     def reconnect(self) -> None:
         """Replace the connection, which may lead to a former primary."""
@@ -106,32 +114,41 @@ class Listener:
                 self.is_listening = connection.is_direct and self._replacements < 2
                 self._publish(b"")
                 while True:
-                    if self._job_subscribers and not self._hears_jobs:
-                        await connection.execute(f"LISTEN {JOB_CHANNEL}", None)
-                        self._hears_jobs = True
-                        self._publish_jobs(b"")
-                        if not connection.is_direct:  # The statement has dropped any notifications.
-                            self._publish(b"")
-                    while (notification := connection.pgconn.notifies()) is not None:
-                        if notification.relname != CHANNEL.encode():
-                            self._publish_jobs(notification.extra)
-                            continue
-                        # A pooler in transaction mode accepts LISTEN, but forwards nothing.
-                        self.is_listening = self._expects_hints = self._has_received = True
-                        self._session.deadline, self._replacements = inf, 0
-                        self._publish(notification.extra)
-                    if self._hears_jobs:  # A new subscriber then needs no statement.
-                        await trio.lowlevel.wait_readable(connection.pgconn.socket)
-                    else:
-                        with trio.CancelScope() as self._waiting:
-                            await trio.lowlevel.wait_readable(connection.pgconn.socket)
-                    connection.pgconn.consume_input()
+                    await self._listen_on_other_channels(connection)
+                    with trio.CancelScope() as self._waiting:
+                        await self._receive(connection)
             finally:
-                self.is_listening = self._expects_hints = self._hears_jobs = False
+                self.is_listening = self._expects_hints = False
+                self._other_channels.clear()
                 self._publish(b"")
 
-    def _publish_jobs(self, payload: bytes) -> None:
-        for subscriber in self._job_subscribers:
+    async def _listen_on_other_channels(self, connection: Connection) -> None:
+        def first_missing() -> str | None:
+            wanted = (channel for channel, subscribers in self._other_subscribers.items() if subscribers)
+            return next((channel for channel in wanted if channel not in self._other_channels), None)
+
+        while (channel := first_missing()) is not None:
+            await connection.execute(f"LISTEN {channel}", None)
+            self._other_channels.add(channel)
+            self._publish_other(channel, b"")
+            if not connection.is_direct:  # The statement has dropped any notifications.
+                self._publish(b"")
+
+    async def _receive(self, connection: Connection) -> None:
+        while True:
+            while (notification := connection.pgconn.notifies()) is not None:
+                if (channel := notification.relname.decode(errors="replace")) != CHANNEL:
+                    self._publish_other(channel, notification.extra)
+                    continue
+                # A pooler in transaction mode accepts LISTEN, but forwards nothing.
+                self.is_listening = self._expects_hints = self._has_received = True
+                self._session.deadline, self._replacements = inf, 0
+                self._publish(notification.extra)
+            await trio.lowlevel.wait_readable(connection.pgconn.socket)
+            connection.pgconn.consume_input()
+
+    def _publish_other(self, channel: str, payload: bytes) -> None:
+        for subscriber in self._other_subscribers.get(channel, ()):
             subscriber(payload)
 
     def _publish(self, payload: bytes) -> None:

@@ -2,6 +2,8 @@
 
 Each call returns one value in the encoding that `_encoding` reads. A read returns NULL if the server has restarted and
 no write has begun a new epoch yet. Writers of keys hold one lock until they commit, so commit order is revision order.
+
+The *floor* is the oldest revision that can still be read. Compaction raises it.
 """
 
 from __future__ import annotations

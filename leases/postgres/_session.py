@@ -116,8 +116,8 @@ class Session:
         self.id: str = ""
         self.doubt: object = None
         """Stands for the latest write that may be visible without being confirmed. Threads would race on a count."""
-        self.check_job_format: Callable[[], Awaitable[object]] | None = None
-        """Set once the job tables are open. It is called when a table or a routine is missing."""
+        self.check_borrower_format: Callable[[], Awaitable[object]] | None = None
+        """Set by a higher layer that has opened its own tables. It is called when a table or a routine is missing."""
         self._resolved: object = None
         self._is_blocking = pool is not None
         self._confirming = trio.Lock()
@@ -315,8 +315,8 @@ class Session:
             problem = error.problem
         try:
             await self._check_format()
-            if self.check_job_format is not None:
-                await self.check_job_format()
+            if self.check_borrower_format is not None:
+                await self.check_borrower_format()
         except NotAStore:
             pass  # A restore drops the tables or the database for a while.
         raise StoreUnavailable(self.uid, operation, problem)

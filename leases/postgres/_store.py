@@ -15,6 +15,7 @@ from lifecycle._util._environment import id_random
 
 from .._errors import Compacted, LeaseExists, LeaseNotFound, OutcomeUnknown, StoreFull, StoreSilent, StoreUnavailable
 from .._store._base import StoreBase, changes_something
+from .._store._database import PostgresDatabase
 from .._store._validation import (
     check_binding,
     check_key,
@@ -41,7 +42,6 @@ from ._writer import Writer
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Awaitable, Callable, Collection, Sequence
 
-    from .._jobs._protocol import JobStore
     from .._store._base import TransactionCall
     from .._store._protocol import WatchStream
     from .._store._transaction import Action, Compare, TransactionResult
@@ -117,11 +117,10 @@ class PostgresStore(StoreBase):
         """Return a payload store that shares this store's connections and leases, and works while it is open."""
         return PostgresPayloads(self, self._session, max_value)
 
-    async def open_jobs_(self, app: str, *, create: bool = True) -> JobStore | None:
-        """Return an app's jobs in this database. See `open_job_store`."""
-        from .._jobs._postgres._store import open_jobs  # Most users of a store have no jobs.
-
-        return await open_jobs(self._session, app, create=create)
+    @property
+    def database_(self) -> PostgresDatabase:
+        """Internal: see `database_of`."""
+        return PostgresDatabase(self._session)
 
     async def status(self) -> StoreStatus:
         status = await self._session.status()

@@ -22,7 +22,8 @@ OFD_GETLK: Final[int] = getattr(fcntl, "F_OFD_GETLK", -1)
 OFD_SETLK: Final[int] = getattr(fcntl, "F_OFD_SETLK", -1)
 
 _MODE: Final = 0o640
-"""Of a new store. SQLite gives its other files the same. The group can read, so that `chmod g+w` shares the store."""
+"""The permissions of a new database file. SQLite copies them to its other files. The group can read, so that
+`chmod g+w` shares the store."""
 
 _in_use: Final[set[int]] = set()
 _idle: Final[set[int]] = set()

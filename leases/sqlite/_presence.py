@@ -1,4 +1,4 @@
-"""A lock that shows the other processes of a machine that a client of a store is still alive.
+"""A client's *presence*: a lock that shows the other processes of a machine that this client of a store is alive.
 
 It is an open file description (OFD) lock on a random byte of the database file, far beyond its data. The kernel
 releases it when the process dies, but not when the process is paused or closes another descriptor of the file. All

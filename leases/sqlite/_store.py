@@ -11,6 +11,7 @@ import trio
 
 from leases._errors import OutcomeUnknown, StoreClosed, StoreFull, StoreSilent, StoreUnavailable
 from leases._store._base import StoreBase, changes_something
+from leases._store._database import SqliteDatabase
 from leases._store._transaction import Put
 from leases._store._validation import (
     check_binding,
@@ -38,7 +39,6 @@ if TYPE_CHECKING:
     from types import TracebackType
     from typing import Self
 
-    from leases._jobs._protocol import JobStore
     from leases._store._base import TransactionCall
     from leases._store._protocol import WatchStream
     from leases._store._transaction import Action, Compare, TransactionResult
@@ -135,11 +135,10 @@ class SqliteStore(StoreBase):
             size = await self.run_sql_("open", file_size)
             await self.run_sql_("repair", repair, self._uid, schema, before, write=True, size=size)
 
-    async def open_jobs_(self, app: str, *, create: bool = True) -> JobStore | None:
-        """Internal: see `open_job_store`."""
-        from leases._jobs._sqlite._file import open_file_jobs
-
-        return await open_file_jobs(self, self._url.path, app, create=create)
+    @property
+    def database_(self) -> SqliteDatabase:
+        """Internal: see `database_of`."""
+        return SqliteDatabase(self, self._url.path)
 
     async def status(self) -> StoreStatus:
         """Return the store's id, its current revision and the SQLite version."""

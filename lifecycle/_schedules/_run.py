@@ -36,7 +36,19 @@ class ScheduleControl(Enum):
 class ScheduledRun:
     """One run, holding a slot. Its owner must call `close` exactly once, even if the run never starts."""
 
-    __slots__ = ("_job", "_limit", "_settle", "due", "end", "failure", "logs", "name", "started", "stop", "task")
+    __slots__ = (
+        "_job",
+        "_limit",
+        "_settle",
+        "asked_to_stop",
+        "due",
+        "failure",
+        "logs_failure",
+        "name",
+        "result",
+        "started",
+        "task",
+    )
 
     def __init__(
         self,
@@ -44,16 +56,16 @@ class ScheduledRun:
         job: Callable[[], Awaitable[object]],
         due: float,
         limit: float | None,
-        logs: bool,
+        logs_failure: bool,
         settle: Callable[[ScheduledRun], None],
     ) -> None:
         self.name: str = name
         self.due: float = due
         self.started: float | None = None
-        self.end: RunEnd = "cancelled"  # unless perform() or reject() sets another result
+        self.result: RunEnd = "cancelled"  # unless perform() or reject() sets another result
         self.failure: Exception | None = None
-        self.stop: bool = False
-        self.logs: bool = logs
+        self.asked_to_stop: bool = False
+        self.logs_failure: bool = logs_failure
         self.task: trio.lowlevel.Task | None = None
         self._job = job
         self._limit = inf if limit is None else limit
@@ -67,7 +79,7 @@ class ScheduledRun:
         try:
             with trio.CancelScope(deadline=self.started + self._limit) as scope:
                 try:
-                    self.stop = await self._job() is ScheduleControl.STOP
+                    self.asked_to_stop = await self._job() is ScheduleControl.STOP
                 except BaseException as exc:
                     if (error := interrupted_error(exc)) is not None:
                         report_caught(error, f"schedule {self.name}")
@@ -79,7 +91,7 @@ class ScheduledRun:
                 _log.warning(
                     "run of schedule %s timed out after %g s", self.name, self._limit, extra=self._log_fields()
                 )
-            self.end = "timed_out" if scope.cancelled_caught else "completed"
+            self.result = "timed_out" if scope.cancelled_caught else "completed"
         except Exception as exc:
             self._failed(exc)
         except BaseException as exc:
@@ -101,7 +113,7 @@ class ScheduledRun:
 
     def reject(self, cause: Exception) -> None:
         """Record that the run could not start."""
-        self.end = "rejected"
+        self.result = "rejected"
         _log.warning("run of schedule %s was rejected: %s", self.name, cause, extra=self._log_fields())
         self.close()
 
@@ -115,12 +127,12 @@ class ScheduledRun:
     def close_task(self, task: TaskHandle[None], outcome: Outcome) -> Outcome:
         """Close the run and return the outcome to record for its task."""
         self.close()
-        return "failed" if self.end in ("failed", "timed_out") else outcome
+        return "failed" if self.result in ("failed", "timed_out") else outcome
 
     def _failed(self, exc: Exception) -> None:
-        self.end = "failed"
+        self.result = "failed"
         self.failure = exc
-        if self.logs:
+        if self.logs_failure:
             self.log_failure()
 
     def log_failure(self) -> None:

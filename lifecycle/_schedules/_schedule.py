@@ -303,8 +303,8 @@ class Schedule:
     def _start_run(self, start: Start, due: float) -> None:
         """Start a run in an already reserved slot, which only `_settle` releases."""
         settings = self._settings
-        logs = settings.on_failure == "continue"
-        run = ScheduledRun(self.name, self._job, due, settings.max_run_time, logs, self._settle)
+        logs_failure = settings.on_failure == "continue"
+        run = ScheduledRun(self.name, self._job, due, settings.max_run_time, logs_failure, self._settle)
         self._runs.add(run)
         try:
             start(run)
@@ -322,9 +322,9 @@ class Schedule:
         if run.failure is not None:
             if self._settings.on_failure == "raise" and self._driven and self._failure is None:
                 self._failure = run.failure
-            elif not run.logs:
+            elif not run.logs_failure:
                 run.log_failure()  # run() raises only one failure, and only while it is running
-        if run.stop:
+        if run.asked_to_stop:
             self.stop()
         self._wake_driver()
 

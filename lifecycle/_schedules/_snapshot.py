@@ -81,7 +81,7 @@ class ScheduleCounters:
 
     def ended(self, run: ScheduledRun, now: float) -> None:
         """Record a run that finished at `now`."""
-        self.ends[run.end] = self.ends.get(run.end, 0) + 1
+        self.ends[run.result] = self.ends.get(run.result, 0) + 1
         if run.started is not None:
             self.start_delays.add(run.started - run.due)
             self.run_times.add(now - run.started)

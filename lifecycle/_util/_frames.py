@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import sys
+
 TYPE_CHECKING = False  # importing typing would delay `tenure tubes`
 if TYPE_CHECKING:
     from types import FrameType
@@ -9,7 +11,4 @@ if TYPE_CHECKING:
 
 def caller_frame() -> FrameType:
     """Return the frame that called the calling function."""
-    try:
-        raise RuntimeError
-    except RuntimeError as error:
-        return error.__traceback__.tb_frame.f_back.f_back  # type: ignore[union-attr, return-value]  # none is None
+    return sys._getframe(2)  # pyright: ignore[reportPrivateUsage]  # documented, despite its name

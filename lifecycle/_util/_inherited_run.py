@@ -4,6 +4,16 @@ The child has a copy of every task. If it ran them, for example to cancel them a
 parent's I/O events, revoke its leases and kill its worker processes. The child therefore starts outside Trio, and exits
 when control returns to the parent's event loop or thread pool.
 
+A child that ends with `os._exit` or `exec`, as those of `multiprocessing` and `subprocess` do, never returns there. Any
+other child has three ways back into its parent's code, and `abandon_runs` closes each:
+
+1. Its task yields or ends, and Trio's loop continues. The runner's class is replaced with one that exits the process.
+2. An exception such as `SystemExit` unwinds the task, and reaches the `__exit__` of a nursery or cancel scope. That
+   asks for the current run, which the child no longer has. The failed lookup exits the process.
+3. It was forked in one of Trio's worker threads, which returns to the thread cache. That cache is replaced too.
+
+The parent's tasks are also leaked on purpose, because collecting them would run their `finally` blocks.
+
 Trio has no API for this, so this module uses its private names. It changes them only in the child. If one is missing,
 the child can still run synchronous code, but exits with an error when it returns to the event loop.
 """

@@ -149,6 +149,24 @@ def test_source_uses_only_listed_names():
     assert {name for name in LISTED if is_private(name)} <= {name for _, name in used}
 
 
+INTERPRETER_DETAIL = re.compile(
+    r"\b(f_locals|f_trace|f_lasti|co_(names|consts|code|varnames|freevars)|settrace|setprofile|addaudithook)\b"
+    r"|\b(get_(objects|referents|referrers)|getrefcount|pythonapi|__create_fn__|_args_from_interpreter_flags)\b"
+    r"|\bsys\._[a-z]|\b(import|from) (dis|opcode|_signal)\b|\.__class__ = |co_filename=|\"<string>\"|\"_signal\""
+)
+
+
+@pytest.mark.consistency
+def test_contributing_lists_each_module_that_depends_on_an_interpreter_detail():
+    table = (ROOT / "CONTRIBUTING.md").read_text("utf-8").partition("## A new Python or Trio")[2].partition("\n## ")[0]
+    listed = set(re.findall(r"`([\w/]+\.py)`", table))
+    files = [path for package in (*PACKAGES, "_tenure") for path in (ROOT / package).rglob("*.py")]
+    found = {str(path.relative_to(ROOT)) for path in files if INTERPRETER_DETAIL.search(path.read_text("utf-8"))}
+    assert "lifecycle/_util/_inherited_run.py" in found
+    assert found - listed == set()
+    assert [path for path in listed if not (ROOT / path).exists()] == []
+
+
 @pytest.mark.system
 @pytest.mark.parametrize(
     ("source", "name"),

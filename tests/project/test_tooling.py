@@ -75,7 +75,7 @@ def test_forbidden_import_is_detected(tmp_path: Path, importer: str, imported: s
     result = lint_imports(tmp_path)
     assert result.returncode == 1
     assert f"{importer} -> {imported}" in result.stdout
-    assert "No other package imports leases._jobs." in result.stdout  # Nothing here needs an exemption.
+    assert "No other package imports leases.postgres." in result.stdout  # Nothing here needs an exemption.
 
 
 def plant(root: Path, module: str) -> Path:

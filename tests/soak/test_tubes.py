@@ -6,12 +6,12 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from actors.tubes._jobs._store import TubeStore
+from actors.tubes._job_store._store import TubeStore
 from actors.tubes._wal._buffer import WalBuffer
 from tests.soak._tubes import soak_tubes
 
 if TYPE_CHECKING:
-    from actors.tubes._jobs._tube import ClientState
+    from actors.tubes._job_store._tube import ClientState
 
 SEED = 5
 

@@ -152,7 +152,7 @@ def read_frame(data: bytes, now: float) -> Frame | None:
         raise FrameRefused("truncated meta")
     deadline = _NEVER if left == _NO_DEADLINE else now + left / 1000
     body = data[end:] if len(data) - end <= MAX_COPY_BYTES else memoryview(data)[end:]
-    return Frame(operation, id, target, sender, deadline, data[at:end], body, trace)
+    return Frame(operation, id, target, sender, deadline=deadline, meta=data[at:end], body=body, trace=trace)
 
 
 def without_meta(start: bytes) -> bytes:

@@ -83,7 +83,16 @@ class Handshake:
         self._names = names
         self._admit = admit
         nonce = secrets.token_bytes(NONCE)
-        hello = _Hello(me.node, me.incarnation, me.cluster, me.fingerprint, me.versions, window, nonce, bulk_frame)
+        hello = _Hello(
+            me.node,
+            me.incarnation,
+            me.cluster,
+            me.fingerprint,
+            versions=me.versions,
+            window=window,
+            nonce=nonce,
+            bulk_frame=bulk_frame,
+        )
         self._hello = _encode(hello)
         self._theirs: tuple[_Hello, bytes] | None = None
         self.peer: Peer | None = None

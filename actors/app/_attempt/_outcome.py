@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, Literal, TypeAlias
 
 from actors import ActorStopped, SystemStopped
+from actors._job_table._values import Failure, Settlement
 from actors._workers._failures import is_permanent
 from actors.app._queues import EnqueueFailed
 from actors.app._retry import is_snooze, retry_delay
-from leases._jobs._values import Failure, Settlement
 from lifecycle import leaves
 from lifecycle._util._text import MAX_DESCRIPTION, describe_error, printable, printable_lines
 from lifecycle._util._tracebacks import application_line, with_traceback_text, without_callers
@@ -18,9 +18,9 @@ from ._stop_signals import STOP_WINDOW
 if TYPE_CHECKING:
     from random import Random
 
+    from actors._job_table._values import ClaimedJob
     from actors._workers._process import Attempt
     from actors.app._registry._definition import JobDefinition
-    from leases._jobs._values import ClaimedJob
 
 Outcome: TypeAlias = Literal["succeeded", "cancelled", "snoozed", "interrupted", "retrying", "failed"]
 """Only the last two use an attempt. A job that was "interrupted" by a stop returns to its queue."""

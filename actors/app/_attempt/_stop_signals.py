@@ -15,7 +15,6 @@ import signal
 import threading
 import time
 from contextlib import contextmanager
-from importlib import import_module
 from math import inf
 from typing import TYPE_CHECKING, Any, Final, final
 
@@ -31,9 +30,6 @@ STOP_WINDOW: Final = 5.0
 """Seconds after a stop signal in which a failure is put down to it. A later one is the job's own."""
 
 _STATUSES: Final = {status for number in STOP_SIGNALS for status in (-number, 128 + number)}
-
-# In early releases of Python 3.11 and 3.12, `signal.getsignal` raises and catches an error for each Python handler.
-_get_handler: Final[Callable[[int], object]] = import_module("_signal").getsignal
 
 
 class _State:
@@ -85,7 +81,7 @@ def check_handlers(now: float) -> None:
 
 def _wrap_handlers() -> None:
     for number in STOP_SIGNALS:
-        if callable(handler := _get_handler(number)) and not isinstance(handler, _Proxy):
+        if callable(handler := signal.getsignal(number)) and not isinstance(handler, _Proxy):
             signal.signal(number, _Proxy(handler))
 
 

@@ -7,15 +7,15 @@ from math import inf
 from typing import TYPE_CHECKING, Final, NamedTuple, final
 
 from actors.mq import ChannelNotFound, FailedMessage, NoMessage
-from actors.mq._jobs._admin import channel_letters, finish_import, purge_channel, redrive_channel
-from actors.mq._jobs._conversion import ID_HEADER
+from actors.mq._job_queues._admin import channel_letters, finish_import, purge_channel, redrive_channel
+from actors.mq._job_queues._conversion import ID_HEADER
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
+    from actors._job_table._protocol import JobStore
     from actors.app._queues import JobRequest
     from actors.mq import ChannelClient, ChannelSnapshot
-    from leases._jobs._protocol import JobStore
 
 _PAGE: Final = 200
 FIRST_LETTER: Final = (0, "")

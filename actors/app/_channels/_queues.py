@@ -30,7 +30,7 @@ from actors.app._queues import (
 )
 from actors.app._registry._definition import CRON_PREFIX
 from actors.mq import ChannelError, ChannelSettings, ClientClosed, PutInterrupted, open_channels
-from actors.mq._jobs._conversion import ID_HEADER, ORIGIN_HEADER, TIME_HEADER, TRACE_HEADER
+from actors.mq._job_queues._conversion import ID_HEADER, ORIGIN_HEADER, TIME_HEADER, TRACE_HEADER
 from actors.mq._payload._codec import SECRET_HEADER
 from leases import LeasesError, StoreUnavailable
 from lifecycle._util._environment import id_random

@@ -12,7 +12,7 @@ from actors.app._attempt._outcome import delay_after
 from actors.app._attempt._worker import AttemptWorker, worker_died
 from actors.app._registry._origin import Origins, OtherFunction
 from actors.mq import ChannelNotFound, Message, PayloadDamaged
-from actors.mq._jobs._conversion import ID_HEADER, ORIGIN_HEADER, TIME_HEADER, TRACE_HEADER
+from actors.mq._job_queues._conversion import ID_HEADER, ORIGIN_HEADER, TIME_HEADER, TRACE_HEADER
 from actors.mq._worker import ChannelWorker
 from lifecycle._util._background import running
 from transport.wire._values import UnknownFields
@@ -86,11 +86,11 @@ class JobWorker(AttemptWorker[Message], ChannelWorker):
                     self._job,
                     _id_of(message),
                     message.failures_,
-                    at,
-                    _arguments_of,
-                    message,
-                    _headers_of(message),
-                    attempt,
+                    scheduled_at=at,
+                    read=_arguments_of,
+                    stored=message,
+                    headers=_headers_of(message),
+                    record=attempt,
                 )
             except (UnknownFields, OtherFunction) as error:
                 delay = leave_for_another(run, self._label(message), error, self._client.stores.clock.now() - at)

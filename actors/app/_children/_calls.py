@@ -11,16 +11,16 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar, cast, final
 
 import trio
 
+from actors._job_table._blocking import signals_blocked
 from actors.app._client._on_demand import OnDemand
-from leases._jobs._blocking import signals_blocked
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
 
+    from actors._job_table._protocol import JobStore
+    from actors._job_table._values import Inserted, NewJob
     from actors.app._client._base import Command
     from actors.app._registry._definition import Registry
-    from leases._jobs._protocol import JobStore
-    from leases._jobs._values import Inserted, NewJob
 
 T = TypeVar("T")
 

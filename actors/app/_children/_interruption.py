@@ -1,15 +1,21 @@
 """Interrupt a job in a child process, so that its own code sees a `TimeoutError` and no library does.
 
-`TimeoutError` is an `OSError`. Libraries catch those, and then return early or repeat their request.
+A signal handler can interrupt a blocking call only by raising an exception in it. The job expects a `TimeoutError`, but
+that is an `OSError`. Libraries catch those, and then return early or repeat their request. So the exception changes its
+class on the way up the stack. Inside a library it is `_Unwind`, which `except Exception` does not catch.
+
+For example, a retry decorator calls the job, which calls an HTTP client, which is reading a socket. The client sees
+`_Unwind`. Where that reaches the job's frame, it becomes the `TimeoutError`. If the job does not catch it, it becomes
+`_Unwind` again for the decorator. A frame at which the class changes is a *border*.
 
 Invariants:
 - In the frames that are on the stack at the signal, the job's code sees only the `TimeoutError`, and a library sees
   only `_Unwind`. That includes a library around the job's code, such as a retry decorator.
 - If a library swallows or replaces `_Unwind`, the job's code still gets the `TimeoutError`, as soon as it resumes.
 
-Design: each frame that has called code of the other kind gets a trace function, whose exception replaces the one that
-is passing. Python then turns tracing off, so a profile function turns it on again, or gives it back to the debugger or
-coverage tool. Nothing is traced before the signal.
+Design: Each border gets a trace function, and an exception from a trace function replaces the one that is passing.
+Python then turns tracing off, so a profile function turns it on again for the next border. After the last one, it gives
+tracing back to the debugger or coverage tool. Nothing is traced before the signal.
 
 Rejected: `sys.monitoring` is not in Python 3.11. Refusing an interrupted job's success would leave its side effects.
 """

@@ -183,7 +183,7 @@ def _package_of(function: object, owner: type) -> str:
 
 @final
 class _Packed:
-    """It is unpickled as its value, or else as the text of that."""
+    """A pickled value of a log record. The worker unpickles it, and uses its text instead if that fails."""
 
     def __init__(self, data: bytes, text: str, representation: str) -> None:
         self._arguments = data, text, representation

@@ -17,17 +17,17 @@ from typing import TYPE_CHECKING, ClassVar, Final, TypeAlias, TypeVar
 
 import trio
 
-from leases._jobs._blocking import cutoff, time_limit
-from leases._jobs._control import run_blocking
+from actors._job_table._blocking import cutoff, time_limit
+from actors._job_table._control import run_blocking
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
     from concurrent.futures import Executor
 
+    from actors._job_table._control import JobControl
+    from actors._job_table._values import NewJob
     from actors.app._queues import JobRequest
     from actors.app._registry._definition import Registry
-    from leases._jobs._control import JobControl
-    from leases._jobs._values import NewJob
 
 T = TypeVar("T")
 Command: TypeAlias = "Callable[[JobControl], Awaitable[T]]"

@@ -1,4 +1,4 @@
-"""Store jobs in the transaction of a caller's connection; see `leases._jobs._postgres._borrowed`.
+"""Store jobs in the transaction of a caller's connection; see `actors._job_table._postgres._borrowed`.
 
 Most calls are one query on that connection. The first of a process, and one whose queue must be counted, also use a
 connection of Tenure's. That one can be unavailable because of the callers themselves, when their transactions hold all
@@ -13,10 +13,8 @@ from math import inf
 from typing import TYPE_CHECKING, Final, cast, final
 
 from actors._errors import InvalidSetting
-from actors.app._queues import EnqueueRetry
-from leases import LeasesError, NotAStore
-from leases._jobs._blocking import close_stores
-from leases._jobs._postgres._borrowed import (
+from actors._job_table._blocking import close_stores
+from actors._job_table._postgres._borrowed import (
     HAS_TABLES,
     NEEDS_ROOM,
     OTHER_TABLES,
@@ -31,9 +29,11 @@ from leases._jobs._postgres._borrowed import (
     insert_arguments,
     insert_sql,
 )
-from leases._jobs._postgres._encoding import Reader
-from leases._jobs._postgres._insert import RECOUNT_FREELY, inserted
-from leases._jobs._values import COUNT_EVERY
+from actors._job_table._postgres._encoding import Reader
+from actors._job_table._postgres._insert import RECOUNT_FREELY, inserted
+from actors._job_table._values import COUNT_EVERY
+from actors.app._queues import EnqueueRetry
+from leases import LeasesError, NotAStore
 from leases.postgres._error_mapping import REPAIR_ADVICE
 from leases.postgres._url import PostgresUrl
 from lifecycle._util._logs import get_logger
@@ -44,11 +44,11 @@ from ._drivers import query_for, sqlstate_of
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Sequence
 
+    from actors._job_table._control import JobControl, JobDetails
+    from actors._job_table._postgres._control import PostgresControl
+    from actors._job_table._values import NewJob
     from actors.app._queues import JobRequest
     from actors.app._registry._definition import Registry
-    from leases._jobs._control import JobControl, JobDetails
-    from leases._jobs._postgres._control import PostgresControl
-    from leases._jobs._values import NewJob
 
     from ._base import Caller, Client
 

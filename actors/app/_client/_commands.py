@@ -13,9 +13,9 @@ from typing import TYPE_CHECKING, Any, Final
 import trio
 
 from actors._errors import InvalidSetting
+from actors._job_table._control import JOB_STATES, START, WHOLE
 from actors.app._info import JobFailed, JobInfo, job_info, stored_id
 from leases import LeasesError
-from leases._jobs._control import JOB_STATES, START, WHOLE
 from lifecycle._util._durations import to_optional_seconds
 from lifecycle._util._environment import wall_time
 from lifecycle._util._validation import is_integer, is_number
@@ -26,8 +26,8 @@ from ._holds import release_for_reader
 if TYPE_CHECKING:
     from datetime import timedelta
 
+    from actors._job_table._control import JobControl, JobDetails, JobState
     from actors.app._registry._definition import JobDefinition
-    from leases._jobs._control import JobControl, JobDetails, JobState
 
     from ._base import Caller
     from ._route import Route

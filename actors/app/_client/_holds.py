@@ -3,7 +3,7 @@
 Invariants:
 - A held job is durable. It is stored at once with a delay of `HOLD_TIME`, so after a crash it starts by itself.
 - After a rollback it runs too, as in releases that held nothing.
-- It has its place behind its lock key from the enqueue; see `leases._jobs._commit_waits`.
+- It has its place behind its lock key from the enqueue; see `actors._job_table._commit_waits`.
 
 Design: The jobs of one thread are released together, in order, when none of their transactions is open. The framework
 reports that. In case it does not, the thread's next enqueue and the end of a request look too. A caller that may be
@@ -31,12 +31,12 @@ from typing import TYPE_CHECKING, Final, NamedTuple, final
 import msgspec
 
 from actors._errors import ActorError
+from actors._job_table._commit_waits import wait_delay
+from actors._job_table._control import Release, run_blocking
 from actors.app._framework import Framework
 from actors.app._info import stored_id
 from actors.app._queues import HOLD_TIME, is_held
 from leases import LeasesError
-from leases._jobs._commit_waits import wait_delay
-from leases._jobs._control import Release, run_blocking
 from lifecycle._util._environment import id_random, wall_time
 from lifecycle._util._logs import get_logger
 from lifecycle._util._struct import replace
@@ -46,9 +46,9 @@ from ._base import BLOCKING
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
+    from actors._job_table._control import JobControl, JobDetails
     from actors.app._framework import Block
     from actors.app._queues import JobRequest
-    from leases._jobs._control import JobControl, JobDetails
 
     from ._base import Caller
     from ._route import Route

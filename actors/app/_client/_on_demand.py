@@ -10,11 +10,11 @@ from weakref import WeakKeyDictionary
 
 import trio
 
+from actors._job_table._blocking import blocking_store, close_stores, no_fork
+from actors._job_table._open import open_job_store
+from actors._job_table._values import Inserted
 from actors.app._queues import ENQUEUE_TIMEOUT, EnqueueRetry, needs_table, refusal_on_etcd
 from leases import open_store
-from leases._jobs._blocking import blocking_store, close_stores, no_fork
-from leases._jobs._protocol import open_job_store
-from leases._jobs._values import Inserted
 from lifecycle._util._environment import id_random, simulated_environment, wall_time
 from lifecycle._util._parse import backend_of, is_postgres_url
 
@@ -23,12 +23,12 @@ from ._base import ON_TRIO, Client, Command
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
 
+    from actors._job_table._blocking import BlockingStore
+    from actors._job_table._manual import ManualStore
+    from actors._job_table._protocol import JobStore
+    from actors._job_table._values import NewJob
     from actors.app._queues import JobRequest
     from actors.app._registry._definition import Registry
-    from leases._jobs._blocking import BlockingStore
-    from leases._jobs._manual import ManualStore
-    from leases._jobs._protocol import JobStore
-    from leases._jobs._values import NewJob
 
 T = TypeVar("T")
 
@@ -172,7 +172,7 @@ class ManualClient(OnDemand):
 def client_in_tests(chosen: Client) -> Client:
     """Return the client for a framework's tests outside `App.testing`. Unless the app is running, no job runs."""
     if isinstance(chosen, _Unreachable):
-        from leases._jobs._manual import ManualStore
+        from actors._job_table._manual import ManualStore
 
         registry = chosen.registry
         store = _unattended.get(registry) or _unattended.setdefault(registry, ManualStore(registry.name))

@@ -11,13 +11,13 @@ from typing import TYPE_CHECKING, Any, ClassVar, TypeVar, final
 
 from actors._core._current import current_cell
 from actors._errors import InvalidSetting, SystemStopped
+from actors._job_table._blocking import blocking_store, no_fork
+from actors._job_table._control import run_blocking
 from actors.aio._bridge import Bridge
 from actors.app._framework import Framework
 from actors.app._queues import needs_table
 from actors.app._settings import require_url
 from leases import StoreClosed, StoreError
-from leases._jobs._blocking import blocking_store, no_fork
-from leases._jobs._control import run_blocking
 from lifecycle._util._environment import PerProcess, simulated_environment
 from lifecycle._util._parse import is_postgres_url
 from lifecycle._util._redact import redact
@@ -33,14 +33,14 @@ if TYPE_CHECKING:
     from contextlib import AbstractContextManager
 
     from actors import System
+    from actors._job_table._control import JobDetails
+    from actors._job_table._protocol import JobStore
+    from actors._job_table._values import NewJob
     from actors.aio._bridge import BridgedRef
     from actors.app._queues import JobQueues, JobRequest
     from actors.app._registry._definition import Registry
     from actors.app._settings import AppSettings
     from actors.entities import Entities
-    from leases._jobs._control import JobDetails
-    from leases._jobs._protocol import JobStore
-    from leases._jobs._values import NewJob
 
     from ._borrowed import Inserter
 

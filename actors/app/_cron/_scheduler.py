@@ -9,22 +9,22 @@ import msgspec
 import trio
 
 from actors._core._inbox import Inbox
+from actors._job_table._values import QueueDeclaration
 from actors._store_retry import CallRetry
 from actors.app._queues import EnqueueFailed, JobRequest
 from leases import NO_LEASE, InstantStore, LeasesError, Put
-from leases._jobs._values import QueueDeclaration
 from lifecycle._util._environment import VIRTUAL_PROCESS
 from lifecycle._util._rate_limited_log import RateLimitedLog
 
 from ._ticks import CHECK_INTERVAL, is_displaced, plan, read_record, record_key, tick_id
 
 if TYPE_CHECKING:
+    from actors._job_table._protocol import JobStore
     from actors.app._channels._adapter import ChannelJobs
     from actors.app._channels._import._importer import Importer
     from actors.app._queues import JobQueues
     from actors.app._registry._definition import JobDefinition
     from leases import Leases
-    from leases._jobs._protocol import JobStore
 
     from ._ticks import TickRecord
 

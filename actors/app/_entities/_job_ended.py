@@ -6,9 +6,9 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, ClassVar, Literal, TypeVar, overload
 
 from actors._errors import InvalidSetting
+from actors._job_table._ends import decode_end
+from actors._job_table._values import CRASH_TEXT, State
 from actors.app._registry._definition import CRON_PREFIX
-from leases._jobs._ends import decode_end
-from leases._jobs._values import CRASH_TEXT, State
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable

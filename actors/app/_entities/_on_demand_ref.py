@@ -18,6 +18,8 @@ import msgspec
 import trio
 
 from actors._core._reply import check_timeout
+from actors._job_table._control import UNFINISHED_STATES
+from actors._job_table._values import NewJob
 from actors.app._client._base import CallTimedOut, async_caller
 from actors.app._framework import Framework
 from actors.app._job import new_job_id
@@ -40,8 +42,6 @@ from actors.entities._for_app import (
 )
 from actors.node import DeliveryUnknown, NotDelivered
 from leases import LeasesError, OutcomeUnknown, StoreUrlInvalid
-from leases._jobs._control import UNFINISHED_STATES
-from leases._jobs._values import NewJob
 from lifecycle._util._environment import wall_time
 
 from ._request_jobs import EXPIRED, TIMED_OUT, request_job
@@ -50,12 +50,12 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from datetime import timedelta
 
+    from actors._job_table._control import JobDetails, QueueOverview
+    from actors._job_table._values import WorkerRecord
     from actors.app._client._base import Caller, Client, Command
     from actors.app._client._route import Route
     from actors.app._registry._definition import JobDefinition
     from actors.entities import EntitySettings
-    from leases._jobs._control import JobDetails, QueueOverview
-    from leases._jobs._values import WorkerRecord
 
 M = TypeVar("M")
 T = TypeVar("T")

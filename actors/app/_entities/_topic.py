@@ -109,7 +109,7 @@ class AppTopic(Generic[T]):
         """The name of the outbox of its app's topics."""
         return self._route.registry.topic_outbox
 
-    def for_outbox_(self, key: bytes, message: object) -> bytes:
+    def for_outbox_(self, key: bytes, message: T) -> bytes:
         """Return a message with its key, as it is stored. Raises `TypeError` and `ValueError`."""
         check_size(message, MAX_VALUE_BYTES)  # Below that, the exact size is cheap to find.
         try:

@@ -13,10 +13,10 @@ from actors.mq import PayloadDamaged
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from actors._job_table._protocol import JobStore
+    from actors._job_table._values import NewJob
     from actors.app._registry._definition import Registry
     from actors.app._table._enqueuer import Enqueuer
-    from leases._jobs._protocol import JobStore
-    from leases._jobs._values import NewJob
 
 OUTBOX_FORMATS: Final = (1, 2)
 """A job of format 2 can have a lock key and an entity."""

@@ -1,4 +1,7 @@
-"""The operator's view of an app's jobs, for the commands, the dashboard and the metrics. They import it from here."""
+"""The operator's view of an app's jobs, for the commands, the dashboard and the metrics.
+
+The commands import it from here. The dashboard is a lower layer, and gets a `JobMonitor` through its own protocols.
+"""
 
 from __future__ import annotations
 

@@ -7,13 +7,13 @@ from typing import TYPE_CHECKING, Literal, NamedTuple, final
 
 import attrs
 
+from actors._job_table._control import WHOLE
+from actors._job_table._values import NewJob, QueueDeclaration, State
 from actors.app._cron._ticks import missed_tick, read_record, tick_id
 from actors.app._info import stored_id
 from actors.app._queues import HOLD_TIME, JobRequest, is_held, needs_table
 from actors.app._registry._definition import DEFAULT_CAPACITY
 from actors.mq import ConsumerPresent
-from leases._jobs._control import WHOLE
-from leases._jobs._values import NewJob, QueueDeclaration, State
 
 from ._selection import STATES_FOR, JobSelection
 from ._view import JobView, Reason
@@ -21,8 +21,8 @@ from ._view import JobView, Reason
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from actors._job_table._control import Action, JobControl, JobDetails, JobState, QueueOverview
     from actors.app._registry._definition import JobDefinition
-    from leases._jobs._control import Action, JobControl, JobDetails, JobState, QueueOverview
 
     from ._status import JobMonitor, JobStatus
 
@@ -54,7 +54,7 @@ class JobBrowser:
 
     states_for = STATES_FOR
     """The states in which each action applies."""
-    NotChanged = NotChanged
+    not_changed_error = NotChanged
     """For the dashboard, which is a lower layer."""
 
     def __init__(self, monitor: JobMonitor) -> None:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final, final
 
 import trio
 
-from leases._jobs._control import JOB_STATES
+from actors._job_table._control import JOB_STATES
 from lifecycle._metrics._collector import Collector
 from lifecycle._metrics._metric import NAMES, Metric
 from lifecycle._util._logs import get_logger

@@ -17,10 +17,10 @@ from typing import TYPE_CHECKING, Final, NamedTuple, final
 import msgspec
 import trio
 
+from actors._job_table._control import OLDEST, START, UNFINISHED_STATES, WHOLE, JobDetails, Position
 from actors.app._channels._adapter import FIRST_LETTER
 from actors.app._queues import is_held
 from actors.mq import ConsumerPresent, FailedMessage
-from leases._jobs._control import OLDEST, START, UNFINISHED_STATES, WHOLE, JobDetails, Position
 from lifecycle._util._struct import Struct, replace
 
 from ._view import LISTED_BYTES, JobView, Search
@@ -28,7 +28,7 @@ from ._view import LISTED_BYTES, JobView, Search
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from leases._jobs._control import Action, JobState
+    from actors._job_table._control import Action, JobState
 
     from ._browser import JobBrowser
     from ._status import JobStatus

@@ -11,21 +11,21 @@ from typing import TYPE_CHECKING, final
 
 import attrs
 
+from actors._job_table._control import JOB_STATES
+from actors._job_table._open import can_have_job_table, open_job_store
 from actors.app._channels._adapter import ChannelCounts, ChannelJobs as ChannelJobs
 from actors.app._cron._ticks import MAX_LATENESS, first_open_tick, missed_tick, read_records, tick_id, zone_name
 from actors.app._registry._definition import CRON_PREFIX, ENTITY_PREFIX
-from leases._jobs._control import JOB_STATES
-from leases._jobs._protocol import open_job_store
 from lifecycle._metrics._histogram import Durations
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Container, Mapping
 
+    from actors._job_table._control import JobState, QueueOverview
+    from actors._job_table._protocol import JobStore
+    from actors._job_table._values import QueueRecord
     from actors.app._cron._ticks import TickRecord
     from actors.app._registry._definition import JobDefinition
-    from leases._jobs._control import JobState, QueueOverview
-    from leases._jobs._protocol import JobStore
-    from leases._jobs._values import QueueRecord
 
     from ._browser import JobBrowser
     from ._metrics import JobMetrics
@@ -117,7 +117,7 @@ class JobMonitor:
         self._definitions = definitions
         self._created_at = self._clock.now()
         self._table: JobStore | None = None
-        self.can_have_table: bool = hasattr(self._store, "open_jobs_")
+        self.can_have_table: bool = can_have_job_table(self._store)
         self.durations: dict[str, Durations] = defaultdict(Durations)
         """Those of this process's attempts, by job name."""
         self.stacks: dict[str, Callable[[str], tuple[str, ...]]] = {}

@@ -13,13 +13,13 @@ from unicodedata import normalize
 
 import attrs
 
+from actors._job_table._control import UNFINISHED_STATES, JobDetails
+from actors._job_table._ends import Recipient
+from actors._job_table._values import AttemptRecord
 from actors.app._info import attempts_of, shown_argument, stored_arguments, stored_id
 from actors.app._registry._definition import SECRET_RESULT
-from actors.mq._jobs._conversion import ID_HEADER
+from actors.mq._job_queues._conversion import ID_HEADER
 from actors.mq._payload._codec import SECRET_HEADER
-from leases._jobs._control import UNFINISHED_STATES, JobDetails
-from leases._jobs._ends import Recipient
-from leases._jobs._values import AttemptRecord
 from lifecycle._util._plain_values import plain
 from lifecycle._util._struct import replace
 from lifecycle._util._text import printable
@@ -28,9 +28,9 @@ from transport.wire._values import MASK
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
+    from actors._job_table._control import JobState
     from actors.app._registry._definition import JobDefinition
     from actors.mq import FailedMessage
-    from leases._jobs._control import JobState
 
 LISTED_BYTES: Final = 8192
 """A listing reads this much of each job's arguments."""

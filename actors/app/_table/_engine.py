@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final, Never, final
 
 import trio
 
+from actors._job_table._values import QueueDeclaration, WorkerDeclaration
 from actors._stopping._infrastructure import SHUTDOWN_POLL_INTERVAL
 from actors._store_retry import CallRetry
 from actors._supervision._backoff import Backoff
@@ -19,7 +20,6 @@ from actors._supervision._child import Child
 from actors._supervision._policy import one_for_one
 from actors.app._queues import ENQUEUE_TIMEOUT
 from leases import LeasesError
-from leases._jobs._values import QueueDeclaration, WorkerDeclaration
 from lifecycle import scope_until
 from lifecycle._util._environment import id_random
 from lifecycle._util._logs import get_logger
@@ -33,11 +33,11 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 
     from actors import Supervision, System
+    from actors._job_table._protocol import JobStore
     from actors._store_retry import StoreContext
     from actors.app._attempt._attempts import Runner
     from actors.app._channels._import._importer import Importer
     from actors.app._registry._definition import JobDefinition, Registry
-    from leases._jobs._protocol import JobStore
 
     from ._enqueuer import Enqueuer
 

@@ -12,20 +12,20 @@ from typing import TYPE_CHECKING, Final, final
 
 import trio
 
+from actors._job_table._values import Inserted
 from actors.app._queues import ENQUEUE_TIMEOUT, EnqueueRetry, JobQueues
 from leases import LeasesError
-from leases._jobs._values import Inserted
 
 from ._metrics import Counters
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Sequence
 
+    from actors._job_table._protocol import JobStore
+    from actors._job_table._values import NewJob
     from actors.app._queues import JobRequest
     from actors.app._registry._definition import Registry
     from actors.mq import ChannelClient
-    from leases._jobs._protocol import JobStore
-    from leases._jobs._values import NewJob
 
 
 MAX_BATCH: Final = 500

@@ -19,11 +19,11 @@ from typing import TYPE_CHECKING, Final, Never, final
 import trio
 
 from actors._core._inbox import Inbox
+from actors._job_table._values import Settlement
 from actors._store_retry import CallRetry
 from actors._workers._process import Attempt, process_jobs
 from actors.app._attempt._attempts import flag_cancelled
 from leases import LeasesError
-from leases._jobs._values import Settlement
 from lifecycle._util._background import running
 from lifecycle._util._struct import replace
 
@@ -33,9 +33,9 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
     from actors import System
+    from actors._job_table._protocol import WorkerSession
+    from actors._job_table._values import ClaimedJob
     from actors._store_retry import StoreContext
-    from leases._jobs._protocol import WorkerSession
-    from leases._jobs._values import ClaimedJob
 
     from ._metrics import Counters
     from ._slots import Slots, Threads

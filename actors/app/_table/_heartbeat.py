@@ -13,8 +13,8 @@ from lifecycle._util._background import running
 from lifecycle._util._logs import get_logger
 
 if TYPE_CHECKING:
+    from actors._job_table._protocol import JobStore, WorkerSession
     from actors._store_retry import StoreContext
-    from leases._jobs._protocol import JobStore, WorkerSession
 
     from ._fetcher import Fetcher
     from ._metrics import Counters

@@ -15,9 +15,9 @@ from leases import LeasesError
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from actors._job_table._protocol import JobStore
+    from actors._job_table._values import QueueRecord
     from actors.mq import ChannelClient
-    from leases._jobs._protocol import JobStore
-    from leases._jobs._values import QueueRecord
 
 # All in seconds.
 BACKLOG_DELAY: Final = 1.0
@@ -122,15 +122,15 @@ class Counters:
             size, oldest = record.size // max(1, len(record.workers)), record.oldest
         feed = FeedSnapshot("", backlog, size, counts.claims, oldest)
         return ConsumerSnapshot(
-            0,
-            counts.queue,
-            counts.got,
-            counts.succeeded,
-            counts.failed,
-            0,
-            counts.dead,
-            counts.claims,
-            (feed,),
-            {},
-            None,
+            channel=0,
+            name=counts.queue,
+            got=counts.got,
+            acked=counts.succeeded,
+            failed=counts.failed,
+            expired=0,
+            dead=counts.dead,
+            in_hand=counts.claims,
+            feeds=(feed,),
+            set_aside={},
+            closed=None,
         )

@@ -20,10 +20,10 @@ if TYPE_CHECKING:
 
     import trio
 
+    from actors._job_table._values import ClaimedJob, Failure
     from actors._workers._process import Attempt
     from actors.app._attempt._attempts import Call
     from actors.app._registry._definition import JobDefinition
-    from leases._jobs._values import ClaimedJob, Failure
 
 DEFAULT_THREADS: Final = 16
 

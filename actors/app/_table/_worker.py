@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final, Never, final
 import trio
 
 from actors._core._inbox import Inbox
+from actors._job_table._values import ISOLATE_AFTER, Failure, Settlement
 from actors._workers._base import WorkerRun
 from actors._workers._process import RUNS_ISOLATED, Attempt
 from actors.app._attempt._attempts import (
@@ -23,7 +24,6 @@ from actors.app._attempt._attempts import (
 from actors.app._attempt._outcome import MAX_TRACEBACK, failure_of, settlement_of
 from actors.app._attempt._worker import AttemptWorker, worker_died
 from actors.app._registry._origin import Origins, OtherFunction
-from leases._jobs._values import ISOLATE_AFTER, Failure, Settlement
 from lifecycle._util._fresh_context import template_context
 from lifecycle._util._text import printable, printable_lines
 from transport.wire._values import UnknownFields
@@ -230,7 +230,14 @@ class JobWorker(AttemptWorker[Claim]):
             if job.module != self._origins.own:
                 self._origins.check(job.module)
             claim.call = self._runner.prepare(
-                self._job, job.id, job.failures, job.scheduled_at, arguments_of, job.arguments, job.headers, attempt
+                self._job,
+                job.id,
+                job.failures,
+                job.scheduled_at,
+                read=arguments_of,
+                stored=job.arguments,
+                headers=job.headers,
+                record=attempt,
             )
         except (UnknownFields, OtherFunction) as error:
             delay = leave_for_another(run, self._label(claim), error, self._stores.clock.now() - job.scheduled_at)

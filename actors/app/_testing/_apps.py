@@ -25,8 +25,7 @@ import attrs
 import trio
 
 from actors._errors import SystemStopped
-from actors.aio._bridge import WAIT
-from actors.aio._to_asyncio import BORROW_LOOP
+from actors.aio._bridge import BORROW_LOOP, WAIT
 
 from ._virtual_clock import call_through, move_on_after_real_time, virtual_stopwatch
 
@@ -34,13 +33,13 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable, Sequence
     from contextlib import AbstractAsyncContextManager
 
+    from actors._job_table._ends import EndMessage
+    from actors._job_table._manual import ManualStore
+    from actors._job_table._protocol import JobStore
     from actors.app._client._route import Route, RunningApp
     from actors.app._registry._hooks import RunHook
     from actors.app._settings import AppSettings
     from actors.entities import Entities, MemoryEntityStore
-    from leases._jobs._ends import EndMessage
-    from leases._jobs._manual import ManualStore
-    from leases._jobs._protocol import JobStore
 
     from ._asyncio_loops import AsyncioLoops
     from ._clock import BlockClock

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Final, final
 
 import trio
 
+from actors._job_table._values import Failure, Settlement
 from actors._workers._handler import JobHandler, timeout_error
 from actors._workers._process import Attempt
 from actors.app._attempt._attempts import (
@@ -32,7 +33,6 @@ from actors.app._attempt._outcome import decide, settlement_of
 from actors.app._children._interruption import Interruption
 from actors.app._framework import Framework
 from actors.app._retry import is_retry
-from leases._jobs._values import Failure, Settlement
 from lifecycle._util._fresh_context import fresh_context
 
 from ._asyncio_loops import explain_other_loop, is_on_event_loop
@@ -42,8 +42,8 @@ if TYPE_CHECKING:
     from random import Random
     from types import FrameType
 
+    from actors._job_table._values import ClaimedJob
     from actors.app._registry._definition import JobDefinition
-    from leases._jobs._values import ClaimedJob
 
     from ._apps import BlockApps
 

@@ -19,13 +19,13 @@ from ._process_clock import real_monotonic
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Generator, Sequence
 
+    from actors._job_table._manual import ManualStore
+    from actors._job_table._values import Inserted, NewJob
     from actors.app._client._base import Command
     from actors.app._client._route import RunningApp
     from actors.app._queues import JobRequest
     from actors.app._registry._definition import Registry
     from actors.app._settings import AppSettings
-    from leases._jobs._manual import ManualStore
-    from leases._jobs._values import Inserted, NewJob
 
     from ._apps import BlockApps
     from ._runner import Runner

@@ -17,8 +17,8 @@ from typing import TYPE_CHECKING, Final, NamedTuple, final
 import attrs
 
 from actors._core._current import current_cell
+from actors._job_table._control import UNFINISHED_STATES, run_blocking
 from actors.app._registry._definition import CRON_PREFIX
-from leases._jobs._control import UNFINISHED_STATES, run_blocking
 from lifecycle._util._fresh_context import fresh_context
 
 from ._attempt import ManualAttempt
@@ -26,9 +26,9 @@ from ._attempt import ManualAttempt
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Generator, Sequence
 
+    from actors._job_table._control import JobDetails
+    from actors._job_table._manual import ManualStore
     from actors.app._registry._definition import JobDefinition, Registry
-    from leases._jobs._control import JobDetails
-    from leases._jobs._manual import ManualStore
 
     from ._apps import BlockApps
     from ._clock import BlockClock

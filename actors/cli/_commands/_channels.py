@@ -7,6 +7,7 @@ import json
 import logging
 import sys
 from collections.abc import Callable, Sequence
+from functools import partial
 from math import inf
 from typing import TYPE_CHECKING, Any
 
@@ -183,7 +184,8 @@ def _execute(
             logging.getLogger("tenure.mq").setLevel(logging.WARNING)
             changes = {"retention": retention} if settings is None else dict(settings)
             ids: list[str | None] = [*dict.fromkeys(letter_ids or ())] or [None]
-            return max(trio.run(_change, url, found[0].id, payload, cluster, actions[0], changes, id) for id in ids)
+            change = partial(_change, url, found[0].id, payload, cluster, action=actions[0], settings=changes)
+            return max(trio.run(partial(change, letter_id=id)) for id in ids)
     except ChannelNotFound as error:
         return fail("channels", str(error), 2)
     except (NoMessage, SettingRefused, LeaseContractViolation) as error:
@@ -240,7 +242,7 @@ async def _change(
 ) -> int:
     """Apply one action to a channel, print the result and return the exit status."""
     from actors.mq import open_channels
-    from actors.mq._jobs._conversion import QUEUE_ID_BASE
+    from actors.mq._job_queues._conversion import QUEUE_ID_BASE
 
     async with open_channels(url, payload=payload, cluster=cluster) as client:
         if action == "delete":

@@ -11,7 +11,7 @@ import trio
 
 from actors.cli._format import columns, printable, size
 from actors.mq._copy._run import Copied, copy_channels, open_stores
-from actors.mq._jobs._conversion import QUEUE_ID_BASE
+from actors.mq._job_queues._conversion import QUEUE_ID_BASE
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

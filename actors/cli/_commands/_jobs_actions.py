@@ -7,6 +7,7 @@ from collections import Counter
 from difflib import get_close_matches
 from typing import TYPE_CHECKING, Final, final
 
+from actors._job_table._control import JOB_STATES
 from actors.app._info import stored_id
 from actors.app._monitor import (
     JobBrowser,
@@ -17,14 +18,13 @@ from actors.app._monitor import (
 )
 from actors.cli._format import printable
 from actors.cli._help import UsageError, fail
-from leases._jobs._control import JOB_STATES
 
 from ._jobs_command import JobsCommand, Progress, state_word
 from ._jobs_text import counted
 
 if TYPE_CHECKING:
+    from actors._job_table._control import Action, JobState
     from actors.app._monitor import Changed
-    from leases._jobs._control import Action, JobState
 
 _MIN_PROGRESS: Final = 1000
 """An action on more jobs shows its progress."""

@@ -30,8 +30,8 @@ from ._jobs_text import counted
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from actors._job_table._control import JobState
     from actors.app import App
-    from leases._jobs._control import JobState
 
 _SPELLINGS: Final = {"canceled": "cancelled"}
 

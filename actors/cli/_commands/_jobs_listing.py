@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final, final
 
 import attrs
 
+from actors._job_table._control import JOB_STATES, UNFINISHED_STATES, WHOLE
 from actors.app._framework import Framework
 from actors.app._monitor import (
     LISTED_BYTES,
@@ -18,7 +19,6 @@ from actors.app._monitor import (
 )
 from actors.cli._format import columns, duration, printable, timestamp
 from actors.cli._help import UsageError, join_sections
-from leases._jobs._control import JOB_STATES, UNFINISHED_STATES, WHOLE
 from lifecycle._util._redact import redact
 
 from ._channels_dead_letters import DEFAULT_LIMIT

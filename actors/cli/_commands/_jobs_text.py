@@ -15,8 +15,8 @@ from lifecycle._util._plain_values import plain
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
+    from actors._job_table._values import AttemptRecord
     from actors.app._monitor import Call, JobStatus, JobView
-    from leases._jobs._values import AttemptRecord
 
 _ARGUMENTS_WIDTH: Final = 60
 """On a terminal. A pipe gets whole lines."""

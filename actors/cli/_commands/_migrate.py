@@ -115,8 +115,8 @@ def _migrate(url: str, partitions: int | None) -> tuple[dict[str, int], str]:
 async def _refill_truncated(url: str, partitions: int | None) -> None:
     from contextlib import closing
 
+    from actors._job_table._postgres._schema import REPAIR as JOB_REPAIR
     from actors.entities._admin._transfer import postgres_truncation_script
-    from leases._jobs._postgres._schema import REPAIR as JOB_REPAIR
     from leases.postgres._pool import ConnectionPool
     from leases.postgres._schema import REPAIR
     from leases.postgres._settings import script_settings
@@ -129,8 +129,8 @@ async def _refill_truncated(url: str, partitions: int | None) -> None:
 
 
 async def _create_tables(url: str) -> str:
+    from actors._job_table._open import open_job_store
     from leases import open_store
-    from leases._jobs._protocol import open_job_store
 
     async with open_store(url) as store:
         await open_job_store(store, "")  # All apps share the tables.
@@ -138,7 +138,7 @@ async def _create_tables(url: str) -> str:
 
 
 def _script(entities: str) -> str:
-    from leases._jobs._postgres._schema import CREATION as JOB_CREATION
+    from actors._job_table._postgres._schema import CREATION as JOB_CREATION
     from leases.postgres._schema import CREATION
 
     # It has no BEGIN and COMMIT, because migration tools add their own. Each statement is atomic.

@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 from xxhash import xxh3_64_intdigest
 
+from actors._job_table._ends import Recipient
+from actors._job_table._values import State
 from actors.entities._partition_map import hash_of
-from leases._jobs._ends import Recipient
-from leases._jobs._values import State
 
 if TYPE_CHECKING:
     from actors.entities._stores._protocol import AdminTransaction

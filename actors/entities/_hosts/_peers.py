@@ -213,17 +213,17 @@ class Peer:
         invoke = Invoke(
             call.data,
             *call.entity,
-            call.message_type,
-            call.request_id,
-            call.has_generated_id,
-            call.may_be_applied,
-            call.callers,
-            call.is_awaited,
-            call.deadline - trio.current_time(),
-            attempt,
-            next(reversed(self.in_flight.get(call.entity, ())), b""),
-            call.blame,
-            self._on_its_clock(call.deadline) if call.has_strict_deadline else None,
+            message_type=call.message_type,
+            request_id=call.request_id,
+            has_generated_id=call.has_generated_id,
+            may_be_applied=call.may_be_applied,
+            callers=call.callers,
+            is_awaited=call.is_awaited,
+            timeout=call.deadline - trio.current_time(),
+            attempt=attempt,
+            after=next(reversed(self.in_flight.get(call.entity, ())), b""),
+            blame=call.blame,
+            deadline=self._on_its_clock(call.deadline) if call.has_strict_deadline else None,
         )
         box = self._gateway.mailbox_
         ask = _ForwardedCall(invoke, box.cell, call, self)

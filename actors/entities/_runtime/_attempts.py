@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 FIRST_RETRY_DELAY: Final = 1.0
 MAX_RETRY_DELAY: Final = 3600.0
 
-SUSPECT: Final = 2
+ISOLATE_AFTER: Final = 2
 """After this many unfinished attempts, a message runs in isolation. A crash interrupts innocent messages too, so only
 an unfinished attempt in isolation counts as its own failure."""
 
@@ -33,7 +33,7 @@ def failed(message: StoredMessage, error: str | None, now: float, max_attempts: 
         message,
         due=due if message.attempts < max_attempts else None,
         error=printable(error or UNFINISHED_ERROR),
-        unfinished=0 if error else SUSPECT,
+        unfinished=0 if error else ISOLATE_AFTER,
         scheduled=None if message.every is None else scheduled_time(message),
     )
 

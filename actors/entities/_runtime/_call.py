@@ -17,9 +17,9 @@ if TYPE_CHECKING:
 Result: TypeAlias = bytes | Exception
 """A serialized reply, or the error for the caller."""
 
-BYSTANDER: Final = 1
-SUSPECT: Final = 2
-"""The blame for a lost owner, of a call that was one of several in flight, and of one that was singled out."""
+BYSTANDER_BLAME: Final = 1
+SUSPECT_BLAME: Final = 2
+"""What the loss of an owner adds to the blame of a call; see `_isolation`."""
 
 
 class Call(Struct, eq=False):
@@ -71,7 +71,7 @@ class Call(Struct, eq=False):
 
     def owner_lost(self) -> None:
         """Count the loss of the owner of the latest attempt, if this call may have caused it."""
-        self.blame += self.stake if self.blame else BYSTANDER
+        self.blame += self.stake if self.blame else BYSTANDER_BLAME
         self.stake, self.unanswered_by = 0, None
 
     def abandon(self) -> None:

@@ -50,8 +50,8 @@ from ._wakeup import Wakeup
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
+    from actors._job_table._values import NewJob
     from actors.entities._stores._protocol import StoredMessage, StoredReply, StoredState
-    from leases._jobs._values import NewJob
 
     from ._call import Call, Result
     from ._context import EntityContext

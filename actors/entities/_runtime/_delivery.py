@@ -19,7 +19,7 @@ from actors._errors import ActorError
 from leases import LeasesError
 from lifecycle._util._text import describe_error
 
-from ._attempts import SUSPECT, failed, started
+from ._attempts import ISOLATE_AFTER, failed, started
 from ._call import Call
 from ._committer import MAX_BATCH_BYTES
 from ._wakeup import Wakeup
@@ -27,8 +27,8 @@ from ._wakeup import Wakeup
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator, Sequence
 
+    from actors._job_table._values import NewJob
     from actors.entities._stores._protocol import StoredMessage
-    from leases._jobs._values import NewJob
 
     from ._activations import ActivationTable
     from ._call import Result
@@ -77,10 +77,10 @@ class Deliveries:
         if first.kind not in context.types:
             with self._holding(partition):
                 return await self._move_jobs(partition, messages)
-        if first.unfinished < SUSPECT:
-            ordinary = [*takewhile(lambda each: each.unfinished < SUSPECT, messages)]
+        if first.unfinished < ISOLATE_AFTER:
+            ordinary = [*takewhile(lambda each: each.unfinished < ISOLATE_AFTER, messages)]
             return await self._run(partition, ordinary, is_awaited)
-        if first.unfinished > SUSPECT:
+        if first.unfinished > ISOLATE_AFTER:
             with self._holding(partition):
                 outcome = failed(first, None, context.clock.now(), context.settings.max_attempts)
                 return await self._committer.write(partition, failed=[outcome])

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from actors._core._timer_queue import check_delay, check_period
 from actors._errors import InvalidSetting, TimerInvalid
+from actors._job_table._ends import MESSAGE_TYPE as JOB_ENDED, Recipient
 from actors.entities._partition_map import (
     CHANNEL_PREFIX,
     MAX_KEY_BYTES,
@@ -17,7 +18,6 @@ from actors.entities._partition_map import (
     partition_of,
 )
 from actors.entities._stores._protocol import IMMEDIATELY, StoredMessage
-from leases._jobs._ends import MESSAGE_TYPE as JOB_ENDED, Recipient
 from lifecycle._util._durations import to_optional_seconds
 from lifecycle._util._struct import Struct, replace
 
@@ -27,10 +27,10 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
     from datetime import timedelta
 
-    from actors.app import AppTopic, Job
+    from actors._job_table._values import NewJob
+    from actors.entities._app_services import RegisteredJob, RegisteredTopic
     from actors.entities._entity_type import EntityType
     from actors.mq import Payload
-    from leases._jobs._values import NewJob
 
     from ._context import EntityContext
 
@@ -113,7 +113,7 @@ class TurnEffects(Struct):
             raise ValueError(f"A published payload must be at most {MAX_VALUE_BYTES} bytes (got {len(data)})")
         self._add(self._message(kind, b"", type(payload).__name__, data))
 
-    def publish_to_topic(self, topic: AppTopic[Any], msg: object, key: str | None) -> None:
+    def publish_to_topic(self, topic: RegisteredTopic[Any], msg: object, key: str | None) -> None:
         kind = f"{CHANNEL_PREFIX}{topic.outbox_}"
         if kind not in self.context.relays:
             name = self.entity_type.cls.__name__
@@ -121,10 +121,10 @@ class TurnEffects(Struct):
         encoded = self.key if key is None else encode_text("A topic key", key, MAX_KEY_BYTES)
         self._add(self._message(kind, topic.name.encode(), type(msg).__name__, topic.for_outbox_(encoded, msg)))
 
-    def enqueue(self, job: Job[..., Any], args: tuple[Any, ...], kwargs: dict[str, Any]) -> str:
+    def enqueue(self, job: RegisteredJob[...], args: tuple[Any, ...], kwargs: dict[str, Any]) -> str:
         if not hasattr(job, "for_turn_"):
             raise TypeError(f"An entity can enqueue only a function with @app.job (got {type(job).__name__})")
-        if (table := self.context.jobs) is None or table.app != job.route_.registry.name:
+        if (table := self.context.jobs) is None or table.app != job.app_name_:
             name = self.entity_type.cls.__name__
             raise InvalidSetting(f"{name} cannot enqueue {job.name}. Register it with entity() of that job's App.")
         is_told = JOB_ENDED in self.entity_type.messages

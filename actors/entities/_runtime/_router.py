@@ -223,9 +223,11 @@ class Router:
             route.timer = None
         if route.in_flight or not route.waiting:  # Calls in flight may still come back, and would be overtaken.
             return
-        calls, is_awaited = sorted(route.waiting, key=lambda call: self._requests[call].sequence), False
-        for call in reversed(calls):
-            call.is_awaited = is_awaited = is_awaited or call.is_awaited
+        calls = sorted(route.waiting, key=lambda call: self._requests[call].sequence)
+        is_awaited = False
+        for call in reversed(calls):  # An awaited call also waits for all earlier calls.
+            is_awaited = is_awaited or call.is_awaited
+            call.is_awaited = is_awaited
         for call in calls:
             refusal = self._dispatch(route, call)
             if isinstance(refusal, str):

@@ -16,8 +16,8 @@ from typing import TYPE_CHECKING, TypeVar, final
 
 import trio
 
+from actors._job_table._ends import MESSAGE_TYPE as JOB_ENDED, EndMessage
 from leases import OutcomeUnknown, StoreClosed, StoreUnavailable
-from leases._jobs._ends import MESSAGE_TYPE as JOB_ENDED, EndMessage
 from lifecycle._util._struct import replace
 
 from ._common import is_empty

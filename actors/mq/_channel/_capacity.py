@@ -1,4 +1,17 @@
-"""Capacity accounting: a client's view of the counters, and the writes that reserve capacity."""
+"""Capacity accounting: a client's view of the counters, and the writes that reserve capacity.
+
+Producers in many processes must not exceed a channel's capacity. One counter of the backlog would make every put
+conflict with every ack, so there are two kinds, which normally only grow:
+
+- *Taken* counts all that producers have ever reserved. A put raises it by compare-and-swap.
+- *Freed* counts what consumers have finished, for each sub-channel.
+
+The free capacity is the limit, minus taken, plus freed. An outdated value of freed is too low, and so is safe.
+
+Busy producers would still conflict on taken. A producer then raises it by more than it needs, and stores the rest as
+*spare* capacity: a block that is reserved but unused. Spare capacity is spread over several keys, the *shards*, so
+later puts each change a different key.
+"""
 
 from __future__ import annotations
 

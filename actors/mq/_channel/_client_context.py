@@ -9,7 +9,7 @@ from weakref import WeakValueDictionary
 
 import attrs
 
-from actors.mq._jobs._directory import ChannelDirectory
+from actors.mq._job_queues._directory import ChannelDirectory
 from lifecycle._util._rate_limited_log import RateLimitedLog
 
 from ._limits import TransactionLimits

@@ -250,7 +250,16 @@ class _JoinAttempt:
             handles.popitem()[1].release()
         handles["member"] = own
         return ChannelMembership(
-            self._context, channel, keys, meta, self._role, member, self._record, revision, handles, overrides
+            self._context,
+            channel,
+            keys,
+            stored=meta,
+            role=self._role,
+            member=member,
+            record=self._record,
+            created=revision,
+            handles=handles,
+            overrides=overrides,
         )
 
     async def _write(self, compares: list[Compare], writes: list[Action], key: str) -> int:

@@ -215,7 +215,7 @@ class Total(Struct, array_like=True):
     in_flight: int = 0
 
 
-R = TypeVar("R", Meta, MemberRecord, SubChannelRecord, Batch, Offsets, AckBitmap, Total)
+R = TypeVar("R", bound=Meta | MemberRecord | SubChannelRecord | Batch | Offsets | AckBitmap | Total)
 
 encode_json = msgspec.json.Encoder().encode
 encode_packed = msgspec.msgpack.Encoder().encode

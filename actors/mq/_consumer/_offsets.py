@@ -308,13 +308,13 @@ class OffsetWriter:
         error, _, location = item.error.partition("\n")
         info = item.entry.dead_letter or DeadLetterInfo(
             item.reason,
-            item.failed_deliveries,
-            producer,
-            number,
-            item.id_in(self._sub),
-            error,
-            item.is_crashed,
-            location,
+            deliveries=item.failed_deliveries,
+            producer=producer,
+            number=number,
+            id=item.id_in(self._sub),
+            error=error,
+            crashed=item.is_crashed,
+            location=location,
         )
         batch = Batch(batch_format([item.body]), item.put_at, 1, [item.body], None, info)
         key = keys.batch(DEAD, member, self._dead[item])

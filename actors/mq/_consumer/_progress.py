@@ -324,13 +324,12 @@ class BatchIndex:
             key,
             progress,
             first,
-            len(bodies),
-            len(numbers),
-            batch.at,
-            batch.dead_letter,
-            batch.bundle,
-            False,
-            batch.traits,
+            count=len(bodies),
+            left=len(numbers),
+            at=batch.at,
+            dead_letter=batch.dead_letter,
+            bundle=batch.bundle,
+            options=batch.traits,
         )
         if page is not None and (batch.traits is not None or page.priority or page.due):
             wanted = (page.priority, page.due > 0)

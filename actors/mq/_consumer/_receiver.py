@@ -132,7 +132,14 @@ class MessageReceiver:
             handled=self._process.attempts if options.remembers_results else (),
         )
         feed = self.feeds[sub] = SubChannelReader(
-            self._context, membership, sub, token, limits, self._prefetcher, self.wake, self._process
+            self._context,
+            membership,
+            sub,
+            token,
+            limits=limits,
+            prefetcher=self._prefetcher,
+            on_ready=self.wake,
+            process=self._process,
         )
         feed.on_end = self._note_lost_acks
         self._order = list(self.feeds.values())

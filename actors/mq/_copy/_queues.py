@@ -22,12 +22,12 @@ import attrs
 import msgspec
 import trio
 
+from actors._job_table._open import open_job_store
+from actors._job_table._values import UNFINISHED, WORKER_TTL, QueueDeclaration, State
 from actors.mq._channel._keys import name_key
-from actors.mq._jobs._conversion import QUEUE_ID_BASE, copy_marker_key
-from actors.mq._jobs._transfers import imported_rows, unexported_rows
+from actors.mq._job_queues._conversion import QUEUE_ID_BASE, copy_marker_key
+from actors.mq._job_queues._transfers import imported_rows, unexported_rows
 from leases import NO_LEASE, Compare, Delete, Put, RecordDamaged
-from leases._jobs._protocol import open_job_store
-from leases._jobs._values import UNFINISHED, WORKER_TTL, QueueDeclaration, State
 from lifecycle._util._struct import Struct, replace
 
 from ._finished import copy_finished, end_cancelled
@@ -36,9 +36,9 @@ from ._source import POLL_INTERVAL, CopyFailed
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
 
+    from actors._job_table._protocol import JobStore
+    from actors._job_table._values import QueueRecord, StoredJob
     from leases import CoordinationStore
-    from leases._jobs._protocol import JobStore
-    from leases._jobs._values import QueueRecord, StoredJob
 
 _PAGE: Final = 1000
 _PART_JOBS: Final = 20_000

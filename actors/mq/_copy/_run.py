@@ -13,8 +13,8 @@ import trio
 
 from actors.mq._channel._keys import ids_name
 from actors.mq._channel._limits import PrefixScan
-from actors.mq._jobs._conversion import CRON_PREFIX
-from actors.mq._jobs._directory import ChannelDirectory
+from actors.mq._job_queues._conversion import CRON_PREFIX
+from actors.mq._job_queues._directory import ChannelDirectory
 from leases import NO_LEASE, Compare, LeasesError, Put, open_payloads, open_store
 from leases._ids._counter import CounterLocation, IdCounter, counter_key
 from lifecycle._util._background import running

@@ -245,7 +245,17 @@ class SendBuffer:
             if message.options is not None:
                 options[index] = message.options
         before = self._sizes.get(name, 0)
-        batch = Batch(batch_format(bodies), now, self.weight, bodies, options or None, None, before, "", self.stream)
+        batch = Batch(
+            format=batch_format(bodies),
+            at=now,
+            weight=self.weight,
+            bodies=bodies,
+            traits=options or None,
+            dead_letter=None,
+            before=before,
+            bundle="",
+            stream=self.stream,
+        )
         write_batch.counts[name] = len(pending)
         write_batch.sizes[name] = size
         write_batch.compares.append(Compare.unmodified(keys.sub(name), sub.revision))

@@ -16,9 +16,9 @@ from leases import LeaseNotFound, NewerFormat, RecordDamaged
 from lifecycle._util._contents import class_only
 
 if TYPE_CHECKING:
+    from actors._job_table._values import StoredJob
     from actors.mq._channel._client_context import ClientContext
     from leases import CoordinationStore, KeyValue
-    from leases._jobs._values import StoredJob
 
 T = TypeVar("T")
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from actors._existing_store import missing_store
 from actors.mq._errors import ChannelNotFound
-from actors.mq._jobs._directory import ChannelDirectory
+from actors.mq._job_queues._directory import ChannelDirectory
 from leases import open_payloads, open_store
 from lifecycle._util._wall_clock import WallClock
 

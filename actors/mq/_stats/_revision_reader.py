@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 LAST: Final = "\U0010ffff"
 """Appended to a prefix, this sorts after all keys that have the prefix."""
 
-R = TypeVar("R", Meta, MemberRecord, SubChannelRecord, Batch, Offsets, AckBitmap, Total)
+R = TypeVar("R", bound=Meta | MemberRecord | SubChannelRecord | Batch | Offsets | AckBitmap | Total)
 
 
 class RevisionReader:

@@ -152,10 +152,6 @@ class ExportTable:
         """Return the stopped actor that had `address`, or None if it is no longer referenced."""
         return self._stopped.get(address)
 
-    def stopped_address(self, cell: Cell) -> str | None:
-        """Return the address that a stopped actor had, or None."""
-        return self._stopped_addresses.get(cell)
-
     def add_stopped(self, address: str, cell: Cell) -> None:
         """Record the address of a stopped actor."""
         self._stopped[address], self._stopped_addresses[cell] = cell, address

@@ -12,7 +12,7 @@ from actors._core._inline import PENDING, run_inline
 from actors._core._links import links_of
 from actors._core._open_scopes import innermost_scope
 from actors._errors import ActorError, ActorStopped, MailboxFull, MessageRefused
-from actors._mailbox._queue import is_loss
+from actors._mailbox._envelopes import is_loss
 from actors._stopping._losses import note_late
 from actors.node._errors import NotSerializable
 from transport.wire import ClassNotAdded, Frame, NamesReceived, Operation, Refused, read_frame
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
     from actors._core._cell import Cell
     from actors._core._message import DeadReason
-    from actors._mailbox._queue import MessageEnvelope
+    from actors._mailbox._envelopes import MessageEnvelope
     from transport.link import Link
 
     from ._exports import ExportEntry

@@ -17,7 +17,7 @@ from ._trace import ReceivedHeaders, encode_headers, trace_sent, traced_item
 
 if TYPE_CHECKING:
     from actors._core._cell import Cell
-    from actors._mailbox._queue import MessageEnvelope
+    from actors._mailbox._envelopes import MessageEnvelope
     from transport.link import Link
     from transport.wire import NamesReceived
 
@@ -88,11 +88,27 @@ class FrameSender:
             trace, headers = (trace_sent(item), encode_headers(item)) if self._traces else (None, b"")
             if ask is None:
                 frame = Frame(
-                    _TELL, self._session.next_serial() if headers else 0, target, origin, inf, meta, body, trace
+                    operation=_TELL,
+                    id=self._session.next_serial() if headers else 0,
+                    target=target,
+                    sender=origin,
+                    deadline=inf,
+                    meta=meta,
+                    body=body,
+                    trace=trace,
                 )
             else:
                 ask.serial = serial = self._session.next_serial()
-                frame = Frame(_ASK, serial, target, origin, ask_deadline(ask), meta, body, trace)
+                frame = Frame(
+                    operation=_ASK,
+                    id=serial,
+                    target=target,
+                    sender=origin,
+                    deadline=ask_deadline(ask),
+                    meta=meta,
+                    body=body,
+                    trace=trace,
+                )
             if headers:
                 context = Frame(Operation.CONTEXT, frame.id, int(priority is _BULK), meta=headers)
                 number = link.post_with_preamble_(context, frame, priority)

@@ -31,7 +31,8 @@ if TYPE_CHECKING:
     from actors._core._message import Exit
     from actors._core._system import System
     from actors._errors import Progress
-    from actors._mailbox._queue import BlockedSend, MessageEnvelope
+    from actors._mailbox._blocked_sends import BlockedSend
+    from actors._mailbox._envelopes import MessageEnvelope
     from lifecycle import StopMode
 
     from ._outbound import FrameSender

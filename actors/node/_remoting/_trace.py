@@ -7,14 +7,14 @@ from typing import TYPE_CHECKING, Final, final
 import msgspec
 
 from actors._core._trace_hooks import trace_of
-from actors._mailbox._queue import TracedEnvelope
+from actors._mailbox._envelopes import TracedEnvelope
 from actors._telemetry._tracing import TracedMessage
 from lifecycle._util._struct import Struct
 from transport.wire import Frame, Trace
 
 if TYPE_CHECKING:
     from actors._core._cell import Cell
-    from actors._mailbox._queue import MessageEnvelope
+    from actors._mailbox._envelopes import MessageEnvelope
 
 
 class TraceHeaders(Struct, frozen=True):

@@ -182,13 +182,13 @@ class _History:
     def state(self, number: int, image: DiskImage) -> CutState:
         return CutState(
             number,
-            self.calls,
-            self.call,
-            self.begun,
-            self.acknowledged,
-            image.lost,
-            image.files,
-            image.directories,
+            after=self.calls,
+            call=self.call,
+            begun=self.begun,
+            acknowledged=self.acknowledged,
+            lost=image.lost,
+            files=image.files,
+            directories=image.directories,
         )
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, final
 
-from actors.tubes._jobs._tube import DEFAULT
+from actors.tubes._job_store._tube import DEFAULT
 from transport.beanstalk import (
     Bury,
     Delete,

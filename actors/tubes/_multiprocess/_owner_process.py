@@ -19,8 +19,8 @@ from actors._supervision._child import Child
 from actors._supervision._policy import one_for_one
 from actors.tubes._datadir._directory import lock_slot, slot_path
 from actors.tubes._datadir._fence import local_files
-from actors.tubes._jobs._pauses import PauseFiles
-from actors.tubes._jobs._tube import DEFAULT
+from actors.tubes._job_store._pauses import PauseFiles
+from actors.tubes._job_store._tube import DEFAULT
 from actors.tubes._limits import JobMemory
 from actors.tubes._owner._messages import Batch, Execute, GetStats, OwnerLost, OwnerReply
 from actors.tubes._owner._owner import Owner

@@ -92,12 +92,21 @@ class TubeProcesses(ServerBase[GetAddresses | Drain]):
         ipc_listener.listen(self._count)
         self._helpers.append(context.start_soon(serve_listeners, ipc_listener, self._listeners))
         config = WorkerConfig(
-            str(folder), encode_topology(topology), self._count,
-            None if settings.directory is None else str(settings.directory), settings.sync, settings.file_size,
-            settings.max_job_size, settings.max_connections, settings.stall_timeout, id=secrets.token_hex(8),
+            folder=str(folder),
+            topology=encode_topology(topology),
+            frontends=self._count,
+            directory=None if settings.directory is None else str(settings.directory),
+            sync=settings.sync,
+            file_size=settings.file_size,
+            max_job_size=settings.max_job_size,
+            max_connections=settings.max_connections,
+            stall_timeout=settings.stall_timeout,
+            id=secrets.token_hex(8),
             token=0 if settings.fence is None else settings.fence.token,
-            max_memory=settings.max_memory, max_reserves=settings.max_reserves, verbosity=settings.verbosity,
-        )  # fmt: skip
+            max_memory=settings.max_memory,
+            max_reserves=settings.max_reserves,
+            verbosity=settings.verbosity,
+        )
         async with trio.open_nursery() as nursery:
             for number in range(topology.slots):
                 nursery.start_soon(self._start_process, OwnerProcess, config, number, owner_name(number))

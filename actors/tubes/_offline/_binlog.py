@@ -15,14 +15,14 @@ from typing import TYPE_CHECKING, Final, Literal, final
 import attrs
 
 from actors.tubes._errors import ImportRefused
-from actors.tubes._jobs._saved_job import SavedJob
+from actors.tubes._job_store._saved_job import SavedJob
 from lifecycle._util._struct import replace
 from transport.beanstalk import LONGEST_NAME, is_tube_name
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from actors.tubes._jobs._saved_job import SavedState
+    from actors.tubes._job_store._saved_job import SavedState
     from lifecycle import FileLayer
 
 FORMAT: Final = 7
@@ -174,7 +174,19 @@ class _BinlogReader:
                 self._burials += 1
                 place = known.due if known is not None and is_same else float(self._burials)
             self.jobs[number] = SavedJob(
-                number, name, priority, delay // _BILLION, max(1, ttr // _BILLION), body, created / _BILLION,
-                kind, place, reserves, timeouts, releases, buries, kicks,
-            )  # fmt: skip
+                id=number,
+                tube=name,
+                priority=priority,
+                delay=delay // _BILLION,
+                ttr=max(1, ttr // _BILLION),
+                body=body,
+                created=created / _BILLION,
+                state=kind,
+                due=place,
+                reserves=reserves,
+                timeouts=timeouts,
+                releases=releases,
+                buries=buries,
+                kicks=kicks,
+            )
         return at

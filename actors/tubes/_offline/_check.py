@@ -42,7 +42,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from actors.tubes._datadir._topology import Topology
-    from actors.tubes._jobs._saved_job import SavedJob
+    from actors.tubes._job_store._saved_job import SavedJob
     from actors.tubes._wal._reader import Record
     from lifecycle import FileLayer, OpenFile
 
@@ -141,7 +141,16 @@ def _check_slot(files: FileLayer, path: Path, slot: int, topology: Topology | No
         except TubesError as error:
             problem = str(error)
     lost = sorted(found.lost) if found.damage and problem is not None else []
-    return SlotReport(slot, problem, jobs, found.files, found.records, found.damage, lost, found.replay.highest)
+    return SlotReport(
+        slot,
+        problem,
+        jobs,
+        found.files,
+        records=found.records,
+        damage=found.damage,
+        lost=lost,
+        highest=found.replay.highest,
+    )
 
 
 def _next_id(files: FileLayer, path: Path, topology: Topology | None, slots: list[SlotReport]) -> int:

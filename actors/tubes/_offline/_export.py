@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Annotated, Final, TypeAlias
 import msgspec
 
 from actors.tubes._errors import ImportRefused
-from actors.tubes._jobs._saved_job import SavedJob, SavedState
+from actors.tubes._job_store._saved_job import SavedJob, SavedState
 from lifecycle._util._json_lines import HEADER_BYTES, LineReader, LineRefused
 from lifecycle._util._text import printable
 from transport.beanstalk import is_tube_name
@@ -61,10 +61,22 @@ def encode_export(jobs: Collection[SavedJob], next_id: int) -> Iterator[bytes]:
     for job in jobs:
         piece += encode(
             _ExportedJob(
-                job.id, job.tube.decode("ascii"), job.priority, job.delay, job.ttr, job.created, job.body, job.state,
-                job.due, job.reserves, job.timeouts, job.releases, job.buries, job.kicks,
+                job.id,
+                tube=job.tube.decode("ascii"),
+                priority=job.priority,
+                delay=job.delay,
+                ttr=job.ttr,
+                created=job.created,
+                body=job.body,
+                state=job.state,
+                due=job.due,
+                reserves=job.reserves,
+                timeouts=job.timeouts,
+                releases=job.releases,
+                buries=job.buries,
+                kicks=job.kicks,
             )
-        )  # fmt: skip
+        )
         piece += b"\n"
         if len(piece) >= CHUNK_SIZE:
             yield bytes(piece)
@@ -114,9 +126,21 @@ def _decode_jobs(file: Path, lines: LineReader, head: _ExportHeader) -> tuple[di
         if line.id >= 2**64 - 1:
             raise ImportRefused(file, f"line {number} has out-of-range job ID {line.id}")
         jobs[line.id] = SavedJob(
-            line.id, tube, line.priority, line.delay, line.ttr, line.body, line.created, line.state, line.due,
-            line.reserves, line.timeouts, line.releases, line.buries, line.kicks,
-        )  # fmt: skip
+            line.id,
+            tube,
+            line.priority,
+            line.delay,
+            ttr=line.ttr,
+            body=line.body,
+            created=line.created,
+            state=line.state,
+            due=line.due,
+            reserves=line.reserves,
+            timeouts=line.timeouts,
+            releases=line.releases,
+            buries=line.buries,
+            kicks=line.kicks,
+        )
     if len(jobs) != head.jobs:
         raise ImportRefused(
             file,

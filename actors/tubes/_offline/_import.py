@@ -11,8 +11,8 @@ import trio
 
 from actors.tubes._datadir._directory import open_directory, slot_path
 from actors.tubes._errors import DirectoryFailed, ImportRefused, ImportStopped, LogFailed
-from actors.tubes._jobs._saved_job import restored
-from actors.tubes._jobs._tube import Tube
+from actors.tubes._job_store._saved_job import restored
+from actors.tubes._job_store._tube import Tube
 from actors.tubes._wal._open import open_log
 from actors.tubes._wal._settings import LogLabel, LogSettings
 
@@ -28,8 +28,8 @@ if TYPE_CHECKING:
 
     from actors.tubes._datadir._topology import Topology
     from actors.tubes._errors import TubesError
-    from actors.tubes._jobs._job import Job
-    from actors.tubes._jobs._saved_job import SavedJob
+    from actors.tubes._job_store._job import Job
+    from actors.tubes._job_store._saved_job import SavedJob
     from actors.tubes._wal._log import SlotLog
     from lifecycle import FileLayer, OpenFile
 

@@ -12,11 +12,11 @@ from trio.lowlevel import checkpoint, checkpoint_if_cancelled
 from actors._core._actor import Actor
 from actors._core._handlers import handles
 from actors.tubes import _replies as protocol
-from actors.tubes._jobs._executor import CommandExecutor, reserved
-from actors.tubes._jobs._job import ID_BITS, ID_MASK, rank_of
-from actors.tubes._jobs._large_kick import KICK_STEP, LargeKick
-from actors.tubes._jobs._store import TubeStore
-from actors.tubes._jobs._tube import ClientState
+from actors.tubes._job_store._executor import CommandExecutor, reserved
+from actors.tubes._job_store._job import ID_BITS, ID_MASK, rank_of
+from actors.tubes._job_store._large_kick import KICK_STEP, LargeKick
+from actors.tubes._job_store._store import TubeStore
+from actors.tubes._job_store._tube import ClientState
 from actors.tubes._wal._records import CHANGE_SIZE
 from lifecycle._lanes._draining import DrainingLane
 from lifecycle._util._environment import wall_time
@@ -45,7 +45,7 @@ if TYPE_CHECKING:
 
     from actors._core._message import Exit
     from actors.tubes._datadir._ids import IdSequences
-    from actors.tubes._jobs._tube import Tube
+    from actors.tubes._job_store._tube import Tube
     from actors.tubes._wal._log import SlotLog
     from transport.beanstalk import Command
 

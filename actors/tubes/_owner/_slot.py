@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, final
 import trio
 
 from actors.tubes._datadir._fence import FencedFiles
-from actors.tubes._jobs._pauses import Pauses
-from actors.tubes._jobs._saved_job import in_order, save
+from actors.tubes._job_store._pauses import Pauses
+from actors.tubes._job_store._saved_job import in_order, save
 from actors.tubes._wal._blocking import run_to_completion
 from actors.tubes._wal._settings import LogLabel
 from lifecycle._util._environment import wall_time
@@ -19,9 +19,9 @@ if TYPE_CHECKING:
 
     from actors.tubes._datadir._directory import DataDirectory
     from actors.tubes._datadir._ids import IdSequences
-    from actors.tubes._jobs._saved_job import SavedJob
-    from actors.tubes._jobs._store import TubeStore
-    from actors.tubes._jobs._tube import ClientState
+    from actors.tubes._job_store._saved_job import SavedJob
+    from actors.tubes._job_store._store import TubeStore
+    from actors.tubes._job_store._tube import ClientState
     from actors.tubes._limits import JobMemory
     from actors.tubes._wal._log import SlotLog
     from actors.tubes._wal._settings import LogSettings

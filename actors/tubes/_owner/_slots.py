@@ -9,7 +9,7 @@ from actors.tubes._datadir._directory import open_directory
 from actors.tubes._datadir._fence import local_files
 from actors.tubes._datadir._ids import IdSequences
 from actors.tubes._datadir._topology import new_topology
-from actors.tubes._jobs._tube import DEFAULT
+from actors.tubes._job_store._tube import DEFAULT
 from actors.tubes._limits import JobMemory
 from actors.tubes._wal._blocking import run_to_completion
 from actors.tubes._wal._settings import LogSettings

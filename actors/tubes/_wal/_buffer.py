@@ -38,7 +38,7 @@ from ._records import (
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from actors.tubes._jobs._job import Job
+    from actors.tubes._job_store._job import Job
 
     from ._files import LogFile
     from ._replay import Replay

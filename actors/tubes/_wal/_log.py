@@ -44,7 +44,7 @@ from ._settings import MIN_FILE_SIZE
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from actors.tubes._jobs._job import Job
+    from actors.tubes._job_store._job import Job
     from lifecycle import RunBlocking
 
     from ._files import LogDirectory, LogFile

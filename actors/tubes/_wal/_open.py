@@ -31,7 +31,7 @@ from typing import TYPE_CHECKING, Final
 
 from actors.tubes._datadir._fence import FencedFiles
 from actors.tubes._errors import LogFailed
-from actors.tubes._jobs._saved_job import in_order
+from actors.tubes._job_store._saved_job import in_order
 from lifecycle._files._persist import create_temporary
 from lifecycle._util._logs import get_logger
 
@@ -46,7 +46,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
     from pathlib import Path
 
-    from actors.tubes._jobs._saved_job import SavedJob
+    from actors.tubes._job_store._saved_job import SavedJob
     from lifecycle import FileLayer, OpenFile
 
     from ._files import LogFile

@@ -19,8 +19,8 @@ from xxhash import xxh3_64_intdigest
 from ._settings import LogLabel
 
 if TYPE_CHECKING:
-    from actors.tubes._jobs._job import Job
-    from actors.tubes._jobs._saved_job import SavedState
+    from actors.tubes._job_store._job import Job
+    from actors.tubes._job_store._saved_job import SavedState
 
 LOG_FORMAT: Final = 1
 """The format of the files that this version writes, and the newest that it reads."""
@@ -35,6 +35,7 @@ DELETE: Final = 3
 MARK: Final = 4
 """The start of a commit group: the segment's salt, and the offset that had been fsynced by then."""
 FLOOR: Final = 5
+"""Records the *floor*: the oldest segment that a replay needs. Older ones may be deleted."""
 """The oldest segment that recovery needs, and the highest job ID so far."""
 END: Final = 6
 """The last record of a sealed segment."""

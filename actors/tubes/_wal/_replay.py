@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, final
 import attrs
 
 from actors.tubes._errors import LogDamaged, LogFileMissing, LogForeign
-from actors.tubes._jobs._saved_job import SavedJob
+from actors.tubes._job_store._saved_job import SavedJob
 
 from ._files import LogFile
 from ._reader import CHUNK_SIZE, SegmentReader, open_header
@@ -95,10 +95,22 @@ class Replay:
                 return None
             known = self._names[name] = name
         return SavedJob(
-            job, known, _intern(priority), _intern(delay), _intern(ttr), data[at + length : stop - SUM_SIZE],
-            created - self._offset, STATES[state], due - self._offset if state == 1 else due if state == 2 else 0.0,
-            reserves, timeouts, releases, buries, kicks, number,
-        )  # fmt: skip
+            id=job,
+            tube=known,
+            priority=_intern(priority),
+            delay=_intern(delay),
+            ttr=_intern(ttr),
+            body=data[at + length : stop - SUM_SIZE],
+            created=created - self._offset,
+            state=STATES[state],
+            due=due - self._offset if state == 1 else due if state == 2 else 0.0,
+            reserves=reserves,
+            timeouts=timeouts,
+            releases=releases,
+            buries=buries,
+            kicks=kicks,
+            file=number,
+        )
 
     def _change(self, data: bytes, at: int) -> None:
         state: int
@@ -106,10 +118,22 @@ class Replay:
         job = self.jobs.get(number)
         if job is not None:  # otherwise it is deleted or rewritten in full later
             self.jobs[number] = SavedJob(
-                number, job.tube, _intern(priority), _intern(delay), job.ttr, job.body, job.created,
-                STATES[state], due - self._offset if state == 1 else due if state == 2 else 0.0,
-                reserves, timeouts, releases, buries, kicks, job.file,
-            )  # fmt: skip
+                id=number,
+                tube=job.tube,
+                priority=_intern(priority),
+                delay=_intern(delay),
+                ttr=job.ttr,
+                body=job.body,
+                created=job.created,
+                state=STATES[state],
+                due=due - self._offset if state == 1 else due if state == 2 else 0.0,
+                reserves=reserves,
+                timeouts=timeouts,
+                releases=releases,
+                buries=buries,
+                kicks=kicks,
+                file=job.file,
+            )
 
 
 @attrs.define

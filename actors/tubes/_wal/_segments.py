@@ -16,7 +16,7 @@ from ._records import JOB_SIZE, SEGMENT_OVERHEAD
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
 
-    from actors.tubes._jobs._job import Job
+    from actors.tubes._job_store._job import Job
 
     from ._buffer import WalBuffer
     from ._files import LogDirectory, LogFile

@@ -12,10 +12,8 @@ from pathlib import Path
 
 import trio
 
-from actors.app import App, current_job
-from leases import open_store
-from leases._jobs._protocol import open_job_store
-from leases._jobs._values import (
+from actors._job_table._open import open_job_store
+from actors._job_table._values import (
     AttemptRecord,
     Failure,
     NewJob,
@@ -25,8 +23,10 @@ from leases._jobs._values import (
     StoredJob,
     WorkerDeclaration,
 )
+from actors.app import App, current_job
+from leases import open_store
 from tests._postgres import PostgresServer
-from tests.leases.jobs._table import restore
+from tests.actors.job_table._table import restore
 
 from ._support import Order
 

@@ -450,7 +450,7 @@ def test_a_signal_handler_can_enqueue_at_any_point_of_a_call(url, path):
 def test_a_signal_handler_can_enqueue_while_a_call_opens_or_closes_the_file(tmp_path):
     body = "def handler(*_): work.enqueue_sync(-1)" + textwrap.dedent(INTERRUPT_EACH_LINE)
     # After `close`, a store connects and disconnects for each call, as it does at exit.
-    close = "from leases._jobs._blocking import _stores; [each.close() for each in _stores.values()]\nfor line"
+    close = "from actors._job_table._blocking import _stores; [each.close() for each in _stores.values()]\nfor line"
     body = body.replace("for line", close).replace("/leases/", "/_sqlite/_blocking.py")
     status, lines, errors = run_script(body, url := f"sqlite:{tmp_path}/shop.db")
     assert (status, errors) == (0, "")

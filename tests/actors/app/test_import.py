@@ -14,6 +14,8 @@ import pytest
 import trio
 
 from actors import DoNotRetry
+from actors._job_table._open import open_job_store
+from actors._job_table._values import NewJob, State
 from actors.app import App, current_job
 from actors.app._channels._import._export import ExportRefused, export_jobs
 from actors.app._channels._import._transfer import Transfer
@@ -22,8 +24,6 @@ from actors.mq._channel._keys import ChannelKeys
 from actors.mq._consumer._receiver import ConsumerOptions
 from actors.mq._transfer import ChannelWatch, MessageReader, MessageWriter, hold_transfer_lock
 from leases import CompareFailed, LeasesError, open_store
-from leases._jobs._protocol import open_job_store
-from leases._jobs._values import NewJob, State
 from tests._scale import scaled
 
 from ._support import SIMULATED, failed_jobs, start

@@ -10,10 +10,10 @@ import pytest
 import trio
 from msgspec.structs import replace
 
+from actors._job_table._control import START
+from actors._job_table._open import open_job_store
+from actors._job_table._values import FORMAT, State
 from leases import open_store
-from leases._jobs._control import START
-from leases._jobs._protocol import open_job_store
-from leases._jobs._values import FORMAT, State
 from tests._postgres import sql
 from tests._subprocess import ROOT
 from tests.leases.sqlite._helpers import restore_from_dump

@@ -145,7 +145,7 @@ def test_hints_follow_tables_that_were_replaced(url, monkeypatch):
             hint, *_ = listener.notifies(timeout=TIMEOUT, stop_after=1)
             return hint.payload
 
-    monkeypatch.setattr("leases._jobs._postgres._hints.WINDOW", 0)
+    monkeypatch.setattr("actors._job_table._postgres._hints.WINDOW", 0)
     work = producer(f"{url}?timeout=60")
     before = next_hint()
     sql(url, "UPDATE tenure_job_meta SET id = 'replaced'")
@@ -219,7 +219,7 @@ def test_unused_connections_are_closed_by_the_next_call(url, monkeypatch):
 def test_forked_children_draw_their_own_numbers_to_decide_who_counts_a_queue(url):
     producer(url).enqueue_sync()
     body = """
-        from leases._jobs._postgres import _store
+        from actors._job_table._postgres import _store
 
         def plain_insert(app, jobs, luck, *rest, original=_store.plain_insert):
             print(luck, flush=True)

@@ -9,8 +9,8 @@ from functools import partial
 import pytest
 import trio
 
+from actors._job_table._values import State
 from actors.app import App
-from leases._jobs._values import State
 from tests._postgres import PostgresServer, sql, until as until_row
 
 from ._support import until
@@ -27,7 +27,7 @@ def server():
 @pytest.fixture(params=["direct", "pgbouncer"])
 def urls(server, request, monkeypatch):
     """The URL of a new database, and the one for the app."""
-    monkeypatch.setattr("leases._jobs._postgres._worker.BEAT_INTERVAL", 0.2)
+    monkeypatch.setattr("actors._job_table._postgres._worker.BEAT_INTERVAL", 0.2)
     with ExitStack() as stack:
         url = through = server.create_database()
         if request.param == "pgbouncer":

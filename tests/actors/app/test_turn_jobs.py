@@ -10,6 +10,7 @@ import pytest
 import trio
 
 from actors import Actor, ActorCrashed, Request, handles
+from actors._job_table._values import Survey
 from actors.app import App, JobEnded
 from actors.entities import Entity
 from actors.entities._stores._memory import MemoryEntityClient
@@ -17,7 +18,6 @@ from actors.entities._stores._postgres._store import PostgresEntityStore
 from actors.entities._stores._sqlite._store import SqliteEntityStore
 from actors.testing import run_simulation
 from leases import OutcomeUnknown
-from leases._jobs._values import Survey
 from tests.actors.app._support import SIMULATED, start, until
 from tests.actors.entities._journal import in_order
 
@@ -166,7 +166,7 @@ async def test_a_worker_in_another_process_need_not_poll(url, monkeypatch):
         return Survey(ready, suspect, 3600)
 
     for module in "_postgres._worker", "_sqlite._store":
-        monkeypatch.setattr(f"leases._jobs.{module}.Survey", without_polling)
+        monkeypatch.setattr(f"actors._job_table.{module}.Survey", without_polling)
     host, worker, runs = shop(url, jobs="none"), App("shop", url), []
 
     @worker.job

@@ -8,13 +8,13 @@ from itertools import count
 import pytest
 import trio
 
+from actors._job_table._open import open_job_store
+from actors._job_table._values import UNFINISHED, QueueDeclaration, Settlement, State
 from actors.mq import channels, open_channels
 from actors.mq._copy import _queues
 from actors.mq._copy._run import copy_channels, open_stores
 from actors.mq._copy._source import CopyFailed, Stores
 from leases import NO_LEASE, StoreUnavailable, open_store
-from leases._jobs._protocol import open_job_store
-from leases._jobs._values import UNFINISHED, QueueDeclaration, Settlement, State
 from lifecycle._util._struct import replace
 
 from ._job_rows import enqueue, fail, interrupt_transfer, working, write_channel
@@ -31,14 +31,18 @@ def small_parts(monkeypatch):
     monkeypatch.setattr(_queues, "_PART_JOBS", 3)
 
 
-class InterceptedJobs(Intercepted):
-    async def open_jobs_(self, app, **options):
-        return Intercepted(await self._store.open_jobs_(app, **options), self._before)
+@pytest.fixture(autouse=True)
+def intercepted_tables(monkeypatch):
+    async def open_table(store, app, **options):
+        table = await open_job_store(store, app, **options)
+        return Intercepted(table, store._before) if isinstance(store, Intercepted) else table
+
+    monkeypatch.setattr(_queues, "open_job_store", open_table)
 
 
 async def copy(source, target, cluster=None, channel=None, *, before=nothing):
     async with open_stores(source, None) as stores, open_stores(target, None) as to:
-        opening = nullcontext(Stores(InterceptedJobs(to.control, before), to.payloads))
+        opening = nullcontext(Stores(Intercepted(to.control, before), to.payloads))
         return await copy_channels(stores, opening, cluster, channel, lambda _: None)
 
 

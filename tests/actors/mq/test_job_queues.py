@@ -9,6 +9,8 @@ import pytest
 import trio
 
 from actors import Child, one_for_one, open_system
+from actors._job_table._open import open_job_store
+from actors._job_table._values import AttemptRecord, NewJob, State, StoredJob
 from actors.app._monitor import ChannelJobs, JobMonitor
 from actors.mq import (
     ChannelClosed,
@@ -23,11 +25,9 @@ from actors.mq import (
     open_channels,
 )
 from leases import PermissionRefused, open_store
-from leases._jobs._protocol import open_job_store
-from leases._jobs._values import AttemptRecord, NewJob, State, StoredJob
 from lifecycle._util._struct import replace
 from tests._subprocess import TIMEOUT
-from tests.leases.jobs._table import restore
+from tests.actors.job_table._table import restore
 
 from ._job_rows import enqueue, fail, interrupt_transfer, working, write_channel
 

@@ -5,15 +5,15 @@ from __future__ import annotations
 from math import inf
 from typing import TYPE_CHECKING
 
-from actors.tubes._jobs._job import URGENT, rank
-from actors.tubes._jobs._job_queues import SAFETY_MARGIN, SLACK
+from actors.tubes._job_store._job import URGENT, rank
+from actors.tubes._job_store._job_queues import SAFETY_MARGIN, SLACK
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
 
-    from actors.tubes._jobs._job import Job
-    from actors.tubes._jobs._store import TubeStore
-    from actors.tubes._jobs._tube import ClientState, Tube
+    from actors.tubes._job_store._job import Job
+    from actors.tubes._job_store._store import TubeStore
+    from actors.tubes._job_store._tube import ClientState, Tube
 
 
 def check(store: TubeStore, guests: Collection[ClientState]) -> None:

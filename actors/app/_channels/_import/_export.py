@@ -10,23 +10,23 @@ import attrs
 import trio
 
 from actors._errors import ActorError
+from actors._job_table._open import open_job_store
+from actors._job_table._values import UNFINISHED, WORKER_TTL
 from actors.app._channels._queues import channel_options
 from actors.app._registry._definition import ENTITY_PREFIX
 from actors.mq import ChannelSettings, open_channels
-from actors.mq._jobs._transfers import sources
+from actors.mq._job_queues._transfers import sources
 from actors.mq._transfer import LockLost, hold_transfer_lock
-from leases._jobs._protocol import open_job_store
-from leases._jobs._values import UNFINISHED, WORKER_TTL
 
 from ._transfer import Transfer, exported_settings, import_settings
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
+    from actors._job_table._protocol import JobStore
+    from actors._job_table._values import QueueRecord, StoredJob
     from actors.mq import ChannelClient
     from leases import CoordinationStore
-    from leases._jobs._protocol import JobStore
-    from leases._jobs._values import QueueRecord, StoredJob
 
 LOCK_TIMEOUT: Final = 60.0
 """Seconds to wait for a channel's lock, which a killed process keeps until its lease ends."""

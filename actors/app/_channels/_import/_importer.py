@@ -28,7 +28,7 @@ from actors._core._inbox import Inbox
 from actors._store_retry import StoreRetry
 from actors.app._channels._queues import channel_options
 from actors.mq import ChannelError, ChannelNotFound, ChannelSettings
-from actors.mq._jobs._transfers import marker_key, sources
+from actors.mq._job_queues._transfers import marker_key, sources
 from actors.mq._transfer import ChannelState, ChannelWatch, LockLost, hold_transfer_lock
 from leases import LeasesError
 
@@ -37,10 +37,10 @@ from ._transfer import Transfer, import_settings
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
+    from actors._job_table._protocol import JobStore
     from actors.app._registry._definition import JobDefinition
     from actors.mq import ChannelClient
     from actors.mq._transfer import TransferLock
-    from leases._jobs._protocol import JobStore
 
 LINGER: Final = 2.0
 """Seconds that an idle importer keeps a channel's lock, because an old producer may write again."""

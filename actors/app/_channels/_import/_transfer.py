@@ -34,23 +34,23 @@ from typing import TYPE_CHECKING, Any, Final, final
 
 import msgspec
 
+from actors._job_table._values import ISOLATE_AFTER, MAX_KEY_BYTES, AttemptRecord, State, StoredJob
 from actors.app._queues import failover_time
 from actors.mq import DeadLetterInfo, PayloadDamaged
 from actors.mq._channel._settings import DEFAULT_DELIVERIES, FORMER_DEAD_LETTERS, UNLIMITED
-from actors.mq._jobs._conversion import ID_HEADER, ORIGIN_HEADER, TIME_HEADER, TRACE_HEADER, failed_message
-from actors.mq._jobs._transfers import Marker, committed_token, marker_key, sources
+from actors.mq._job_queues._conversion import ID_HEADER, ORIGIN_HEADER, TIME_HEADER, TRACE_HEADER, failed_message
+from actors.mq._job_queues._transfers import Marker, committed_token, marker_key, sources
 from actors.mq._payload._codec import SECRET_HEADER, pack, unpack
 from actors.mq._transfer import MessageReader, MessageWriter, StoredMessage
 from leases import NO_LEASE, Compare, Put
-from leases._jobs._values import ISOLATE_AFTER, MAX_KEY_BYTES, AttemptRecord, State, StoredJob
 
 if TYPE_CHECKING:
+    from actors._job_table._protocol import JobStore
+    from actors._job_table._values import QueueRecord
     from actors._store_retry import StoreContext
     from actors.mq import ChannelSettings
     from actors.mq._payload._codec import Scalar
     from actors.mq._transfer import TransferLock
-    from leases._jobs._protocol import JobStore
-    from leases._jobs._values import QueueRecord
 
 MIN_SKEW: Final = 1.0
 """Seconds by which the clocks of the store and of this process must differ before due times are converted."""

@@ -12,9 +12,9 @@ from __future__ import annotations
 from functools import cache
 from typing import Final
 
+from actors._job_table._postgres._insert import ADMIT, ADMIT_PARAMETERS
+from actors._job_table._postgres._sql import define
 from actors.entities._stores._common import MESSAGE_COLUMNS
-from leases._jobs._postgres._insert import ADMIT, ADMIT_PARAMETERS
-from leases._jobs._postgres._sql import define
 from leases.postgres._sequences import IdentityColumn
 from leases.postgres._settings import (
     HAS_SAFE_DEFAULTS,

@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING, Final, final
 import trio
 from msgspec import json
 
+from actors._job_table._postgres._insert import counting_arguments
 from actors.entities._stores._common import HAS_DATA, is_empty, single_state, without_skipped_channels
 from actors.entities._stores._metadata import FORMAT, SELECT_METADATA, adopt_count, check_metadata
 from actors.entities._stores._protocol import IMMEDIATELY, Owners, StoredEntity, StoredMessage, StoredReply, StoredState
 from leases import NotAStore, PermissionRefused
-from leases._jobs._postgres._insert import counting_arguments
 from leases.postgres._binary import (
     bigint,
     bigint_array,

@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from msgspec import json
 
+from actors._job_table._sqlite._admit import admit
+from actors._job_table._sqlite._file import begin
 from actors.entities._stores._common import HAS_DATA, MESSAGE_COLUMNS
 from actors.entities._stores._metadata import FORMAT, SELECT_METADATA
 from actors.entities._stores._protocol import IMMEDIATELY, Owners, StoredEntity, StoredMessage, StoredReply, StoredState
-from leases._jobs._sqlite._admit import admit
-from leases._jobs._sqlite._file import begin
 from leases.sqlite._clock import uptime
 from leases.sqlite._connection import execute_rows
 
@@ -21,8 +21,8 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
     from sqlite3 import Connection
 
+    from actors._job_table._values import NewJob
     from actors.entities._stores._protocol import EntityId, Renewal, RequestKey, WriteBatch
-    from leases._jobs._values import NewJob
 
 Rows: TypeAlias = "Sequence[tuple[Any, ...]]"
 

@@ -24,7 +24,7 @@ def report(**event):
 
 
 def kill_at(step):
-    from leases._jobs import _protocol
+    from actors._job_table import _protocol
 
     moment, name = step.split()
     open_job_store = _protocol.open_job_store

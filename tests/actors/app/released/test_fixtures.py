@@ -10,13 +10,13 @@ import pytest
 import time_machine
 import trio
 
+from actors._job_table._open import open_job_store
+from actors._job_table._values import State, StoredJob
 from actors.app import JobAttempt, current_job
 from actors.cli import main
 from actors.mq import open_channels
 from actors.testing import eventually
 from leases import open_store
-from leases._jobs._protocol import open_job_store
-from leases._jobs._values import State, StoredJob
 from tests._subprocess import TIMEOUT
 from tests.actors.app._support import until
 from tests.leases._etcd import EtcdServer

@@ -13,13 +13,13 @@ from hypothesis import given, strategies as st
 from actors.testing import PowerCut
 from actors.tubes import TubeClient
 from actors.tubes._errors import ImportRefused
-from actors.tubes._jobs._saved_job import in_order
+from actors.tubes._job_store._saved_job import in_order
 from actors.tubes._offline._binlog import read_beanstalkd
 from lifecycle import LocalFiles
 from tests.actors.tubes._oracle import Beanstalkd
 
 if TYPE_CHECKING:
-    from actors.tubes._jobs._saved_job import SavedJob
+    from actors.tubes._job_store._saved_job import SavedJob
 
 FILES = LocalFiles()
 

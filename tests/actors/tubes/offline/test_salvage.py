@@ -14,7 +14,7 @@ from actors.testing import FailingFiles
 from actors.tubes import DirectoryDamaged, DirectoryOfBeanstalkd, DirectoryRefused, DirectoryTaken, TubesError
 from actors.tubes._datadir._directory import open_directory
 from actors.tubes._errors import ImportRefused, ImportStopped
-from actors.tubes._jobs._saved_job import SavedJob
+from actors.tubes._job_store._saved_job import SavedJob
 from actors.tubes._offline._check import check_directory, salvage
 from actors.tubes._offline._export import decode_export, encode_export
 from actors.tubes._offline._import import Source, import_jobs, read_source

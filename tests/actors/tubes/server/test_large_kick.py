@@ -7,8 +7,8 @@ import trio
 
 from actors import open_system
 from actors.tubes import TubesError
-from actors.tubes._jobs import _executor, _large_kick
-from tests.actors.tubes.jobs._harness import MemoryJournal, StoreHarness
+from actors.tubes._job_store import _executor, _large_kick
+from tests.actors.tubes.job_store._harness import MemoryJournal, StoreHarness
 
 from ._servers import outcome, serving
 from .test_crashes import crash_owner

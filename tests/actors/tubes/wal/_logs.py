@@ -11,10 +11,10 @@ import trio
 
 from actors.testing import CutState, PowerCut
 from actors.tubes._datadir._ids import IdSequences
-from actors.tubes._jobs._job import Job
-from actors.tubes._jobs._saved_job import SavedJob, save
-from actors.tubes._jobs._store import TubeStore
-from actors.tubes._jobs._tube import ClientState
+from actors.tubes._job_store._job import Job
+from actors.tubes._job_store._saved_job import SavedJob, save
+from actors.tubes._job_store._store import TubeStore
+from actors.tubes._job_store._tube import ClientState
 from actors.tubes._wal._log import SlotLog
 from actors.tubes._wal._open import open_log
 from actors.tubes._wal._settings import LogLabel, LogSettings

@@ -9,8 +9,8 @@ from pathlib import Path
 import trio
 
 from actors.tubes._datadir._ids import IdSequences
-from actors.tubes._jobs._store import TubeStore
-from actors.tubes._jobs._tube import ClientState
+from actors.tubes._job_store._store import TubeStore
+from actors.tubes._job_store._tube import ClientState
 from actors.tubes._wal._open import open_log
 from actors.tubes._wal._settings import LogLabel, LogSettings
 from lifecycle import LocalFiles

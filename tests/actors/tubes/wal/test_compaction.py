@@ -9,9 +9,9 @@ import trio
 
 from actors.testing import PowerCut
 from actors.tubes._datadir._ids import IdSequences
-from actors.tubes._jobs._saved_job import save
-from actors.tubes._jobs._store import TubeStore
-from actors.tubes._jobs._tube import ClientState
+from actors.tubes._job_store._saved_job import save
+from actors.tubes._job_store._store import TubeStore
+from actors.tubes._job_store._tube import ClientState
 from actors.tubes._wal._records import JOB_SIZE
 from actors.tubes._wal._settings import LogSettings
 from lifecycle import LocalFiles

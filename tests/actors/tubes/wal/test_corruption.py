@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from actors.tubes import LogDamaged, LogFailed, LogFileMissing, LogForeign, LogTooNew
-from actors.tubes._jobs._saved_job import SavedJob
+from actors.tubes._job_store._saved_job import SavedJob
 from actors.tubes._wal._records import END_SIZE, FLOOR_SIZE, HEADER_SIZE, LogHeader, read_header
 from actors.tubes._wal._settings import LogLabel, LogSettings
 from lifecycle import LocalFiles

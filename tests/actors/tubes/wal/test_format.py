@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from actors.tubes._jobs._saved_job import SavedJob
+from actors.tubes._job_store._saved_job import SavedJob
 from actors.tubes._wal._records import LOG_FORMAT
 from actors.tubes._wal._settings import LogSettings
 from lifecycle import LocalFiles

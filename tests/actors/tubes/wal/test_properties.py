@@ -8,7 +8,7 @@ import trio.testing
 from hypothesis import given, settings, strategies as st
 
 from actors.testing import PowerCut
-from actors.tubes._jobs._saved_job import in_order, save
+from actors.tubes._job_store._saved_job import in_order, save
 from actors.tubes._wal._settings import LogSettings
 from tests._scale import scaled
 

@@ -1,0 +1,85 @@
+"""What a mailbox holds for each message: a tuple of the message, its sender and its reply slot.
+
+An ordinary envelope is a plain tuple, which is cheap to create and to unpack. Its subclasses add what a few need.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, TypeAlias, final
+
+if TYPE_CHECKING:
+    from actors._core._cell import Cell
+    from actors._core._reply import Ask
+    from actors._core._timers import Timer
+    from actors._telemetry._tracing import TracedMessage
+    from lifecycle import Permit
+
+MessageEnvelope: TypeAlias = "tuple[object, Cell | None, Ask | None]"
+"""A tuple of the message, the sending actor and the reply slot."""
+
+NO_ITEM: MessageEnvelope = (None, None, None)
+"""A placeholder to unpack when there is no message."""
+
+INLINE: Any = "inline"
+"""The placeholder sender of an inline ask. The real sender is looked up on demand."""
+
+
+@final
+class SystemEnvelope(tuple[object, "Cell | None", "Ask | None"]):
+    """A message from the framework. For a termination notice, `about` is the terminated actor."""
+
+    about: Cell | None = None
+
+
+@final
+class TracedEnvelope(tuple[object, "Cell | None", "Ask | None"]):
+    """A traced tell. An ask stores its trace in the `Ask` instead."""
+
+    trace: TracedMessage
+
+
+@final
+class TimerEnvelope(tuple[object, "Cell | None", "Ask | None"]):
+    """A message that a timer sent."""
+
+    timer: Timer
+
+
+@final
+class BudgetedEnvelope(tuple[object, "Cell | None", "Ask | None"]):
+    """A message with the budget permit that covers it."""
+
+    permit: Permit
+    stashed: bool = False
+    """Whether the message is stashed, in which case it keeps its permit after the handler returns."""
+    trace: TracedMessage | None = None
+    """See `TracedEnvelope`."""
+    timer: Timer | None = None
+
+
+def timer_of(item: MessageEnvelope) -> Timer | None:
+    """Return the timer that sent this message, if any."""
+    return getattr(item, "timer", None)
+
+
+def is_abandoned(item: MessageEnvelope) -> bool:
+    """Return whether this is an ask whose caller has stopped waiting."""
+    _, _, ask = item
+    return ask is not None and ask.abandoned
+
+
+def needs_processing(item: MessageEnvelope) -> bool:
+    """Return whether discarding this message loses work: it is not a notice, a timer tick or an abandoned ask."""
+    return not (isinstance(item, SystemEnvelope) or timer_of(item) or is_abandoned(item))
+
+
+def is_loss(item: MessageEnvelope) -> bool:
+    """Return whether a shutdown that drops `item` must report it."""
+    # An internal message class sets `is_expendable_` if its sender repeats it or reports its loss.
+    return needs_processing(item) and not hasattr(type(item[0]), "is_expendable_")
+
+
+def uncharge(item: MessageEnvelope) -> None:
+    """Release the message's budget permit, unless it is stashed."""
+    if isinstance(item, BudgetedEnvelope) and not item.stashed:
+        item.permit.release()

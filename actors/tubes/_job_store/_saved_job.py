@@ -1,0 +1,94 @@
+"""Job snapshots, recovered from a log or from a crashed owner."""
+
+from __future__ import annotations
+
+from operator import attrgetter
+from typing import TYPE_CHECKING, Literal
+
+from lifecycle._util._struct import Struct
+
+from ._job import Job
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from ._tube import Tube
+
+SavedState = Literal["ready", "delayed", "buried"]
+"""Reserved and offered jobs are saved as ready."""
+
+
+class SavedJob(Struct, frozen=True, gc=False):
+    """An immutable job snapshot. Times are seconds on the clock of the owner that restores it."""
+
+    id: int
+    tube: bytes
+    priority: int
+    delay: int
+    ttr: int
+    body: bytes
+    created: float
+    state: SavedState = "ready"
+    due: float = 0.0
+    """The ready time if delayed, or the burial sequence number if buried."""
+    reserves: int = 0
+    timeouts: int = 0
+    releases: int = 0
+    buries: int = 0
+    kicks: int = 0
+    file: int = 0
+
+
+def save(job: Job) -> SavedJob:
+    """Take a snapshot of a job."""
+    state: SavedState = job.state if job.state in ("delayed", "buried") else "ready"
+    return SavedJob(
+        job.id,
+        tube=job.tube.name,
+        priority=job.priority,
+        delay=job.delay,
+        ttr=job.ttr,
+        body=job.body,
+        created=job.created,
+        state=state,
+        due=job.due,
+        reserves=job.reserves,
+        timeouts=job.timeouts,
+        releases=job.releases,
+        buries=job.buries,
+        kicks=job.kicks,
+        file=job.file,
+    )
+
+
+def restored(kept: SavedJob, tube: Tube) -> Job:
+    """Rebuild a job in `tube` from a snapshot."""
+    return Job(
+        kept.id,
+        tube,
+        priority=kept.priority,
+        delay=kept.delay,
+        ttr=kept.ttr,
+        body=kept.body,
+        created=kept.created,
+        state=kept.state,
+        due=kept.due,
+        reserves=kept.reserves,
+        timeouts=kept.timeouts,
+        releases=kept.releases,
+        buries=kept.buries,
+        kicks=kept.kicks,
+        file=kept.file,
+    )
+
+
+def in_order(jobs: Iterable[SavedJob]) -> list[SavedJob]:
+    """Sort jobs for `TubeStore.restore`: by ID, with buried jobs last in burial order."""
+    buried: list[SavedJob] = []
+    others: list[SavedJob] = []
+    for job in jobs:
+        (buried if job.state == "buried" else others).append(job)
+    # A compound sort key would allocate a tuple for every job.
+    others.sort(key=attrgetter("id"))
+    others += sorted(buried, key=attrgetter("due"))
+    return others

@@ -1,0 +1,44 @@
+"""How a coordination store lends its database to a higher layer, which keeps tables of its own there.
+
+The borrower shares the store's connections, so it holds nothing, and works for as long as the store is open.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, NamedTuple, TypeAlias
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from leases.memory._network import SimulatedNetwork
+    from leases.postgres._session import Session
+    from leases.sqlite import SqliteStore
+    from lifecycle._util._environment import StoreConnection
+
+    from ._protocol import CoordinationStore
+
+
+class PostgresDatabase(NamedTuple):
+    session: Session
+
+
+class SqliteDatabase(NamedTuple):
+    store: SqliteStore
+    """Its thread runs the borrower's statements."""
+    path: Path
+
+
+class MemoryDatabase(NamedTuple):
+    network: SimulatedNetwork
+    """The path from a client to the server, with the faults of that client."""
+    connection: StoreConnection | None
+    """The path from a simulated host, or None outside a simulation."""
+
+
+Database: TypeAlias = PostgresDatabase | SqliteDatabase | MemoryDatabase
+
+
+def database_of(store: CoordinationStore) -> Database | None:
+    """Return the `database_` of a store, or None for etcd and for an application's own store. Does no I/O."""
+    database: Database | None = getattr(store, "database_", None)
+    return database
