@@ -76,7 +76,7 @@ async def serve(
         # The hooks are left last, so that a slow one cannot keep the results of jobs from being written.
         hooks, test = registry.hooks, settings.test_block
         hooks.start()
-        around_run = hooks.around_run if test is None else test.hooks_to_enter(hooks.around_run)
+        around_run = hooks.around_run if test is None or test.enters_hooks() else []
         entries = [await stack.enter_async_context(holding(system, hook, hooks.loop)) for hook in around_run]
         client = await stack.enter_async_context(open_channels(url, cluster=registry.name, system=system))
         leases = Leases(client.stores.control, client.stores.manager, client.stores.hub)

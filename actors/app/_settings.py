@@ -17,14 +17,13 @@ from lifecycle._util._validation import is_integer
 from ._framework import Framework
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Sequence
+    from collections.abc import Callable, Iterable
     from contextlib import AbstractAsyncContextManager
 
     from actors._job_table._protocol import JobStore
     from actors.entities import Entities, EntitySettings, MemoryEntityStore
 
     from ._registry._definition import Registry
-    from ._registry._hooks import RunHook
     from ._registry._imports import Imports
 
 
@@ -49,8 +48,8 @@ class TestBlock(Protocol):
         """Take the error of a turn that has no caller."""
         ...
 
-    def hooks_to_enter(self, hooks: Sequence[RunHook], /) -> Sequence[RunHook]:
-        """Return what a run that is starting enters in place of its `around_run` hooks."""
+    def enters_hooks(self) -> bool:
+        """Return whether the run that is starting in this thread enters the `around_run` hooks."""
         ...
 
     def hosting(

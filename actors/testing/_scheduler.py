@@ -29,7 +29,8 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 COLLECT_EVERY: Final = 100_000
-"""Iterations of Trio's loop between garbage collections."""
+COLLECT_YOUNG_EVERY: Final = 100
+"""Iterations of Trio's loop between garbage collections of all objects, and of those created since the last one."""
 
 
 @contextmanager
@@ -77,6 +78,8 @@ class _Collector(trio.abc.Instrument):
         self._steps += 1
         if self._steps % COLLECT_EVERY == 0:
             gc.collect()
+        elif self._steps % COLLECT_YOUNG_EVERY == 0:
+            gc.collect(0)
 
 
 def run_virtual(
@@ -94,7 +97,7 @@ def run_virtual(
 
     `seed` also determines the jitter of systems, apps, channels and leases that `main` opens, so one seed gives one run
     in any process. It does not control threads, the `random` module, the date or the values of IDs. The garbage
-    collector runs only every 100,000 scheduler steps. None of this applies to a `clock` that follows real time.
+    collector runs only at fixed steps of the scheduler. None of this applies to a `clock` that follows real time.
     """
     return run_watched(main, Watchdog(), seed=seed, clock=clock, instruments=instruments)
 
@@ -138,10 +141,11 @@ def _run_seeded(
 ) -> T:
     """Run `main` as a `SeededProcess`. An exception gets a note for each input that the seed did not control."""
     process, threads = VirtualProcess(seed), SkippedThreads(clock)
+    collectors = [_Collector()] if gc.isenabled() else []
     token = VIRTUAL_PROCESS.set(process)
     try:
         with without_automatic_collection():
-            return trio.run(main, clock=clock, instruments=[*instruments, threads, _Collector()])
+            return trio.run(main, clock=clock, instruments=[*instruments, threads, *collectors])
     except BaseException as error:
         if threads.note is not None:
             error.add_note(threads.note)

@@ -5,19 +5,18 @@ Invariants:
   the same event loop as the endpoints of a web client. The other runs reach them through its bridge.
 
 Design: The app is started in a background thread only for what needs it, and only if the test has not opened it.
-That run sends its asyncio code to the loop that `AsyncioLoops` has borrowed. If that loop closes, it leaves its hooks,
-and the next use of the app starts another run.
+That run sends its asyncio code to the loop that `AsyncioLoops` has borrowed. If it has hooks there, it ends before
+that loop stops, and the next use of the app starts another run.
 """
 
 from __future__ import annotations
 
-import asyncio
 import threading
 from collections import deque
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, suppress
 from contextvars import Context
-from functools import cached_property, partial, wraps
+from functools import cached_property, partial
 from math import inf
 from typing import TYPE_CHECKING, Final, TypeAlias, final
 
@@ -27,17 +26,17 @@ import trio
 from actors._errors import SystemStopped
 from actors.aio._bridge import BORROW_LOOP, WAIT
 
+from ._asyncio_loops import before_stop, explain_other_loop
 from ._virtual_clock import call_through, move_on_after_real_time, virtual_stopwatch
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Callable, Sequence
+    from collections.abc import AsyncGenerator, Callable
     from contextlib import AbstractAsyncContextManager
 
     from actors._job_table._ends import EndMessage
     from actors._job_table._manual import ManualStore
     from actors._job_table._protocol import JobStore
     from actors.app._client._route import Route, RunningApp
-    from actors.app._registry._hooks import RunHook
     from actors.app._settings import AppSettings
     from actors.entities import Entities, MemoryEntityStore
 
@@ -73,7 +72,8 @@ class BlockApps:
         self._started: Future[RunningApp | None] | None = None
         """The result of the `start` that is in progress."""
         self._background_thread: int | None = None
-        self._has_left_hooks = False
+        self._has_borrowed_hooks = self._shares_hooks = False
+        self._hook_error: BaseException | None = None
         self._runs: dict[RunningApp, Host] = {}
         self._host: RunningApp | None = None
         self._hosted = AsyncExitStack()
@@ -91,9 +91,12 @@ class BlockApps:
         """Return the settings of a run that is about to start."""
         registry = self._route.registry
         # Two runs of a hook would replace and close each other's resources. Refs to actors must stay valid, though.
-        if registry.hooks.around_run and not registry.actors and self._started is None:
+        if registry.hooks.around_run and not registry.actors and self._started is None and self._can_leave_hooks():
             self.stop()
         return attrs.evolve(settings, store=self._url, jobs="none", address=None, test_block=self)
+
+    def _can_leave_hooks(self) -> bool:
+        return not self._has_borrowed_hooks or self.loops.take() is not None
 
     def running(self) -> RunningApp | None:
         """Return the app if it is running on this block's store."""
@@ -105,8 +108,6 @@ class BlockApps:
 
     def start(self) -> RunningApp:
         """Run the app until `stop`, unless it is running already. Raises like `App.open`."""
-        if self._has_left_hooks and threading.get_ident() != self._background_thread:
-            self.stop()
         if (running := self.running()) is not None:  # Its own actors and hooks can get here while it starts.
             return running
         self.loops.choose()
@@ -131,7 +132,9 @@ class BlockApps:
 
         def report(ended: Future[None]) -> None:
             if not started.done():
-                started.set_exception(ended.exception() or RuntimeError("The app has stopped while it was starting"))
+                error = ended.exception() or RuntimeError("The app has stopped while it was starting")
+                explain_other_loop(error)
+                started.set_exception(error)
 
         def end() -> None:
             stop.set()
@@ -141,37 +144,36 @@ class BlockApps:
                 if not started.done() or started.exception() is None:  # Otherwise `start` has raised it.
                     raise
             finally:
-                self._background_thread, self._has_left_hooks = None, False
+                self._background_thread, self._has_borrowed_hooks = None, False
 
         self._started = started
+        borrowed, outer = self.loops.borrowed, self._route.running()
+        # A lifespan that began before the block may hold the resources of the hooks on that loop already.
+        self._shares_hooks = borrowed is not None and outer is not None and outer.bridge.thread == borrowed.thread
+        if borrowed is not None and self._route.registry.hooks.around_run and not self._shares_hooks:
+            self._has_borrowed_hooks = True
+            self._background.enter_context(before_stop(borrowed.loop, self._stop_with_loop))
         thread = self._background.enter_context(ThreadPoolExecutor(1, "tenure-testing"))
         (ended := thread.submit(Context().run, lambda: trio.run(main))).add_done_callback(report)
         self._background.callback(end)
         return started
 
-    def hooks_to_enter(self, hooks: Sequence[RunHook]) -> Sequence[RunHook]:
-        """Return the `around_run` hooks of a run that is starting."""
-        if threading.get_ident() != self._background_thread or (borrowed := self.loops.borrowed) is None:
-            return hooks
-        if (outer := self._route.running()) is not None and outer.bridge.thread == borrowed.thread:
-            return ()  # A lifespan that began before the block holds their resources on that loop.
-        return [self._until_loop_closes(hook) for hook in hooks]
+    def enters_hooks(self) -> bool:
+        """Return whether the run that is starting in this thread enters the `around_run` hooks."""
+        return not (self._shares_hooks and threading.get_ident() == self._background_thread)
 
-    def _until_loop_closes(self, hook: RunHook) -> RunHook:
-        @wraps(hook)
-        @asynccontextmanager
-        async def enter() -> AsyncGenerator[None, None]:
-            async with hook():
-                try:
-                    yield
-                except asyncio.CancelledError:  # noqa: ASYNC103 (a loop cancels all its tasks before it closes)
-                    self._has_left_hooks = True
-
-        return enter
+    def _stop_with_loop(self) -> None:
+        try:
+            self._background.close()
+        except Exception as error:  # The loop must still stop.
+            self._hook_error = error
 
     def stop(self) -> None:
-        """End the run that `start` has begun, if there is one."""
+        """End the run that `start` has begun, if there is one. Raises its error, or that of an earlier such run."""
         self._background.close()
+        error, self._hook_error = self._hook_error, None
+        if error is not None:
+            raise error
 
     # ---------------------------------------------------------------- the host of the entities
 
@@ -267,8 +269,7 @@ class BlockApps:
     def deliver(self) -> None:
         """Let the entities handle all that is due, and start the app if that takes it."""
         self._has_delivered = True
-        is_due = self._host is None and self._route.registry.entities and self.next_due() <= self.now()
-        if is_due or (self._has_left_hooks and self._host is not None):
+        if self._host is None and self._route.registry.entities and self.next_due() <= self.now():
             self.start()
         if (host := self._host) is None or (entities := host.entities) is None:
             return

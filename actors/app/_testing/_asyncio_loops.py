@@ -7,6 +7,7 @@ it uses a loop of its own.
 Invariants:
     - The choice lasts until the borrowed loop is closed, because a pool that only jobs use is bound to it too.
     - Nothing is sent to a borrowed loop that does not respond, because its thread may be waiting for the sender.
+    - Hooks are left before their borrowed loop stops. After that, it may cancel their tasks or never run again.
 
 Design: An async test calls `JobTester.run` and leaves the block on the borrowed loop itself. Those calls block, so
 `wait` runs further iterations of the loop inside them. That takes private names of asyncio, which uvloop lacks.
@@ -23,6 +24,8 @@ import sys
 import threading
 from concurrent import futures
 from contextlib import contextmanager, suppress
+from itertools import pairwise
+from traceback import walk_stack
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar, cast, final
 
 import trio
@@ -30,9 +33,10 @@ import trio
 from actors.app._attempt._django_connections import django_connections
 from lifecycle._util._exception_tree import related_errors
 from lifecycle._util._text import error_text
+from lifecycle._util._tracebacks import module_of
 
 if TYPE_CHECKING:
-    from collections.abc import Generator
+    from collections.abc import Callable, Generator
 
     from actors.app._registry._definition import Registry
 
@@ -97,7 +101,7 @@ class AsyncioLoops:
         registry = self._registry
         if self._has_used_own_loop or django_connections() is not None:  # Its ORM needs the test's thread.
             return False
-        if registry.hooks.around_run and registry.actors:  # The app restarts when the loop of its hooks closes.
+        if registry.hooks.around_run and registry.actors:  # The app restarts when the loop of its hooks stops.
             return False
         return registry.hooks.loop == "asyncio" or any(job.loop == "asyncio" for job in registry.jobs.values())
 
@@ -110,7 +114,9 @@ class AsyncioLoops:
     def _responds(self, running: RunningLoop) -> bool:
         if running.thread == threading.get_ident():
             return running == _running_loop() and _can_nest(running.loop)
-        if not running.loop.is_running() or not self._response.is_set():  # It has not answered the last time either.
+        if not running.loop.is_running() or _waits_for_test_client(running.thread):
+            return False
+        if not self._response.is_set():  # It has not answered the last time either.
             return False
         response = threading.Event()
         with suppress(RuntimeError):  # It has just been closed.
@@ -139,25 +145,42 @@ class AsyncioLoops:
     def wait(self, future: futures.Future[T]) -> T:
         """Block for a result that may need the borrowed loop. In the thread of that loop, run it meanwhile."""
         borrowed = self.borrowed
-        if borrowed is None or borrowed.thread != threading.get_ident() or borrowed.loop.is_closed():
-            return future.result()
-        if borrowed.loop.is_running() and _can_nest(borrowed.loop):
+        if borrowed is not None and borrowed.thread == threading.get_ident() and self._responds(borrowed):
             self._nested_waits += 1
             try:
                 _run_nested(borrowed.loop, future)
             finally:
                 self._nested_waits -= 1
-        elif _running_loop() is None:  # as in the teardown of a fixture
-            borrowed.loop.run_until_complete(borrowed.loop.run_in_executor(self.threads, futures.wait, [future]))
         return future.result()
 
 
+@contextmanager
+def before_stop(loop: asyncio.AbstractEventLoop, callback: Callable[[], None]) -> Generator[None, None, None]:
+    """During a block, call `callback` on `loop` when that is told to stop, as at the end of `asyncio.run`."""
+    attributes, stop_now = vars(loop), loop.stop
+    earlier = attributes.get("stop")
+
+    def stop() -> None:
+        try:
+            callback()
+        finally:
+            stop_now()
+
+    attributes["stop"] = stop
+    try:
+        yield
+    finally:
+        del attributes["stop"]
+        if earlier is not None:
+            attributes["stop"] = earlier
+
+
 def explain_other_loop(error: BaseException) -> None:
-    """Add the remedy to the error of a job that has used a connection of another event loop."""
+    """Add the remedy to the error of a job or hook that has used a connection of another event loop."""
     texts = [error_text(each) for each in related_errors(error) if isinstance(each, RuntimeError)]
     if any(sign in text for text in texts for sign in _OTHER_LOOP):
         error.add_note(
-            "The job used an object of another asyncio event loop, such as a pooled connection. Inside the block of "
+            "This code used an object of another asyncio event loop, such as a pooled connection. Inside the block of "
             "app.testing(), run all jobs and requests within one `with TestClient(api):` that has the app's lifespan, "
             "or within `async with app.open():`. Or give the SQLAlchemy engine poolclass=NullPool in tests."
         )
@@ -190,6 +213,13 @@ def _loop_of_test_client() -> RunningLoop | None:
             except RuntimeError:  # A portal refuses calls from its own thread.
                 return _running_loop()
     return None
+
+
+def _waits_for_test_client(thread: int) -> bool:
+    """Return whether a thread is inside a call of a `TestClient`, which blocks the loop of an async test."""
+    top = sys._current_frames().get(thread)  # pyright: ignore[reportPrivateUsage]
+    modules = [] if top is None else [module_of(frame) for frame, _ in walk_stack(top)]
+    return ("anyio.from_thread", "starlette.testclient") in pairwise(modules)  # innermost first
 
 
 def _can_nest(loop: asyncio.AbstractEventLoop) -> bool:

@@ -13,7 +13,7 @@ from trio.testing import wait_all_tasks_blocked
 
 from actors.testing._errors import NotReplayed
 from actors.testing._open import open_test_system
-from actors.testing._scheduler import run_watched
+from actors.testing._scheduler import run_watched, without_automatic_collection
 from actors.testing._watchdog import Watchdog
 from lifecycle import leaves
 
@@ -91,7 +91,7 @@ class ScheduleRunner:
 
         failure: BaseException | None = None
         watchdog = Watchdog(self.longest, CHECK_EVERY, grace=0)
-        with ready_list(tasks):
+        with without_automatic_collection(), ready_list(tasks):  # Stored replays have no steps of finalizers.
             try:
                 run_watched(main, watchdog, seed=seed)
             except (KeyboardInterrupt, SystemExit):

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import sys
-from contextlib import ExitStack, asynccontextmanager, nullcontext
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, asynccontextmanager, closing, nullcontext
 from dataclasses import dataclass
 
 import httpx2
@@ -217,15 +218,18 @@ def test_jobs_keep_one_loop_if_each_request_has_its_own():
     assert (len(loops.seen), len(set(loops.seen))) == (3, 1)
 
 
-def test_a_blocked_loop_is_not_given_a_job(monkeypatch):
-    monkeypatch.setattr("actors.app._testing._asyncio_loops.RESPONSE_TIMEOUT", 0.2)
+@pytest.mark.parametrize("blocker", ["client", "thread"])
+def test_a_blocked_loop_is_not_given_a_job(monkeypatch, blocker):
+    # Only the call of a client is recognized without a wait.
+    monkeypatch.setattr("actors.app._testing._asyncio_loops.RESPONSE_TIMEOUT", 0.2 if blocker == "thread" else 3600)
     loops = Loops()
 
     async def test():
         with loops.app.testing(eager=True):
             loops.work.enqueue_sync()
             for _ in range(2):
-                TestClient(loops.api).post("/")
+                with ThreadPoolExecutor(1) as thread:
+                    thread.submit(loops.work.enqueue_sync) if blocker == "thread" else TestClient(loops.api).post("/")
             loops.work.enqueue_sync()
             return [each is asyncio.get_running_loop() for each in loops.seen]
 
@@ -290,6 +294,55 @@ def test_the_error_of_a_job_reaches_the_test_and_spares_the_loop(error):
         with pytest.raises(error):
             jobs.run()
         assert client.post("/").is_success
+
+
+def in_test_client(loops, test):
+    with TestClient(loops.api) as client:
+        client.portal.call(test)
+
+
+def on_unmanaged_loop(loops, test):
+    with closing(asyncio.new_event_loop()) as loop:
+        loop.run_until_complete(test())
+
+
+@pytest.mark.parametrize("run", [in_test_client, on_unmanaged_loop, lambda _, test: asyncio.run(test())])
+@pytest.mark.parametrize("fails", [False, True])
+def test_a_hook_with_a_task_is_left_before_its_loop_ends(run, fails):
+    loops, flushed = Loops(), []
+
+    @loops.app.around_run
+    async def flusher():
+        queue = asyncio.Queue()
+        task = asyncio.create_task(queue.get())
+        yield
+        queue.put_nowait("last")
+        flushed.append(await task)
+        if fails:
+            raise ConnectionError
+
+    with pytest.raises(ConnectionError) if fails else nullcontext(), loops.app.testing(eager=True):
+        run(loops, loops.work.enqueue)
+    assert (flushed, len(loops.seen)) == (["last"], 1)
+
+
+def test_an_async_test_can_block_its_loop_with_a_lifespan_after_a_hook_has_started():
+    loops, events = Loops(), []
+
+    @loops.app.around_run
+    async def resource():
+        events.append("open")
+        yield
+        events.append("close")
+
+    async def test():
+        with loops.app.testing(eager=True):
+            await loops.work.enqueue()
+            with TestClient(FastAPI(lifespan=loops.app.lifespan)):
+                loops.work.enqueue_sync()
+
+    asyncio.run(test())
+    assert (len(loops.seen), sorted(events)) == (2, ["close", "close", "open", "open"])
 
 
 def test_an_actor_outlasts_a_test_client_although_the_app_has_a_hook():

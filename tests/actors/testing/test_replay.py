@@ -124,8 +124,10 @@ def test_requests_of_two_runs_with_one_seed_are_not_duplicates_in_a_shared_store
     assert [run_virtual(main), run_virtual(main)] == [1, 2]
 
 
-def test_garbage_is_still_collected_during_a_long_run_and_after_it(monkeypatch):
-    monkeypatch.setattr("actors.testing._scheduler.COLLECT_EVERY", 100)
+@pytest.mark.parametrize("age", [0, 200])
+def test_garbage_is_still_collected_during_a_long_run_and_after_it(monkeypatch, age):
+    if age:
+        monkeypatch.setattr("actors.testing._scheduler.COLLECT_EVERY", 500)
     collected = []
 
     class Cycle:
@@ -135,8 +137,10 @@ def test_garbage_is_still_collected_during_a_long_run_and_after_it(monkeypatch):
     async def main():
         cycle = Cycle()
         cycle.itself = cycle
+        for _ in range(age):
+            await trio.lowlevel.checkpoint()
         del cycle
-        return await eventually(lambda: collected, within=1)
+        return await eventually(lambda: collected, within=5)
 
     assert run_virtual(main) == [True]
     assert gc.isenabled()
