@@ -17,13 +17,24 @@ if TYPE_CHECKING:
 
     from ._envelopes import MessageEnvelope
     from ._queue import MessageQueue
+    from ._wakeups import DelayedWakeups
 
 
 @final
 class BlockedSend:
     """A message waiting for mailbox space. `task` is the sender, or None for an ask, which waits for its reply."""
 
-    __slots__ = ("cancelled", "error", "is_accepted", "item", "mailbox", "notify_on_close", "on_admitted", "task")
+    __slots__ = (
+        "cancelled",
+        "error",
+        "is_accepted",
+        "is_wakeup_delayed",
+        "item",
+        "mailbox",
+        "notify_on_close",
+        "on_admitted",
+        "task",
+    )
 
     def __init__(self, mailbox: MessageQueue, item: MessageEnvelope) -> None:
         self.mailbox: MessageQueue = mailbox
@@ -31,6 +42,7 @@ class BlockedSend:
         self.task: trio.lowlevel.Task | None = None
         self.error: Exception | None = None
         self.cancelled: bool = False
+        self.is_wakeup_delayed: bool = False
         self.is_accepted: bool = False
         """Whether the message came from another node, where its send has completed. A drain then processes it."""
         self.on_admitted: Callable[[], None] | None = None
@@ -45,6 +57,8 @@ class BlockedSend:
         return self.cancelled if ask is None else ask.abandoned
 
     def abort(self, _: object) -> Abort:
+        if self.is_wakeup_delayed:
+            return Abort.FAILED
         self.cancelled = True
         self.task = None
         self.mailbox.on_sender_cancelled()
@@ -62,6 +76,19 @@ class BlockedSend:
             reschedule(task, RESUME)
         elif self.on_admitted is not None:
             self.on_admitted()
+
+    def wake_soon(self, wakeups: DelayedWakeups) -> None:
+        """Like `wake`, but let the receiver continue first. Call this in its task, after the message is admitted."""
+        task, box = self.task, self.mailbox
+        if task is None:
+            self.wake()
+            return
+        box.admitted_streak += 1
+        if wakeups.delay(task, box.admitted_streak):
+            self.task = None
+            self.is_wakeup_delayed = True
+        else:
+            self.wake()
 
     def discard(self) -> None:
         """Account for a cancelled send that has left `waiting`."""
@@ -96,5 +123,6 @@ async def send_when_space(box: MessageQueue, item: MessageEnvelope) -> None:
         if box.waiting and box.waiting[-1] is parked:
             parked.task = current_task()
             await wait_task_rescheduled(parked.abort)
+            box.admitted_streak = 0
     if parked.error is not None:
         raise parked.error

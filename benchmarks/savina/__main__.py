@@ -21,15 +21,16 @@ from benchmarks._common._results import Figure
 from benchmarks._environments import PEERS, ensure_environment
 from benchmarks.actors import _beam
 from benchmarks.savina import _runtimes
-from benchmarks.savina._workloads import WORKLOADS, Workload
+from benchmarks.savina._workloads import ONE_SENDER, RECEIVERS, WORKLOADS, Workload
 
 SPAWNING: Final = ("fork_join_create", "skynet", "binary_tree")
-MESSAGING: Final = tuple(name for name in WORKLOADS if name not in (*SPAWNING, "ask_def"))
-"""An inline ask has no counterpart in the peers, and would raise the mean by a tenth."""
+NOT_IN_MEAN: Final = ("ask_def", "many_to_one_async", "many_to_one_function")
+"""An inline ask has no counterpart in the peers, and would raise the mean by a tenth. The others repeat a workload."""
+MESSAGING: Final = tuple(name for name in WORKLOADS if name not in (*SPAWNING, *NOT_IN_MEAN))
 ON_ERLANG: Final = {"ping_pong": 1_000_000, "thread_ring": 1_000_000, "skynet": 111_100}
 """The workloads of `beam.erl`, with their operations."""
 RUNTIMES: Final = {name: getattr(_runtimes, f"on_{name}") for name in ("tenure", "trio", "asyncio", "uvloop", "pykka")}
-TARGETS: Final = {"messaging": 1.1, "spawning": 0.22, "ping_pong": 2, "thread_ring": 2}
+TARGETS: Final = {"messaging": 1.1, "spawning": 0.22, "ping_pong": 2, "thread_ring": 2, "many_to_one": 0.6}
 """Against asyncio."""
 
 
@@ -63,7 +64,20 @@ def _figures(peer: str) -> list[Figure]:
     ]
 
 
-FIGURES: Final = tuple(each for peer in ("asyncio", "uvloop", "trio", "pykka", "erlang") for each in _figures(peer))
+FIGURES: Final = (
+    *(each for peer in ("asyncio", "uvloop", "trio", "pykka", "erlang") for each in _figures(peer)),
+    *(
+        Figure(
+            f"many_to_one{suffix}_cost",
+            "a message from 50 senders / from one",
+            f"tenure.many_to_one{suffix}",
+            f"tenure.one_to_one{suffix}",
+            2,
+            "cost",
+        )
+        for suffix in RECEIVERS
+    ),
+)
 
 
 def _sample(runtime: Callable[[Workload, int], int], run: Workload, size: int) -> Sample:
@@ -86,7 +100,7 @@ def _cases(stack: ExitStack, runtime: str, *, quick: bool) -> list[Case]:
         raise CaseFailed("it is not installed")
     return [
         Case(f"{runtime}.{name}", name, size, partial(_sample, RUNTIMES[runtime], run))
-        for name, (run, size) in WORKLOADS.items()
+        for name, (run, size) in (WORKLOADS | ONE_SENDER).items()
     ]
 
 

@@ -6,9 +6,10 @@ import math
 import random
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Final, TypeAlias
 
-from actors import Actor, Request, handles
+from actors import Actor, Inbox, Request, System, handles
 
 AnySystem: TypeAlias = Any
 AnyActor: TypeAlias = Any
@@ -159,25 +160,72 @@ async def fork_join_throughput(system: AnySystem, latch: Latch, size: int) -> in
 
 
 class Producer(Actor[Go]):
-    def __init__(self, counter: AnyActor, latch: Latch) -> None:
-        self.counter, self.latch = counter, latch
+    def __init__(self, counter: AnyActor, latch: Latch, messages: int) -> None:
+        self.counter, self.latch, self.messages = counter, latch, messages
 
     @handles(Go)
     async def go(self, msg: Go) -> None:
-        for _ in range(200):
+        for _ in range(self.messages):
             await self.counter.send(1)
         self.latch.add(1)
 
 
-@workload(50)
-async def many_to_one(system: AnySystem, latch: Latch, size: int) -> int:
-    latch.left = size
-    counter = await system.spawn(Counter)
-    for producer in [await system.spawn(Producer, counter, latch) for _ in range(size)]:
+class AsyncCounter(Actor[int | Get]):
+    total = 0
+
+    @handles(int)
+    async def add(self, msg: int) -> None:
+        self.total += msg
+
+    @handles(Get)
+    def get(self, msg: Get) -> int:
+        return self.total
+
+
+async def counting_function(inbox: Inbox[int | Get]) -> None:
+    total = 0
+    async for msg in inbox:
+        if isinstance(msg, Get):
+            inbox.reply(msg, total)
+        else:
+            total += msg
+
+
+RECEIVERS: Final = {"": Counter, "_async": AsyncCounter, "_function": counting_function}
+"""The three kinds of actor, by the suffix of their workloads."""
+
+
+async def send_to_one(system: AnySystem, latch: Latch, size: int, body: object, senders: int) -> int:
+    """Divide `200 * size` messages among `senders`."""
+    latch.left, share = senders, 200 * size // senders
+    counter = await system.spawn(body)
+    for producer in [await system.spawn(Producer, counter, latch, share) for _ in range(senders)]:
         producer.tell(Go())
     await latch.wait()
-    assert await counter.ask(Get()) == 200 * size
-    return 200 * size
+    assert await counter.ask(Get()) == share * senders
+    return share * senders
+
+
+@workload(50)
+async def many_to_one(system: AnySystem, latch: Latch, size: int) -> int:
+    return await send_to_one(system, latch, size, Counter, size)
+
+
+@workload(50)
+async def many_to_one_async(system: AnySystem, latch: Latch, size: int) -> int:
+    return await send_to_one(system, latch, size, AsyncCounter, size)
+
+
+@workload(50)
+async def many_to_one_function(system: AnySystem, latch: Latch, size: int) -> int:
+    """A peer's actor is a function that reads a queue anyway."""
+    return await send_to_one(system, latch, size, counting_function if isinstance(system, System) else Counter, size)
+
+
+ONE_SENDER: Final[dict[str, tuple[Workload, int]]] = {
+    f"one_to_one{suffix}": (partial(send_to_one, body=body, senders=1), 50) for suffix, body in RECEIVERS.items()
+}
+"""The messages of `many_to_one` and its variants from a single sender. Only Tenure runs these."""
 
 
 # -- thread ring
