@@ -96,8 +96,12 @@ def memory(watch: Stopwatch, n: int) -> None:
 
     with database(Workload(256, n), "sqlite:{}") as url, watch:
         trio.run(write, url)
+    watch.extra["peak_bytes"] = peak_bytes()
+
+
+def peak_bytes() -> int:
     # Unlike ru_maxrss, VmHWM is not inherited from the parent process.
-    watch.extra["peak_bytes"] = 1024 * int(Path("/proc/self/status").read_text().partition("VmHWM:")[2].split()[0])
+    return 1024 * int(Path("/proc/self/status").read_text().partition("VmHWM:")[2].split()[0])
 
 
 @contextmanager
@@ -132,9 +136,16 @@ def churn(callers: int, watch: Stopwatch, n: int) -> None:
 
     with database(Workload(256, n), "sqlite:{}") as url:
         times = trio.run(write, url)
-    watch.extra.update(gc_share=sum(times) / watch.cpu, longest_pause=max(times, default=0.0))
+    watch.extra.update(gc_share=sum(times) / watch.cpu, longest_pause=max(times, default=0.0), peak_bytes=peak_bytes())
+
+
+def churn_tuned(watch: Stopwatch, n: int) -> None:
+    """Like `churn` with 256 callers, with the threshold that the manual suggests."""
+    gc.set_threshold(20_000)
+    churn(256, watch, n)
 
 
 if __name__ == "__main__":
     cases = {name: partial(run, each) for name, each in WORKLOADS.items()}
-    main(version("tenure"), {"memory": memory, "churn": partial(churn, 256), "churn_16": partial(churn, 16), **cases})
+    churns = {"churn": partial(churn, 256), "churn_16": partial(churn, 16), "churn_tuned": churn_tuned}
+    main(version("tenure"), {"memory": memory, **churns, **cases})

@@ -21,6 +21,7 @@ FRESH_CASES: Final = {
     "tenure.keys_1x": ("memory", 100_000),
     "tenure.keys_10x": ("memory", 1_000_000),
     "tenure.churn": ("churn", 100_000),
+    "tenure.churn_tuned": ("churn_tuned", 100_000),
     "tenure.churn_16": ("churn_16", 100_000),
 }
 """The cases that run once in a new process, with their keys. With `--quick`, all still exceed `max_active`."""
@@ -44,6 +45,8 @@ def _latencies(store: str) -> Iterator[Figure]:
     yield ExtraRatio(f"{store}_topic_work", text, f"{cases}_1000", f"{cases}_2", 1.2, key="database_work")
 
 
+_TUNED: Final = ("tenure.churn_tuned", "", None)
+
 FIGURES: Final = (
     _versus_casty("sqlite_256", "writes to 256 keys, SQLite", 5),
     _versus_casty("postgres_256", "writes to 256 keys, PostgreSQL", 5),
@@ -66,6 +69,17 @@ FIGURES: Final = (
     ExtraValue("churn_gc_share", "share of CPU time in garbage collection", "tenure.churn", "", 0.2, key="gc_share"),
     ExtraValue("churn_16_gc_share", "the same with 16 callers", "tenure.churn_16", "", None, key="gc_share"),
     ExtraValue("churn_gc_pause", "longest collection (CPU seconds)", "tenure.churn", "", None, key="longest_pause"),
+    ExtraValue("churn_tuned_gc_share", "the share with a higher threshold", *_TUNED, key="gc_share"),
+    ExtraValue("churn_tuned_gc_pause", "its longest collection", *_TUNED, key="longest_pause"),
+    Figure("churn_tuned_cost", "its CPU time / the default's", "tenure.churn_tuned", "tenure.churn", None, "cost"),
+    ExtraRatio(
+        "churn_tuned_memory",
+        "its peak memory / the default's",
+        "tenure.churn_tuned",
+        "tenure.churn",
+        None,
+        key="peak_bytes",
+    ),
     *_latencies("sqlite"),
     *_latencies("postgres"),
     *(

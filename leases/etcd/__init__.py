@@ -6,7 +6,7 @@ and watches at a lower CPU cost. Only the RPC client of etcd3-py is used, becaus
 unreliable under failures.
 
 `_gateway` manages its own connections on top of h11 instead of using httpx or httpcore, which use more CPU per request
-(see docs/performance.md). It also reports whether any bytes of a failed request were sent, which decides whether a
+(see benchmarks/README.md). It also reports whether any bytes of a failed request were sent, which decides whether a
 write is safe to retry.
 """
 

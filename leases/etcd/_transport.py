@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from ._url import EtcdUrl
 
 NATIVE_KINDS: frozenset[CallKind] = frozenset({"keepalive", "commit"})
-"""Frequent requests, which use the native transport to save CPU (see `docs/performance.md`)."""
+"""Frequent requests, which use the native transport to save CPU (see `benchmarks/README.md`)."""
 
 
 async def open_transport(url: EtcdUrl, limits: Mapping[CallKind, int]) -> Transport:

@@ -50,5 +50,5 @@ def test_manual_and_examples_use_the_standard_names():
     pattern = re.compile(rf"\b(?:{'|'.join(names)})\b|`(?:Later|Tally)\b|\bLater\[")
     files = [ROOT / "README.md", *ROOT.glob("docs/**/*.md"), *ROOT.glob("examples/**/*.py")]
     found = {str(file.relative_to(ROOT)): pattern.findall(file.read_text()) for file in files}
-    found.pop("docs/upgrading.md", None)  # it has the table of both names
+    found.pop("docs/reference/names.md", None)  # it has the table of both names
     assert {name: words for name, words in found.items() if words} == {}

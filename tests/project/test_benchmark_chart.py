@@ -1,33 +1,28 @@
-"""The README's chart shows every figure to scale."""
+"""The README's chart shows the figures of the performance page, to scale."""
 
 from __future__ import annotations
 
-import json
 from xml.etree import ElementTree as ET
 
 import pytest
 
-from tools.benchmark_chart import ROWS, SECTIONS, main
+from tools.benchmark_chart import DASH, ROWS, SOURCE, TARGET, read_figures, render
 
 
-def draw(folder, **figures):
-    for name in SECTIONS:
-        (folder / f"{name}.json").write_text(json.dumps({row.key: 1 for row in ROWS} | figures))
-    main([str(folder), "--output", str(folder / "chart.svg")])
-    bars = [each for each in ET.parse(folder / "chart.svg").iter() if each.get("class") in ("win", "loss")]
-    return {row.key: (bar.get("class"), float(bar.get("width"))) for row, bar in zip(ROWS, bars, strict=True)}
+@pytest.mark.consistency
+def test_the_chart_is_drawn_from_the_tables():
+    figures = read_figures(SOURCE.read_text("utf-8"))
+    assert TARGET.read_text("utf-8") == render(figures), "Run `python -m tools.benchmark_chart`."
 
 
-def test_wins_and_losses_share_a_log_scale(tmp_path):
-    bars = draw(tmp_path, synced_16=10, ping_pong_vs_erlang=0.01, bytes_after_restart=10)
-    style, decade = bars["synced_16"]
-    assert style == "win"
-    assert bars["ping_pong_vs_erlang"] == ("loss", 2 * decade)
-    assert bars["bytes_after_restart"] == ("loss", decade)
+def test_wins_and_losses_share_a_log_scale():
+    figures = dict.fromkeys(ROWS, "1") | dict(zip(ROWS, ["10", "0.01", f"0.01{DASH}1"], strict=False))
+    elements = ET.fromstring(render(figures)).iter()
+    bars = [(each.get("class"), float(each.get("width"))) for each in elements if each.get("class") in ("win", "loss")]
+    decade = bars[0][1]
+    assert bars[:3] == [("win", decade), ("loss", 2 * decade), ("loss", decade)]
 
 
-def test_skipped_figure_is_an_error(tmp_path, capsys):
-    with pytest.raises(SystemExit):
-        draw(tmp_path, ping_pong_vs_erlang=None)
-    assert "savina.json: ping_pong_vs_erlang must be a positive number" in capsys.readouterr().err
-    assert not (tmp_path / "chart.svg").exists()
+def test_a_missing_figure_is_an_error():
+    with pytest.raises(ValueError, match="'Ping-pong' needs a ratio in the column 'Erlang'"):
+        read_figures(SOURCE.read_text("utf-8").replace("| Ping-pong |", "| Other |"))

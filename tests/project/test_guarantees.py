@@ -15,7 +15,7 @@ pytestmark = pytest.mark.consistency
 
 GUARANTEES = (ROOT / "docs/guarantees.md").read_text()
 INDEX = (ROOT / "tests/README.md").read_text()
-UPGRADING = (ROOT / "docs/upgrading.md").read_text()
+UPGRADING = (ROOT / "docs/upgrading-earlier.md").read_text()
 
 
 def rows(text: str) -> list[list[str]]:
@@ -59,8 +59,8 @@ def test_every_path_in_the_index_exists() -> None:
             assert [pattern for pattern in patterns if not any((ROOT / folder).glob(pattern))] == []
 
 
-def test_upgrade_page_lists_every_standard_name() -> None:
-    listed = {tuple(cell.strip("`") for cell in row) for row in rows(UPGRADING.partition("## Standard names")[2])}
+def test_reference_lists_every_standard_name() -> None:
+    listed = {tuple(cell.strip("`") for cell in row) for row in rows((ROOT / "docs/reference/names.md").read_text())}
     assert listed == {*ALIASES, ("actors.mq", "Message.is_in_hand", "Message.is_in_flight")}
 
 

@@ -2,7 +2,7 @@
 
 `Messages` serializes an object into a MessagePack `meta` and a raw `body`. A `Frame` adds the routing header, and a
 bundle packs frames into one WebSocket message. Types are checked at registration and values at the sender, so a message
-never arrives silently changed. The format is specified in docs/contributing/wire.md.
+never arrives silently changed. The format is specified in FORMATS.md.
 """
 
 from __future__ import annotations

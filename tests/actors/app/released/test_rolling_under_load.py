@@ -1,4 +1,4 @@
-"""A whole rolling deploy from 0.3.0 and back, as docs/upgrading.md describes it, under continuous load."""
+"""A whole rolling deploy from 0.4.0 or 0.3.0 and back, as docs/upgrading.md describes it, under continuous load."""
 
 from __future__ import annotations
 
@@ -25,11 +25,11 @@ WORKERS = ("worker 1", "worker 2")
 class Fleet(ExitStack):
     """Two producers and two workers. `children` also has the processes that have been replaced."""
 
-    def __init__(self, url, folder):
+    def __init__(self, url, folder, release):
         super().__init__()
         self.children, self.running = [], {}
         self._url, self._folder = url, folder
-        self._code = {"old": extract_release("6c548342", folder / "release"), "new": ROOT}
+        self._code = {"old": extract_release(release, folder / "release"), "new": ROOT}
         self._first = {"web": 0, "script": 1}
         shutil.copy(_loaded_app.__file__, folder / "bank.py")
 
@@ -75,8 +75,9 @@ class Fleet(ExitStack):
         return values("steps", reader)[0]
 
 
-def test_each_accepted_piece_of_work_runs_once(url, tmp_path):
-    with Fleet(url, tmp_path) as fleet:
+@pytest.mark.parametrize("release", ["182ee1da", "6c548342"])
+def test_each_accepted_piece_of_work_runs_once(url, tmp_path, release):
+    with Fleet(url, tmp_path, release) as fleet:
         for role in (WORKERS[0], *PRODUCERS, WORKERS[1]):
             fleet.start(role, "old")
         assert fleet.spawn("new", "-m", "actors.cli", "migrate", url).finish()[0] == 0
