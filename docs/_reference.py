@@ -44,6 +44,8 @@ SECTIONS = Config(napoleon_use_ivar=True, napoleon_use_param=False)
 PLACEHOLDER = re.compile(r"^\[Names in `([\w.]+)`\]\(\.\./\.\./API\.md#\w+\)$", re.MULTILINE)
 ELSEWHERE = "[Other modules](../../API.md)"
 REPOSITORY_ONLY = re.compile(r"^.*\]\(\.\./\.\./API\.md\).*$", re.MULTILINE)
+REPOSITORY_LINK = re.compile(r"\[([^\]]+)\]\((?:\.\./)+(FORMATS\.md|benchmarks/README\.md)[^)]*\)")
+"""A link to a page that is not part of the manual."""
 PAGES = Path(__file__).parent / "reference"
 MIN_NAMES_FOR_SECTIONS = 12
 """Packages with fewer names than this are not split into sections."""
@@ -81,6 +83,7 @@ def setup(app: Sphinx) -> dict[str, Any]:
 
 
 def _expand_placeholders(app: Sphinx, page: str, source: list[str]) -> None:
+    source[0] = REPOSITORY_LINK.sub(r"\1 (`\2` in the repository)", source[0])
     if not page.startswith("reference/"):
         return
     text = PLACEHOLDER.sub(lambda match: "\n".join(_sections(match[1], _level(match))), source[0])

@@ -95,7 +95,7 @@ def render(figures: Mapping[Row, str]) -> str:
     bottom = PLOT_TOP + LINE_HEIGHT * (len(figures) + len({row.section for row in figures}))
     height = bottom + MARGIN
     title = "Tenure relative to each baseline"
-    subtitle = "Throughput per CPU second unless noted, on a log scale. A bar ends in the middle of its range. Above 1x, Tenure is ahead."
+    subtitle = "Throughput per CPU second unless noted, on a log scale, at mid-range. Above 1x, Tenure is ahead."
     lines = [
         f'<svg xmlns="http://www.w3.org/2000/svg" width="{WIDTH}" height="{height}" viewBox="0 0 {WIDTH} {height}">',
         f"<title>{title}</title>",

@@ -18,7 +18,7 @@ from actors._errors import SystemStopped
 from lifecycle._util._environment import simulated_environment
 
 if TYPE_CHECKING:
-    from asyncio import AbstractEventLoop
+    import asyncio
     from collections.abc import Awaitable, Callable
     from datetime import timedelta
 
@@ -31,7 +31,9 @@ T = TypeVar("T")
 WAIT: Final[RunVar[Callable[[Future[Any]], Any]]] = RunVar("tenure_bridge_wait", default=Future[Any].result)
 """How a thread waits for a call into the run. `App.testing` sets it, because the run may need the caller's loop."""
 
-BORROW_LOOP: Final[RunVar[Callable[[], AbstractEventLoop | None]]] = RunVar("tenure_borrow_loop", default=lambda: None)
+BORROW_LOOP: Final[RunVar[Callable[[], asyncio.AbstractEventLoop | None]]] = RunVar(
+    "tenure_borrow_loop", default=lambda: None
+)
 """Returns a loop of another thread that `call_asyncio` uses in place of the run's own. `App.testing` sets it."""
 
 

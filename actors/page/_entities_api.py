@@ -112,7 +112,7 @@ class EntitiesApi:
             for kind in [name.type] if name.type else types:
                 if details := await self._in_thread(presenter, partial(_show, url, _selection(kind, name))):
                     monitor, ids = self._jobs.monitor, [id for _, id in details["jobs"]]
-                    jobs = await monitor.browser().summaries(ids) if monitor is not None and ids else []
+                    jobs = await monitor.browser().summaries(ids) if monitor is not None and ids else ()
                     rows = [job_row(job, redacted=False) | {"arguments": None} for job in jobs]
                     found.append(details | entity_row(kind, details["key"], redacted=False) | {"jobs": rows})
         return presenter.present({"format": FORMAT, "entities": found})

@@ -66,7 +66,7 @@ class JobsPanel:
 
     async def find(self, name: str) -> JobStatus | None:
         """Return the job that viewers know as `name`. Its counts may be old. Raises store errors."""
-        jobs, monitor = [] if self._last is None else self._last.jobs, self.monitor
+        jobs, monitor = () if self._last is None else self._last.jobs, self.monitor
         found = next((job for job in jobs if public(job.name) == name), None)
         return found if found is not None or monitor is None else await monitor.named(name)
 
@@ -108,7 +108,7 @@ class JobsPanel:
     def summary(self) -> dict[str, Any]:
         """Return what the tab shows beside its table: warnings, the workers, and one sample to plot."""
         poll, monitor = self.polls.get(), self.monitor
-        jobs = [] if poll is None else poll.jobs
+        jobs = () if poll is None else poll.jobs
         queues = [job.queue for job in jobs if job.queue is not None]
         workers: dict[tuple[str, float], list[str]] = {}
         for job in jobs:

@@ -26,8 +26,8 @@ COMMANDS = [line for language, block in BLOCKS if language == "sh" for line in b
 def test_every_block_is_of_a_kind_that_a_test_runs() -> None:
     languages = [language for language, _ in BLOCKS]
     files = [step for step in steps(ROOT / "README.md") if isinstance(step, File)]
-    # The second `text` block, after the first file, is the drawing.
-    expected = ["sh", "python", "text", "python", "text", *["python"] * (len(files) - 1)]
+    # The second `text` block, after the second file, is the drawing.
+    expected = ["sh", "python", "text", "python", "python", "text", *["python"] * (len(files) - 2)]
     assert [each for each in languages if each != "console"] == expected
 
 

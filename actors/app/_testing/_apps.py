@@ -140,8 +140,8 @@ class BlockApps:
             stop.set()
             try:
                 self.loops.wait(ended)
-            except BaseException:
-                if not started.done() or started.exception() is None:  # Otherwise `start` has raised it.
+            except BaseException:  # noqa: ASYNC103 (if the run never started, `start` has raised it)
+                if not started.done() or started.exception() is None:
                     raise
             finally:
                 self._background_thread, self._has_borrowed_hooks = None, False

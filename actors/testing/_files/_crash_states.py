@@ -64,8 +64,8 @@ class CutState:
     """All values that had been acknowledged, in order."""
     lost: tuple[str, ...]
     """Descriptions of the changes that were lost."""
-    _files: tuple[tuple[Path, bytes, int], ...] = attrs.field(repr=False)
-    _directories: tuple[Path, ...] = attrs.field(repr=False)
+    _files: tuple[tuple[Path, bytes, int], ...] = attrs.field(alias="files", repr=False)
+    _directories: tuple[Path, ...] = attrs.field(alias="directories", repr=False)
 
     @property
     def files(self) -> Mapping[Path, bytes]:
