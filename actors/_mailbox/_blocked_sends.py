@@ -28,6 +28,7 @@ class BlockedSend:
         "cancelled",
         "error",
         "is_accepted",
+        "is_bulk",
         "is_wakeup_delayed",
         "item",
         "mailbox",
@@ -42,7 +43,9 @@ class BlockedSend:
         self.task: trio.lowlevel.Task | None = None
         self.error: Exception | None = None
         self.cancelled: bool = False
+        self.is_bulk: bool = False
         self.is_wakeup_delayed: bool = False
+        """See `_wakeups` for these two."""
         self.is_accepted: bool = False
         """Whether the message came from another node, where its send has completed. A drain then processes it."""
         self.on_admitted: Callable[[], None] | None = None
@@ -79,12 +82,7 @@ class BlockedSend:
 
     def wake_soon(self, wakeups: DelayedWakeups) -> None:
         """Like `wake`, but let the receiver continue first. Call this in its task, after the message is admitted."""
-        task, box = self.task, self.mailbox
-        if task is None:
-            self.wake()
-            return
-        box.admitted_streak += 1
-        if wakeups.delay(task, box.admitted_streak):
+        if self.task is not None and self.is_bulk and wakeups.delay(self.task, self.mailbox):
             self.task = None
             self.is_wakeup_delayed = True
         else:
@@ -121,8 +119,11 @@ async def send_when_space(box: MessageQueue, item: MessageEnvelope) -> None:
     with TrackedWait(edges) as wait:
         parked = wait.send = box.add_blocked_send(item)
         if box.waiting and box.waiting[-1] is parked:
-            parked.task = current_task()
+            parked.task = task = current_task()
+            wakeups = box.slice.wakeups
+            parked.is_bulk = wakeups is not None and wakeups.note_blocked(task, box)
             await wait_task_rescheduled(parked.abort)
-            box.admitted_streak = 0
+            if wakeups is not None:
+                wakeups.note_resumed(task, box)
     if parked.error is not None:
         raise parked.error

@@ -7,13 +7,13 @@ from typing import TYPE_CHECKING, Any, ParamSpec, Protocol, TypeVar
 import attrs
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Mapping, Sequence
+    from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+    from contextlib import AbstractAsyncContextManager
 
     from actors._job_table._values import NewJob
 
     from ._stores._protocol import StoredMessage
 
-M_contra = TypeVar("M_contra", contravariant=True)
 P = ParamSpec("P")
 T = TypeVar("T")
 
@@ -34,7 +34,7 @@ class RegisteredJob(Protocol[P]):
         ...
 
 
-class RegisteredTopic(Protocol[M_contra]):
+class RegisteredTopic(Protocol[T]):
     """An `actors.app.AppTopic`."""
 
     @property
@@ -43,7 +43,11 @@ class RegisteredTopic(Protocol[M_contra]):
     @property
     def outbox_(self) -> str: ...
 
-    def for_outbox_(self, key: bytes, message: M_contra, /) -> bytes:
+    def subscribe(self, key: str, /) -> AbstractAsyncContextManager[AsyncIterator[T]]:
+        """Unused here. It makes `T` invariant, so that a type checker takes it from the topic and not the message."""
+        ...
+
+    def for_outbox_(self, key: bytes, message: T, /) -> bytes:
         """Return the data that a turn's commit stores. Raises `TypeError` and `ValueError`."""
         ...
 

@@ -59,7 +59,7 @@ class AsyncioLoops:
     """Create it in the thread that enters the block. Any thread may use it."""
 
     def __init__(self, registry: Registry) -> None:
-        self.threads = futures.ThreadPoolExecutor(sys.maxsize, "tenure-testing")
+        self.threads: futures.Executor = futures.ThreadPoolExecutor(sys.maxsize, "tenure-testing")
         """For awaited calls. They wait for jobs on their own loop, which may need the few threads that it has."""
         self._registry = registry
         self._test_thread = threading.get_ident()

@@ -18,6 +18,7 @@ from ._process_clock import real_monotonic
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Generator, Sequence
+    from concurrent.futures import Executor
 
     from actors._job_table._manual import ManualStore
     from actors._job_table._values import Inserted, NewJob
@@ -49,7 +50,7 @@ class BlockClient(ManualClient, Override):
     def __init__(self, registry: Registry, table: ManualStore, apps: BlockApps, runner: Runner, is_eager: bool) -> None:
         super().__init__(registry, table)
         self.is_eager = is_eager
-        self.threads = apps.loops.threads
+        self.threads: Executor | None = apps.loops.threads
         self._apps = apps
         self._runner = runner
         self._deferred = ContextVar[tuple[ExitStack, list[str]] | None]("tenure_deferred_jobs", default=None)

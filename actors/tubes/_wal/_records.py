@@ -35,8 +35,7 @@ DELETE: Final = 3
 MARK: Final = 4
 """The start of a commit group: the segment's salt, and the offset that had been fsynced by then."""
 FLOOR: Final = 5
-"""Records the *floor*: the oldest segment that a replay needs. Older ones may be deleted."""
-"""The oldest segment that recovery needs, and the highest job ID so far."""
+"""The *floor*, which is the oldest segment that recovery needs, and the highest job ID so far."""
 END: Final = 6
 """The last record of a sealed segment."""
 

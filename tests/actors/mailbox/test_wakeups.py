@@ -67,6 +67,12 @@ async def function(inbox: Inbox[tuple], log):
             await wait
 
 
+async def send_in_bulk(ref, name):
+    """Send two messages without yielding. If the first blocks, the second comes from a bulk sender."""
+    await ref.send(("first", name))
+    await ref.send((name, 0))
+
+
 kinds = pytest.mark.parametrize("body", [Plain, Async, function])
 
 
@@ -122,6 +128,38 @@ async def test_no_sender_keeps_the_free_space_to_itself(body, clock):
 
 
 @kinds
+async def test_a_sender_that_yields_between_messages_is_not_delayed_with_the_bulk_senders(body, clock):
+    log = Log(clock)
+
+    async def send_forever(name):
+        while len(log) < 20_000:
+            await ref.send((name, 0))
+            if name == "service":
+                await trio.lowlevel.checkpoint()
+
+    async with full_mailbox(body, log) as (ref, nursery):
+        for name in (*range(6), "service"):
+            nursery.start_soon(send_forever, name)
+    assert log.count(("service", 0)) > len(log) / 30  # It sends once in a slice or two, each of ten messages.
+
+
+@kinds
+async def test_slow_senders_do_not_hold_the_event_loop_to_fill_the_mailbox(body, clock):
+    log, runs = Log(clock), Counter()
+
+    async def send_forever(name):
+        while len(log) < 3000:
+            clock.now += 50e-6
+            await ref.send((name, 0))
+            runs[name, len(log)] += len(log) > 1000  # The first bursts show how slow the senders are.
+
+    async with full_mailbox(body, log) as (ref, nursery):
+        for name in range(6):
+            nursery.start_soon(send_forever, name)
+    assert max(runs.values()) <= 35
+
+
+@kinds
 @pytest.mark.parametrize("is_frozen", [False, True])
 async def test_an_admitted_sender_resumes_within_a_millisecond_of_a_busy_receiver(body, clock, is_frozen):
     log, waits = Log(Clock() if is_frozen else clock), []
@@ -134,13 +172,13 @@ async def test_an_admitted_sender_resumes_within_a_millisecond_of_a_busy_receive
     log.on_message = stay_busy
 
     async def send(name):
-        await ref.send((name, 0))
+        await send_in_bulk(ref, name)
         waits.append(len(log))
 
     async with full_mailbox(body, log) as (ref, nursery):
         for name in range(SENDERS):
             nursery.start_soon(send, name)
-    assert SENDERS * 2 < max(waits) <= (20 * 64 if is_frozen else SENDERS + 200)
+    assert SENDERS * 4 < max(waits) <= (24 * 64 if is_frozen else 3 * SENDERS + 200)
 
 
 @pytest.mark.parametrize("body", [Async, function])
@@ -152,10 +190,10 @@ async def test_senders_do_not_wait_for_a_suspended_receiver(body, clock):
         seen.append(len(returned))
 
     async def send(name):
-        await ref.send((name, 0))
+        await send_in_bulk(ref, name)
         returned.append(name)
 
-    log.on_message = lambda msg: suspend() if msg == ("backlog", 60) else None
+    log.on_message = lambda msg: suspend() if msg == ("backlog", 90) else None
     async with full_mailbox(body, log) as (ref, nursery):
         for name in range(SENDERS):
             nursery.start_soon(send, name)
@@ -165,10 +203,10 @@ async def test_senders_do_not_wait_for_a_suspended_receiver(body, clock):
 @kinds
 async def test_a_send_is_either_cancelled_or_delivered(body, clock):
     log, scope, delivered = Log(clock), trio.CancelScope(), []
-    log.on_message = lambda msg: scope.cancel() if msg == ("backlog", 35) else None
+    log.on_message = lambda msg: scope.cancel() if msg == ("backlog", 150) else None
 
     async def send(name):
-        await ref.send((name, 0))
+        await send_in_bulk(ref, name)
         delivered.append(name)
 
     async with full_mailbox(body, log) as (ref, _):
@@ -177,17 +215,17 @@ async def test_a_send_is_either_cancelled_or_delivered(body, clock):
                 for name in range(100):
                     senders.start_soon(send, name)
     assert 10 < len(delivered) < 100
-    assert sorted(name for name, _ in log if name != "backlog") == sorted(delivered)
+    assert sorted(name for name, _ in log if name not in ("backlog", "first")) == sorted(delivered)
 
 
 @kinds
 async def test_admitted_sends_succeed_if_the_receiver_then_stops(body, clock):
     log, results = Log(clock), Counter()
-    log.on_message = lambda msg: nursery.start_soon(ref.kill) if msg == ("backlog", 35) else None
+    log.on_message = lambda msg: nursery.start_soon(ref.kill) if msg == ("backlog", 150) else None
 
     async def send(name):
         try:
-            await ref.send((name, 0))
+            await send_in_bulk(ref, name)
             results["sent"] += 1
         except ActorStopped:
             results["refused"] += 1
@@ -209,7 +247,7 @@ async def test_a_receiver_can_ask_a_sender_whose_message_it_has_admitted(clock):
         @handles(int)
         async def send(self, msg):
             self.name = msg
-            await ref.send((msg, 0))
+            await send_in_bulk(ref, msg)
 
         @handles(Name)
         def get(self, msg):
@@ -225,7 +263,7 @@ async def test_a_receiver_can_ask_a_sender_whose_message_it_has_admitted(clock):
     async with open_system() as system:
         senders = [await system.spawn(Sender) for _ in range(SENDERS)]
         ref = await system.spawn(Async, log, mailbox=Mailbox(LIMIT))
-        log.on_message = lambda msg: ask_all() if msg == ("backlog", 60) else None
+        log.on_message = lambda msg: ask_all() if msg == ("backlog", 90) else None
         for number in range(LIMIT):
             ref.tell(("backlog", number))
         for name, sender in enumerate(senders):
