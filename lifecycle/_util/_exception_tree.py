@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, cast
-
+TYPE_CHECKING = False  # importing typing would delay `tenure tubes`
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -108,5 +107,4 @@ def related_errors(error: BaseException) -> Iterator[BaseException]:
         yield each
         if (earlier := each.__cause__ if each.__suppress_context__ else each.__context__) is not None:
             todo.append(earlier)
-        if isinstance(each, BaseExceptionGroup):
-            todo.extend(reversed(cast("BaseExceptionGroup[BaseException]", each).exceptions))
+        todo.extend(reversed(members(each)))
