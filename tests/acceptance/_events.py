@@ -73,6 +73,8 @@ class Work:
     """If not 0, the application's row that the job updates."""
     transaction: str = ""
     """The ID of the request in whose transaction it is enqueued."""
+    block: str = ""
+    """The ID of the request whose Django block holds it."""
 
     @property
     def members(self):

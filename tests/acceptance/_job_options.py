@@ -5,7 +5,7 @@ from __future__ import annotations
 from math import inf
 
 from tests.acceptance._contention import Contention
-from tests.acceptance._events import APP_JOBS, SNOOZE, Controlled, DeadLetter
+from tests.acceptance._events import APP_JOBS, SNOOZE, Completed, Controlled, DeadLetter
 from tests.acceptance._excuses import Excuses
 from tests.acceptance._limits import highest_limit
 from tests.actors.app.model import _controls, _options
@@ -24,8 +24,7 @@ def _enqueues(history, excuses):
 
     def run_of(each):
         snoozed = SNOOZE if each.outcome == "Retry" else None
-        claimed = each.start - _options.CLAIM_WITHIN - history.slack(each.start - _options.CLAIM_WITHIN, each.start)
-        limit = highest_limit(history, each.work.target, each.process, claimed, each.start)
+        limit = highest_limit(history, each.work.target, each.process, _earliest_claim(history, each), each.start)
         return _options.Run(each.start, each.end, each.job_id, each.attempt, snoozed, excuses.dead_from(each), limit)
 
     for call, *repeats in filter(None, history.calls_of.values()):
@@ -47,8 +46,20 @@ def _enqueues(history, excuses):
                 loses_key_at=contention.loses_key_at(call),
                 may_be_extra=bool(runs) and contention.may_be_extra(call),
                 misses_extras=call.process.config.is_old,
+                may_repeat=bool(work.block) and _was_claimed_during_block(history, call),
                 **fields,
             )
+
+
+def _earliest_claim(history, execution):
+    usual = execution.start - _options.CLAIM_WITHIN
+    return usual - history.slack(usual, execution.start)
+
+
+def _was_claimed_during_block(history, call):
+    """Return whether a worker may have claimed the job that `call` names before the call's Django block ended."""
+    end = next((each.time for each in history.all(Completed) if each.id == call.work.block), inf)
+    return any(each.job_id == call.reply and _earliest_claim(history, each) < end for each in history.executions)
 
 
 def _bans(history):

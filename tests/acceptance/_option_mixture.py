@@ -67,8 +67,7 @@ class Requests:
         if not self._has_database:
             return self._request(*(each for each in steps if each.kind in ("enqueue", "sleep")))
         id = self._id("transaction")
-        works = (tuple(attrs.evolve(work, transaction=id) for work in each.works) for each in steps)
-        return Request(id, tuple(attrs.evolve(a, works=b) for a, b in zip(steps, works, strict=True)), True)
+        return Request(id, _with_fields(steps, transaction=id), True)
 
     def _any_enqueue(self):
         return _enqueue(*(self._job() for _ in range(self.random.choice([1, 1, 1, 3]))))
@@ -144,7 +143,8 @@ class Requests:
     def _django_block(self, *steps):
         hook = self.random.choice([Step("commit hook", seconds=0.6), Step("failing hook")])
         ending = [Step("rollback")] * (self.random.random() < 0.3)
-        return Request(self._id("block"), (hook, *steps, *ending), is_django_block=True)
+        id = self._id("block")
+        return Request(id, _with_fields((hook, *steps, *ending), block=id), is_django_block=True)
 
     def held_jobs(self, lock):
         """Return a block that holds jobs with a lock key, and requests that enqueue later ones while it is open."""
@@ -172,6 +172,11 @@ def _enqueue(first, *others):
         return Step("enqueue", (first,))
     members = [first, *(attrs.evolve(each, id=f"{first.id}+{n}") for n, each in enumerate(others, 1))]
     return Step("enqueue", tuple(attrs.evolve(each, batch=len(members)) for each in members))
+
+
+def _with_fields(steps, **fields):
+    """Return the steps with `fields` set in each of their jobs."""
+    return tuple(attrs.evolve(each, works=tuple(attrs.evolve(job, **fields) for job in each.works)) for each in steps)
 
 
 def _sleep(seconds):

@@ -171,6 +171,15 @@ def test_a_held_job_gives_up_its_key_only_after_a_second(app, enqueued):
     judge(app, enqueued < 2, "options", "both waited")
 
 
+@pytest.mark.parametrize(("block", "ended"), [("block", 4.5), ("block", 2.5), ("", 4.5)])
+def test_a_merged_call_runs_again_only_if_its_job_started_during_its_django_block(app, block, ended):
+    app.job(evolve(UNIQUE, after=3), 1, 4.1)
+    app.call(second := evolve(UNIQUE, id="second", after=3, block=block), 2, reply="first")
+    app.add(ended, "a", Completed, "block")
+    app.run(second, 5.1)
+    judge(app, (block, ended) != ("block", 4.5), "options", "second ran as second, but its enqueue returned first")
+
+
 @pytest.mark.parametrize(
     ("sessions", "is_wrong"),
     [

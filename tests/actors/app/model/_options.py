@@ -74,6 +74,8 @@ class Enqueue:
     """Whether it met an uncommitted call with its unique key, and so may have stored a second job."""
     misses_extras: bool = False
     """Whether it cannot find such a job, as in release 0.3.0."""
+    may_repeat: bool = False
+    """Whether the job that it names was claimed before the end of its Django block, which then enqueues it again."""
 
     @property
     def earliest_due(self):
@@ -90,7 +92,7 @@ def violations(enqueues, is_disturbed, slack=lambda start, end: 0):
     `is_disturbed` says whether a fault or a shutdown had an effect between two times, and `slack` by how many seconds
     the machine may have delayed a step between them.
     """
-    enqueues = [part for each in enqueues for part in _split_late_request(each, is_disturbed)]
+    enqueues = [part for each in enqueues for part in _split_repeated_call(each, is_disturbed)]
     for key, jobs in _grouped(enqueues, lambda each: each.lock).items():
         yield from _at_most(lambda run: 1, jobs, f"the lock key {key!r}")
         yield from _lock_order(jobs)
@@ -104,10 +106,14 @@ def violations(enqueues, is_disturbed, slack=lambda start, end: 0):
         yield from _attempts(each, is_disturbed)
 
 
-def _split_late_request(call, is_disturbed):
-    """Return a call as two if its first request timed out, and arrived after its second had found a duplicate."""
+def _split_repeated_call(call, is_disturbed):
+    """Return a call as two if one of its requests found a duplicate, and another stored a job.
+
+    Either its first request timed out and arrived after its second, or its Django block has repeated it.
+    """
     has_both = call.unique and call.id and call.runs and call.runs[0].job_id != call.id
-    if has_both and call.end - call.start > STORE_TIMEOUT - CLOCK_ERROR and is_disturbed(call.start, call.end):
+    has_timed_out = call.end - call.start > STORE_TIMEOUT - CLOCK_ERROR
+    if has_both and (call.may_repeat or (has_timed_out and is_disturbed(call.start, call.end))):
         return [attrs.evolve(call, runs=[], has_failed=False), attrs.evolve(call, id=None, end=inf)]
     return [call]
 
