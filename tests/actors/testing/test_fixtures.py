@@ -213,7 +213,7 @@ def test_thread_timeout_on_the_virtual_clock_gets_a_hint(tmp_path: Path) -> None
     (tmp_path / "test_threads.py").write_text(THREADS)
     done = run_pytest(tmp_path, ini="")
     assert "1 failed, 1 passed" in done.stdout
-    assert "@pytest.mark.actor_system(real_clock=True)." in done.stdout
+    assert "Mark the test with @pytest.mark.actor_system(real_clock=True)" in done.stdout
 
 
 def test_fixture_works_without_trio_mode(tmp_path: Path) -> None:

@@ -101,18 +101,26 @@ async def _waits(client: TubeClient, count: int) -> bool:
 async def test_expiry(server: Server, kind: str) -> None:
     """Reservations of many idle workers expire."""
     observer = await server.client()
+    if kind != "beanstalkd":
+        await _reserve_and_idle(server)
+        await eventually(lambda: _are_back(observer), within=60)
+        return
+    await observer.watch("empty")
+    await observer.ignore("default")
+    for _ in range(6):  # Whether beanstalkd forgets a reservation depends on timing.
+        await _reserve_and_idle(server)
+        # The server's own timer shows that every reservation is overdue.
+        assert await observer.exchange(b"reserve-with-timeout 2\r\n") == [b"TIMED_OUT\r\n"]
+        if overdue := (await observer.stats())["current-jobs-reserved"]:
+            break
+    assert overdue
+
+
+async def _reserve_and_idle(server: Server) -> None:
     for _ in range(100):
         client = await server.client()
         await client.put(b"", ttr=1)
         await client.reserve()
-    if kind == "beanstalkd":
-        # The server's own timer shows that every reservation is overdue.
-        await observer.watch("empty")
-        await observer.ignore("default")
-        assert await observer.exchange(b"reserve-with-timeout 2\r\n") == [b"TIMED_OUT\r\n"]
-        assert (await observer.stats())["current-jobs-reserved"] != 0
-    else:
-        await eventually(lambda: _are_back(observer), within=60)
 
 
 async def _are_back(observer: TubeClient) -> bool:
