@@ -24,10 +24,10 @@ def report(**event):
 
 
 def kill_at(step):
-    from actors._job_table import _protocol
+    from actors._job_table import _open
 
     moment, name = step.split()
-    open_job_store = _protocol.open_job_store
+    open_job_store = _open.open_job_store
 
     async def open_fatal(*args, **kwargs):
         table = await open_job_store(*args, **kwargs)
@@ -41,7 +41,7 @@ def kill_at(step):
         setattr(type(table), name, fatal)
         return table
 
-    _protocol.open_job_store = open_fatal
+    _open.open_job_store = open_fatal
 
 
 async def main(url, jobs):
