@@ -165,7 +165,7 @@ class ActorStopped(ActorError):
         else:
             remedy = (
                 "The system is shutting down. To keep it open for another actor, list it in that one's needs=, or start"
-                " it first under the same supervisor."
+                " it first under the same supervisor. Outside an actor, catch ActorStopped and stop sending."
             )
         return f"Actor {self.path} {how} and no longer accepts messages. {remedy}"
 

@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING, Literal, Self, final
 
 import trio
 
-from lifecycle import RuntimeConfig, open_runtime
+from actors._errors import ActorError
+from lifecycle import OperationalError, RuntimeConfig, leaves, open_runtime
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._error_observers import report_interrupted, report_received
 from lifecycle._util._event_loop import require_trio
@@ -26,7 +27,8 @@ if TYPE_CHECKING:
 class _BlockExit:
     """A context manager that starts the shutdown when the `open_system` block exits.
 
-    If actors have failed, it holds the block's exception so that all are raised together.
+    If actors have failed, it holds the block's exception so that all are raised together. It also holds the error of
+    a call that failed during the shutdown, because the runtime would cancel the draining actors if it saw that.
     """
 
     def __init__(self, system: System) -> None:
@@ -44,11 +46,21 @@ class _BlockExit:
             self.system.leave_(None)
             self.ended_by = exc
             return True
-        self.system.leave_(exc)
-        if failed and isinstance(exc, Exception):
+        keeps_draining = self._is_expected_in_shutdown(exc)
+        self.system.leave_(None if keeps_draining else exc)
+        if (failed or keeps_draining) and isinstance(exc, Exception):
             self._held = exc
             return True
         return False
+
+    def _is_expected_in_shutdown(self, exc: BaseException | None) -> bool:
+        """Return whether `exc` only reports calls to actors, channels or lanes that failed during the shutdown.
+
+        The block cannot avoid those: a signal can arrive while it waits in `send`.
+        """
+        if exc is None or not self.system.stopping.is_set():
+            return False
+        return all(isinstance(each, ActorError | OperationalError) for each in leaves(exc))
 
     def failure(self, stray: BaseException | None) -> BaseException | None:
         """Return the exception that `open_system` raises, given `stray`, the one that escaped the block."""
@@ -113,7 +125,8 @@ async def open_system(
     single `RestartLimitExceeded` is raised unwrapped.
 
     Spawning during shutdown raises `SystemStopped`. If that exception leaves the block, it counts as a normal exit, so
-    a signal during startup is not a failure.
+    a signal during startup is not a failure. Any other `ActorError` or `lifecycle.OperationalError` that leaves the
+    block during shutdown, such as the `ActorStopped` of a refused `send`, is raised after the actors have drained.
 
     Example::
 
