@@ -133,6 +133,7 @@ class Ask:
         self.cell.on_ask_abandoned(self)
         return Abort.SUCCEEDED
 
+    @trio.lowlevel.enable_ki_protection
     async def wait(self) -> Any:
         """Wait for the reply and return or raise it. A timeout or cancellation abandons the request."""
         if not self.done:

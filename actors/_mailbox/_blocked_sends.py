@@ -108,6 +108,7 @@ class BlockedSend:
             cell.discard(self.item, "stopped", is_late=True)
 
 
+@trio.lowlevel.enable_ki_protection
 async def send_when_space(box: MessageQueue, item: MessageEnvelope) -> None:
     """Wait until `box` has admitted `item`. The wait takes part in deadlock detection, and can be cancelled."""
     parked: BlockedSend | None = None
