@@ -7,7 +7,7 @@ from contextlib import suppress
 from contextvars import copy_context
 from functools import partial
 from threading import get_ident
-from typing import TYPE_CHECKING, Any, Final, TypeVar, cast, final
+from typing import TYPE_CHECKING, Final, Protocol, TypeVar, final
 
 import trio
 from trio.lowlevel import RunVar
@@ -28,13 +28,25 @@ if TYPE_CHECKING:
 M_contra = TypeVar("M_contra", contravariant=True)
 T = TypeVar("T")
 
-WAIT: Final[RunVar[Callable[[Future[Any]], Any]]] = RunVar("tenure_bridge_wait", default=Future[Any].result)
-"""How a thread waits for a call into the run. `App.testing` sets it, because the run may need the caller's loop."""
 
-BORROW_LOOP: Final[RunVar[Callable[[], asyncio.AbstractEventLoop | None]]] = RunVar(
-    "tenure_borrow_loop", default=lambda: None
-)
-"""Returns a loop of another thread that `call_asyncio` uses in place of the run's own. `App.testing` sets it."""
+class LoopBorrower(Protocol):
+    """Gives a run the asyncio loop of a test. That loop may advance only while a caller waits through these methods."""
+
+    def take(self) -> asyncio.AbstractEventLoop | None:
+        """Return the loop that `call_asyncio` uses in place of the run's own, if any."""
+        ...
+
+    def wait(self, future: Future[T], /) -> T:
+        """Block for the result of a call into the run."""
+        ...
+
+    def start_wait(self, future: Future[T], /) -> Future[T]:
+        """Return the future that a task awaits for the result of a call into the run."""
+        ...
+
+
+LOOP_BORROWER: Final[RunVar[LoopBorrower | None]] = RunVar("tenure_loop_borrower", default=None)
+"""Set by `App.testing`."""
 
 
 @final
@@ -47,7 +59,7 @@ class Bridge:
     def __init__(self, name: str) -> None:
         self._name = name
         self._token = trio.lowlevel.current_trio_token()
-        self._wait = WAIT.get()
+        self._borrower = LOOP_BORROWER.get()
         self.thread: int = get_ident()
 
     @property
@@ -61,11 +73,12 @@ class Bridge:
             return await (function() if trio.lowlevel.in_trio_task() else aio.call(function()))
         future = self._submit(function)
         try:
+            awaited = future if self._borrower is None else self._borrower.start_wait(future)
             if trio.lowlevel.in_trio_task():
-                return await trio.to_thread.run_sync(future.result, abandon_on_cancel=True)
+                return await trio.to_thread.run_sync(awaited.result, abandon_on_cancel=True)
             import asyncio
 
-            return await asyncio.wrap_future(future)
+            return await asyncio.wrap_future(awaited)
         finally:
             future.cancel()
 
@@ -75,7 +88,7 @@ class Bridge:
             return trio.from_thread.run(function, trio_token=self._token)
         future = self._submit(function)
         try:
-            return cast("T", self._wait(future))
+            return future.result() if self._borrower is None else self._borrower.wait(future)
         finally:
             future.cancel()
 

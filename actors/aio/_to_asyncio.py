@@ -16,7 +16,7 @@ from lifecycle._util._inherited_run import exit_child
 from lifecycle._util._logs import get_logger
 from lifecycle._util._thread_limit import on_thread_limit
 
-from ._bridge import BORROW_LOOP
+from ._bridge import LOOP_BORROWER
 from ._exit_guard import ExitGuard
 from ._guest import host_loop
 from ._to_trio import check_awaitable, discard
@@ -67,7 +67,7 @@ async def run_on_asyncio(coroutine: Awaitable[T], *, guards_exits: bool = False)
         await trio.lowlevel.checkpoint_if_cancelled()
         if (environment := simulated_environment()) is not None:
             environment.refuse("asyncio (aio.call_asyncio)")
-        task = _AsyncioTask(host_loop() or BORROW_LOOP.get()() or _thread_loop(), coroutine, guards_exits)
+        task = _AsyncioTask(host_loop() or _borrowed_loop() or _thread_loop(), coroutine, guards_exits)
     except BaseException:
         discard(coroutine)
         raise
@@ -137,6 +137,10 @@ class _AsyncioTask(Generic[T]):
             return self._result.unwrap()
         finally:
             self._result = None  # break the reference cycle through the traceback
+
+
+def _borrowed_loop() -> asyncio.AbstractEventLoop | None:
+    return None if (borrower := LOOP_BORROWER.get()) is None else borrower.take()
 
 
 def _thread_loop() -> asyncio.AbstractEventLoop:

@@ -6,7 +6,7 @@ Invariants:
 
 Design: The app is started in a background thread only for what needs it, and only if the test has not opened it.
 That run sends its asyncio code to the loop that `AsyncioLoops` has borrowed. If it has hooks there, it ends before
-that loop stops, and the next use of the app starts another run.
+that loop is closed, and the next use of the app starts another run.
 """
 
 from __future__ import annotations
@@ -24,9 +24,10 @@ import attrs
 import trio
 
 from actors._errors import SystemStopped
-from actors.aio._bridge import BORROW_LOOP, WAIT
+from actors.aio._bridge import LOOP_BORROWER
 
-from ._asyncio_loops import before_stop, explain_other_loop
+from ._asyncio_loops import explain_other_loop
+from ._loop_control import before_close
 from ._virtual_clock import call_through, move_on_after_real_time, virtual_stopwatch
 
 if TYPE_CHECKING:
@@ -96,7 +97,7 @@ class BlockApps:
         return attrs.evolve(settings, store=self._url, jobs="none", address=None, test_block=self)
 
     def _can_leave_hooks(self) -> bool:
-        return not self._has_borrowed_hooks or self.loops.take() is not None
+        return not self._has_borrowed_hooks or self.loops.take_for_wait() is not None
 
     def running(self) -> RunningApp | None:
         """Return the app if it is running on this block's store."""
@@ -124,8 +125,7 @@ class BlockApps:
 
         async def main() -> None:
             self._background_thread = threading.get_ident()
-            BORROW_LOOP.set(self.loops.take)
-            WAIT.set(self.loops.wait)
+            LOOP_BORROWER.set(self.loops)
             async with self._open_app():
                 started.set_result(self.running())
                 await trio.to_thread.run_sync(stop.wait, abandon_on_cancel=True)
@@ -152,7 +152,7 @@ class BlockApps:
         self._shares_hooks = borrowed is not None and outer is not None and outer.bridge.thread == borrowed.thread
         if borrowed is not None and self._route.registry.hooks.around_run and not self._shares_hooks:
             self._has_borrowed_hooks = True
-            self._background.enter_context(before_stop(borrowed.loop, self._stop_with_loop))
+            self._background.enter_context(before_close(borrowed.loop, self._stop_with_loop))
         thread = self._background.enter_context(ThreadPoolExecutor(1, "tenure-testing"))
         (ended := thread.submit(Context().run, lambda: trio.run(main))).add_done_callback(report)
         self._background.callback(end)
@@ -165,7 +165,7 @@ class BlockApps:
     def _stop_with_loop(self) -> None:
         try:
             self._background.close()
-        except Exception as error:  # The loop must still stop.
+        except Exception as error:  # The loop must still be closed.
             self._hook_error = error
 
     def stop(self) -> None:

@@ -7,10 +7,11 @@ it uses a loop of its own.
 Invariants:
     - The choice lasts until the borrowed loop is closed, because a pool that only jobs use is bound to it too.
     - Nothing is sent to a borrowed loop that does not respond, because its thread may be waiting for the sender.
-    - Hooks are left before their borrowed loop stops. After that, it may cancel their tasks or never run again.
+    - Hooks are left before their borrowed loop is closed, and before its runner cancels their tasks.
 
 Design: An async test calls `JobTester.run` and leaves the block on the borrowed loop itself. Those calls block, so
 `wait` runs further iterations of the loop inside them. That takes private names of asyncio, which uvloop lacks.
+After an async fixture or test has returned, its loop is *paused*: neither running nor closed. `wait` then runs it too.
 
 Rejected: Borrowing the loop of whichever request enqueues a job. A `TestClient` that is used without `with` has a new
 loop for each request, which would break the pools that only jobs use.
@@ -35,8 +36,10 @@ from lifecycle._util._exception_tree import related_errors
 from lifecycle._util._text import error_text
 from lifecycle._util._tracebacks import module_of
 
+from ._loop_control import PausedLoopRunner, call_outside_loop, can_nest, run_nested
+
 if TYPE_CHECKING:
-    from collections.abc import Callable, Generator
+    from collections.abc import Generator
 
     from actors.app._registry._definition import Registry
 
@@ -69,14 +72,12 @@ class AsyncioLoops:
         self._response = threading.Event()
         self._response.set()
         self._nested_waits = 0
+        self._paused = PausedLoopRunner(self.threads)
         self._own = asyncio.Runner(loop_factory=asyncio.new_event_loop)  # It is never a thread's default loop.
         self._own_in_use = threading.Lock()
 
     def close(self) -> None:
-        if is_on_event_loop():  # Closing a loop runs it, which this thread then cannot.
-            self.threads.submit(self._own.close).result()
-        else:
-            self._own.close()
+        call_outside_loop(self._own.close, self.threads)
         self.threads.shutdown(wait=False)
 
     # ---------------------------------------------------------------- the choice
@@ -94,14 +95,14 @@ class AsyncioLoops:
         if self.borrowed is None and self._may_borrow():
             found = _loop_of_test_client() or self._of_test
             has_hooks = bool(self._registry.hooks.around_run)  # Leaving them can take a nested wait.
-            if found is not None and found.loop.is_running() and (_can_nest(found.loop) or not has_hooks):
+            if found is not None and found.loop.is_running() and (can_nest(found.loop) or not has_hooks):
                 self.borrowed = found if self._responds(found) else None
 
     def _may_borrow(self) -> bool:
         registry = self._registry
         if self._has_used_own_loop or django_connections() is not None:  # Its ORM needs the test's thread.
             return False
-        if registry.hooks.around_run and registry.actors:  # The app restarts when the loop of its hooks stops.
+        if registry.hooks.around_run and registry.actors:  # The app restarts when the loop of its hooks closes.
             return False
         return registry.hooks.loop == "asyncio" or any(job.loop == "asyncio" for job in registry.jobs.values())
 
@@ -111,10 +112,21 @@ class AsyncioLoops:
             self._has_used_own_loop = True
         return borrowed.loop if borrowed is not None and self._responds(borrowed) else None
 
+    def take_for_wait(self) -> asyncio.AbstractEventLoop | None:
+        """Like `take`, for a caller that then calls `wait`, and so can also use a paused loop."""
+        return self._paused_loop() or self.take()
+
+    def _paused_loop(self) -> asyncio.AbstractEventLoop | None:
+        """Return the borrowed loop if it is paused, or running only for the `wait` of another thread."""
+        if (borrowed := self.borrowed) is None or borrowed.loop.is_closed() or _is_current(borrowed.loop):
+            return None
+        return borrowed.loop if self._paused.can_run(borrowed.loop) else None
+
     def _responds(self, running: RunningLoop) -> bool:
-        if running.thread == threading.get_ident():
-            return running == _running_loop() and _can_nest(running.loop)
-        if not running.loop.is_running() or _waits_for_test_client(running.thread):
+        if _is_current(running.loop):
+            return can_nest(running.loop)
+        # A paused loop responds as soon as a thread waits.
+        if running.loop.is_closed() or (_is_occupied(running.thread) and self._paused_loop() is None):
             return False
         if not self._response.is_set():  # It has not answered the last time either.
             return False
@@ -139,40 +151,28 @@ class AsyncioLoops:
 
     @property
     def is_nested(self) -> bool:
-        """Whether the caller is a task of the borrowed loop that runs inside another task's `wait`."""
-        return self._nested_waits > 0 and self.borrowed == _running_loop()
+        """Whether the caller is a task of the borrowed loop that runs inside a `wait`."""
+        is_waiting = self._nested_waits > 0 or self._paused.is_running
+        return is_waiting and self.borrowed is not None and _is_current(self.borrowed.loop)
 
     def wait(self, future: futures.Future[T]) -> T:
-        """Block for a result that may need the borrowed loop. In the thread of that loop, run it meanwhile."""
+        """Block for a result that may need the borrowed loop. On that loop, or if it is paused, run it meanwhile."""
         borrowed = self.borrowed
-        if borrowed is not None and borrowed.thread == threading.get_ident() and self._responds(borrowed):
+        if borrowed is not None and _is_current(borrowed.loop) and can_nest(borrowed.loop):
             self._nested_waits += 1
             try:
-                _run_nested(borrowed.loop, future)
+                run_nested(borrowed.loop, future)
             finally:
                 self._nested_waits -= 1
+        elif (loop := self._paused_loop()) is not None:
+            self._paused.run_until(loop, future)
         return future.result()
 
-
-@contextmanager
-def before_stop(loop: asyncio.AbstractEventLoop, callback: Callable[[], None]) -> Generator[None, None, None]:
-    """During a block, call `callback` on `loop` when that is told to stop, as at the end of `asyncio.run`."""
-    attributes, stop_now = vars(loop), loop.stop
-    earlier = attributes.get("stop")
-
-    def stop() -> None:
-        try:
-            callback()
-        finally:
-            stop_now()
-
-    attributes["stop"] = stop
-    try:
-        yield
-    finally:
-        del attributes["stop"]
-        if earlier is not None:
-            attributes["stop"] = earlier
+    def start_wait(self, future: futures.Future[T]) -> futures.Future[T]:
+        """Like `wait`, for a task of another loop. Return the future that it must await."""
+        if self.borrowed is not None and self._paused_loop() is not None and _is_occupied(self.borrowed.thread):
+            return self.threads.submit(self.wait, future)
+        return future
 
 
 def explain_other_loop(error: BaseException) -> None:
@@ -186,18 +186,15 @@ def explain_other_loop(error: BaseException) -> None:
         )
 
 
-def is_on_event_loop() -> bool:
-    try:
-        return trio.lowlevel.in_trio_run() or asyncio.get_running_loop().is_running()
-    except RuntimeError:
-        return False
-
-
 def _running_loop() -> RunningLoop | None:
     try:
         return None if trio.lowlevel.in_trio_task() else RunningLoop(asyncio.get_running_loop(), threading.get_ident())
     except RuntimeError:
         return None
+
+
+def _is_current(loop: asyncio.AbstractEventLoop) -> bool:
+    return (running := _running_loop()) is not None and running.loop is loop
 
 
 def _loop_of_test_client() -> RunningLoop | None:
@@ -215,34 +212,10 @@ def _loop_of_test_client() -> RunningLoop | None:
     return None
 
 
-def _waits_for_test_client(thread: int) -> bool:
-    """Return whether a thread is inside a call of a `TestClient`, which blocks the loop of an async test."""
+def _is_occupied(thread: int) -> bool:
+    """Return whether a thread cannot run its loop now, because it is the caller or is inside a `TestClient` call."""
+    if thread == threading.get_ident():
+        return True
     top = sys._current_frames().get(thread)  # pyright: ignore[reportPrivateUsage]
     modules = [] if top is None else [module_of(frame) for frame, _ in walk_stack(top)]
     return ("anyio.from_thread", "starlette.testclient") in pairwise(modules)  # innermost first
-
-
-def _can_nest(loop: asyncio.AbstractEventLoop) -> bool:
-    return hasattr(loop, "_run_once") and hasattr(loop, "_ready") and hasattr(asyncio, "_leave_task")
-
-
-def _run_nested(loop: Any, future: futures.Future[Any]) -> None:
-    """Run iterations of `loop` from one of its callbacks, until `future` is done."""
-    private: Any = asyncio
-    task, queued = asyncio.current_task(), len(loop._ready)
-
-    def wake(_: object = None) -> None:
-        with suppress(RuntimeError):  # The wait was interrupted, and the loop has been closed since.
-            loop.call_soon_threadsafe(lambda: None)
-
-    future.add_done_callback(wake)
-    if task is not None:
-        private._leave_task(loop, task)
-    try:
-        while not future.done():
-            loop._run_once()
-    finally:
-        if task is not None:
-            private._enter_task(loop, task)
-        for _ in range(queued):  # The outer iteration has counted its callbacks, and still takes that many.
-            wake()

@@ -35,7 +35,8 @@ from actors.app._framework import Framework
 from actors.app._retry import is_retry
 from lifecycle._util._fresh_context import fresh_context
 
-from ._asyncio_loops import explain_other_loop, is_on_event_loop
+from ._asyncio_loops import explain_other_loop
+from ._loop_control import is_on_event_loop
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -173,7 +174,7 @@ class ManualAttempt:
         apps, loops, on_trio = self._apps, self._apps.loops, partial(self._await_on_trio, call)
         if self._job.loop == "asyncio" and not apps.is_opened_by_test():
             loops.choose()
-            if apps.running() is None and (borrowed := loops.take()) is not None:
+            if apps.running() is None and (borrowed := loops.take_for_wait()) is not None:
                 return loops.wait(asyncio.run_coroutine_threadsafe(self._await_on_asyncio(call), borrowed))
         if apps.running() is None and not is_on_event_loop():
             if self._job.loop == "trio":

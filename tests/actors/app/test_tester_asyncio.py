@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import sqlite3
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, asynccontextmanager, closing, nullcontext
@@ -185,6 +186,59 @@ def test_a_handler_shares_the_engine_through_call_asyncio(new_shop, caplog):
     shop.check([1], caplog)
 
 
+@modes
+@pytest.mark.parametrize("caller", ["sync_test", "threads", "other_loop", "test_client", "lifespan"])
+def test_jobs_keep_their_engine_after_an_async_fixture_has_returned(new_shop, eager, caller, caplog):
+    shop = new_shop(False)
+
+    async def ship(order):
+        await shop.ship.enqueue(order)
+        jobs.run()
+
+    with asyncio.Runner() as fixtures:
+        with shop.app.testing(eager=eager) as jobs:
+            fixtures.run(ship(1))
+            if caller == "other_loop":
+                asyncio.run(ship(2))
+            elif caller == "test_client":
+                with TestClient(shop.api) as client:
+                    client.post("/blocking/2").raise_for_status()
+            elif caller == "threads":
+                with ThreadPoolExecutor(4) as threads:
+                    list(threads.map(shop.ship.enqueue_sync, [2] * 4))
+            else:
+                with TestClient(FastAPI(lifespan=shop.app.lifespan)) if caller == "lifespan" else nullcontext():
+                    pass
+                shop.ship.enqueue_sync(2)
+            jobs.run()
+            fixtures.run(ship(3))
+        fixtures.run(shop.dispose())
+    shop.check([1, *[2] * (4 if caller == "threads" else 1), 3], caplog)
+
+
+def test_an_entity_keeps_its_engine_when_a_test_client_follows_an_async_fixture(new_shop, caplog):
+    shop = new_shop(False)
+
+    @shop.app.entity
+    class Report(Entity[Query, int]):
+        @handles(Query)
+        async def query(self, msg):
+            return await aio.call_asyncio(shop.query(msg.number))
+
+    @shop.api.get("/report")
+    async def report() -> int:
+        return await shop.app.ref(Report, "a").ask(Query(7))
+
+    with asyncio.Runner() as fixtures:
+        with shop.app.testing():
+            assert fixtures.run(report()) == 7
+            with TestClient(shop.api) as client:
+                assert client.get("/report").json() == 7
+            assert (asyncio.run(report()), fixtures.run(report())) == (7, 7)
+        fixtures.run(shop.dispose())
+    shop.check([], caplog)
+
+
 # ---------------------------------------------------------------- without a database
 
 
@@ -324,6 +378,58 @@ def test_a_hook_with_a_task_is_left_before_its_loop_ends(run, fails):
     with pytest.raises(ConnectionError) if fails else nullcontext(), loops.app.testing(eager=True):
         run(loops, loops.work.enqueue)
     assert (flushed, len(loops.seen)) == (["last"], 1)
+
+
+@pytest.mark.parametrize("ends_first", ["block", "loop"])
+def test_a_hook_stays_open_between_async_fixtures_and_their_test(ends_first):
+    app, databases, saved = App("shop", "embedded:", loop="asyncio"), [], []
+
+    @app.around_run
+    async def database():
+        with closing(sqlite3.connect(":memory:")) as connection:  # It also refuses other threads.
+            connection.execute("CREATE TABLE orders (number)")
+            databases.append(connection)
+            yield
+            saved.append(connection.execute("SELECT count(*) FROM orders").fetchone()[0])
+
+    @app.job
+    async def add() -> None:
+        databases[-1].execute("INSERT INTO orders VALUES (1)")
+
+    runner, block = asyncio.Runner(), app.testing(eager=True)
+    outer, inner = (runner, block) if ends_first == "block" else (block, runner)
+    with outer, inner:
+        runner.run(add.enqueue())
+        add.enqueue_sync()
+        runner.run(add.enqueue())
+    assert saved == [3]
+
+
+def test_a_job_of_another_thread_can_wait_for_the_test_after_an_async_fixture(monkeypatch):
+    monkeypatch.setattr("actors.app._testing._loop_control.HANDOVER_AFTER", 0.1)
+    loops, started, released, calls = Loops(), asyncio.Event(), asyncio.Event(), []
+
+    @loops.app.job
+    async def begin() -> None:
+        calls.append(thread.submit(poll.enqueue_sync))
+        await started.wait()
+
+    @loops.app.job(timeout=20, retries=0)
+    async def poll() -> None:
+        started.set()
+        await released.wait()
+        loops.seen.append(asyncio.get_running_loop())
+
+    @loops.app.job
+    async def release() -> None:
+        released.set()
+
+    with asyncio.Runner() as fixtures, loops.app.testing(eager=True), ThreadPoolExecutor(1) as thread:
+        fixtures.run(loops.work.enqueue())
+        begin.enqueue_sync()
+        release.enqueue_sync()
+        calls[0].result()
+        assert loops.seen == [fixtures.get_loop()] * 2
 
 
 def test_an_async_test_can_block_its_loop_with_a_lifespan_after_a_hook_has_started():

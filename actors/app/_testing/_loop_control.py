@@ -1,0 +1,148 @@
+"""Run an asyncio loop that belongs to a test while the test is not running it, and act before it is closed."""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import threading
+from concurrent import futures
+from contextlib import contextmanager, suppress
+from typing import TYPE_CHECKING, Any, Final, final
+
+import trio
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Generator
+
+HANDOVER_AFTER: Final = 2.0
+"""Seconds for which a thread keeps running a paused loop for the result of another thread."""
+
+
+@final
+class PausedLoopRunner:
+    """Runs a loop that is neither running nor closed, for any number of threads that wait for results.
+
+    The first of them runs it for the others too, because a query of SQLAlchemy must end in the thread where it began.
+    Another one's result may depend on what that thread does next, though, so one of `threads` takes over in the end.
+    """
+
+    def __init__(self, threads: futures.Executor) -> None:
+        self._threads = threads
+        self._awaited: list[futures.Future[Any]] = []
+        self._changed = threading.Condition()
+
+    @property
+    def is_running(self) -> bool:
+        return bool(self._awaited)
+
+    def can_run(self, loop: asyncio.AbstractEventLoop) -> bool:
+        with self._changed:
+            return self.is_running or not loop.is_running()
+
+    def run_until(self, loop: asyncio.AbstractEventLoop, future: futures.Future[Any]) -> None:
+        """Block and keep `loop` running until `future` is done. When the last caller returns, it is paused again."""
+        with self._changed:
+            self._awaited.append(future)
+            if len(self._awaited) > 1:
+                future.add_done_callback(self._notify)
+                self._changed.wait_for(lambda: future.done() and not self._is_ending())
+                return
+        call_outside_loop(lambda: self._run(loop), self._threads)
+
+    def _is_ending(self) -> bool:
+        return self.is_running and all(each.done() for each in self._awaited)
+
+    def _notify(self, _: object = None) -> None:
+        with self._changed:
+            self._changed.notify_all()
+
+    def _run(self, loop: asyncio.AbstractEventLoop) -> None:
+        timeout = None
+        try:
+            while loop.run_until_complete(_completes(self._awaited[0], timeout)):
+                with self._changed:
+                    del self._awaited[0]
+                    if not self._awaited:
+                        return
+                timeout = HANDOVER_AFTER
+        except BaseException:
+            self._awaited.clear()  # After Ctrl-C, leaving the block needs the loop again.
+            raise
+        finally:
+            self._notify()
+        self._threads.submit(self._run, loop)
+
+
+async def _completes(future: futures.Future[Any], within: float | None) -> bool:
+    """Wait for `future`, whatever its outcome, and return whether it is done."""
+    done = futures.Future[None]()
+    future.add_done_callback(lambda _: done.set_result(None))
+    await asyncio.wait([asyncio.wrap_future(done)], timeout=within)
+    return future.done()
+
+
+def call_outside_loop(function: Callable[[], object], threads: futures.Executor) -> None:
+    """Call a function that runs a loop: in this thread, unless that is running another one."""
+    if is_on_event_loop():
+        threads.submit(function).result()
+    else:
+        function()
+
+
+def is_on_event_loop() -> bool:
+    try:
+        return trio.lowlevel.in_trio_run() or asyncio.get_running_loop().is_running()
+    except RuntimeError:
+        return False
+
+
+def can_nest(loop: asyncio.AbstractEventLoop) -> bool:
+    return hasattr(loop, "_run_once") and hasattr(loop, "_ready") and hasattr(asyncio, "_leave_task")
+
+
+def run_nested(loop: Any, future: futures.Future[Any]) -> None:
+    """Run iterations of `loop` from one of its callbacks, until `future` is done."""
+    private: Any = asyncio
+    task, queued = asyncio.current_task(), len(loop._ready)
+
+    def wake(_: object = None) -> None:
+        with suppress(RuntimeError):  # The wait was interrupted, and the loop has been closed since.
+            loop.call_soon_threadsafe(lambda: None)
+
+    future.add_done_callback(wake)
+    if task is not None:
+        private._leave_task(loop, task)
+    try:
+        while not future.done():
+            loop._run_once()
+    finally:
+        if task is not None:
+            private._enter_task(loop, task)
+        for _ in range(queued):  # The outer iteration has counted its callbacks, and still takes that many.
+            wake()
+
+
+@contextmanager
+def before_close(loop: asyncio.AbstractEventLoop, callback: Callable[[], None]) -> Generator[None, None, None]:
+    """During a block, call `callback` before `loop` or its runner is closed, as at the end of `asyncio.run`."""
+    runners = [each for each in gc.get_referrers(asyncio.Runner) if type(each) is asyncio.Runner]
+    owner = next((each for each in runners if loop in vars(each).values()), loop)
+    attributes, close_now, is_active = vars(owner), owner.close, True
+    earlier = attributes.get("close")
+
+    def close() -> None:
+        try:
+            if is_active:
+                callback()
+        finally:
+            close_now()
+
+    attributes["close"] = close
+    try:
+        yield
+    finally:
+        is_active = False
+        if attributes["close"] is close:  # Otherwise the block of another app still calls it.
+            del attributes["close"]
+            if earlier is not None:
+                attributes["close"] = earlier
