@@ -13,6 +13,8 @@ from lifecycle import OperationalError, RuntimeConfig, leaves, open_runtime
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._error_observers import report_interrupted, report_received
 from lifecycle._util._event_loop import require_trio
+from lifecycle._util._exceptions import split_cancelled
+from lifecycle._util._logs import get_logger
 
 from ._system import System
 
@@ -21,6 +23,8 @@ if TYPE_CHECKING:
 
     from actors._telemetry._tracing import Tracer
     from lifecycle import ServiceContext
+
+_log = get_logger("tenure.actors")
 
 
 @final
@@ -46,7 +50,10 @@ class _BlockExit:
             self.system.leave_(None)
             self.ended_by = exc
             return True
-        keeps_draining = self._is_expected_in_shutdown(exc)
+        keeps_draining = not failed and self._is_expected_in_shutdown(exc)
+        if keeps_draining:  # The process may be killed before the error is raised.
+            text = "System %r finishes its shutdown, and then raises the error of its block: %r"
+            _log.warning(text, self.system.name, exc, extra={"system": self.system.name})
         self.system.leave_(None if keeps_draining else exc)
         if (failed or keeps_draining) and isinstance(exc, Exception):
             self._held = exc
@@ -66,6 +73,8 @@ class _BlockExit:
         """Return the exception that `open_system` raises, given `stray`, the one that escaped the block."""
         if isinstance(stray, GeneratorExit):
             return stray
+        if self._held is not None and stray is not None and not self.system.has_failed_:
+            _, stray = split_cancelled(stray)  # A cancelled drain must not turn the block's error into a group.
         return self.system.failure_([exc for exc in (self._held, stray) if exc is not None])
 
 

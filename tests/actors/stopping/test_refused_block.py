@@ -129,3 +129,16 @@ async def test_stopped_actor_outside_a_shutdown_still_kills_the_others(autojump_
         await ref.send(Save("late"))
 
     assert await run(block) == ([ActorStopped], [])
+
+
+async def test_refusal_is_logged_at_once_and_survives_a_cancelled_drain(autojump_clock, caplog):
+    async def main():
+        with trio.move_on_after(2):
+            async with open_system() as system:
+                await system.spawn(Worker, BACKLOG, 1, None, name="worker")
+                await send(system)
+
+    with pytest.raises(ActorStopped):
+        await main()
+    assert "then raises the error of its block: ActorStopped" in caplog.messages[0]
+    assert trio.current_time() == 2
