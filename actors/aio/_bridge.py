@@ -48,6 +48,9 @@ class LoopBorrower(Protocol):
 LOOP_BORROWER: Final[RunVar[LoopBorrower | None]] = RunVar("tenure_loop_borrower", default=None)
 """Set by `App.testing`."""
 
+CALL_TASK_NAME: Final = "aio.call_asyncio"
+"""The name of the asyncio tasks that a run starts, by which a borrower finds them."""
+
 
 @final
 class Bridge:

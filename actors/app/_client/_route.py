@@ -114,6 +114,10 @@ class Override(Client):
         """Return the running app, and start it if necessary. Raises like `App.open`."""
 
     @abstractmethod
+    async def wait_until_started(self) -> None:
+        """Wait for the `start_app` of another task, if that keeps the caller's loop running. Raises like it."""
+
+    @abstractmethod
     def adapt(self, settings: AppSettings) -> AppSettings:
         """Return the settings with which the app runs."""
 

@@ -118,9 +118,11 @@ class OnDemandRef(EntityRef[M]):
         return client.call_blocking(partial(self._call, client, client.caller, msg, request_id, timeout))
 
     async def _request(self, msg: object, request_id: str | None, timeout: float | timedelta | None) -> Any:  # noqa: ASYNC109
+        if (tester := self._app_route.override) is not None:
+            await tester.wait_until_started()
         if (local := self._local()) is not None:
             reply = await local._request(msg, request_id, timeout)
-            if (tester := self._app_route.override) is not None and tester.is_eager:
+            if tester is not None and tester.is_eager:
                 await tester.call(tester.run_follow_ups)
             return reply
         return await self._call(self._app_route.client(), async_caller(), msg, request_id, timeout)

@@ -15,7 +15,7 @@ import threading
 from collections import deque
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, suppress
-from contextvars import Context
+from contextvars import Context, ContextVar
 from functools import cached_property, partial
 from math import inf
 from typing import TYPE_CHECKING, Final, TypeAlias, final
@@ -52,6 +52,8 @@ ENTITY_TIMEOUT: Final = 30.0
 ROUNDING: Final = 1e-5
 """A reminder that is this close is due. Under a frozen clock, nothing else makes up for the rounding of its time."""
 
+_IS_IN_BACKGROUND_RUN: Final = ContextVar("tenure_in_background_run", default=False)
+
 
 @final
 class BlockApps:
@@ -69,7 +71,7 @@ class BlockApps:
         self._url = table.uid
         self._clock = clock
         self._background = ExitStack()
-        self._starting = threading.RLock()  # Another task of the borrowed loop can run while its thread holds this.
+        self._starting = threading.Lock()
         self._started: Future[RunningApp | None] | None = None
         """The result of the `start` that is in progress."""
         self._background_thread: int | None = None
@@ -113,18 +115,26 @@ class BlockApps:
             return running
         self.loops.choose()
         with self._starting:
-            try:
-                running = self.running() or self.loops.wait(self._started or self._start_in_background())
-            finally:
-                self._started = None
+            if self._started is None and (running := self.running()) is not None:
+                return running
+            started = self._started or self._start_in_background()
+        try:
+            running = self.loops.wait_for_start(started)
+        finally:
+            self._started = None
         assert running is not None
         return running
+
+    def pending_start(self) -> Future[RunningApp | None] | None:
+        """For a task of the test on the borrowed loop, return the `start` that another caller is waiting for."""
+        return self._started if self.loops.is_on_borrowed_loop and not _IS_IN_BACKGROUND_RUN.get() else None
 
     def _start_in_background(self) -> Future[RunningApp | None]:
         started, stop = Future["RunningApp | None"](), threading.Event()
 
         async def main() -> None:
             self._background_thread = threading.get_ident()
+            _IS_IN_BACKGROUND_RUN.set(True)
             LOOP_BORROWER.set(self.loops)
             async with self._open_app():
                 started.set_result(self.running())

@@ -24,19 +24,21 @@ import gc
 import sys
 import threading
 from concurrent import futures
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
+from functools import partial
 from itertools import pairwise
 from traceback import walk_stack
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar, cast, final
 
 import trio
 
+from actors.aio._bridge import CALL_TASK_NAME
 from actors.app._attempt._django_connections import django_connections
 from lifecycle._util._exception_tree import related_errors
 from lifecycle._util._text import error_text
 from lifecycle._util._tracebacks import module_of
 
-from ._loop_control import PausedLoopRunner, call_outside_loop, can_nest, run_nested
+from ._loop_control import before_close, call_outside_loop, can_nest, run_nested, runner_of
 
 if TYPE_CHECKING:
     from collections.abc import Generator
@@ -72,11 +74,14 @@ class AsyncioLoops:
         self._response = threading.Event()
         self._response.set()
         self._nested_waits = 0
-        self._paused = PausedLoopRunner(self.threads)
+        self._is_needed = threading.Event()
+        self._watching_close = ExitStack()
+        self._closing: RunningLoop | None = None
         self._own = asyncio.Runner(loop_factory=asyncio.new_event_loop)  # It is never a thread's default loop.
         self._own_in_use = threading.Lock()
 
     def close(self) -> None:
+        self._watching_close.close()
         call_outside_loop(self._own.close, self.threads)
         self.threads.shutdown(wait=False)
 
@@ -96,7 +101,26 @@ class AsyncioLoops:
             found = _loop_of_test_client() or self._of_test
             has_hooks = bool(self._registry.hooks.around_run)  # Leaving them can take a nested wait.
             if found is not None and found.loop.is_running() and (can_nest(found.loop) or not has_hooks):
-                self.borrowed = found if self._responds(found) else None
+                self._borrow(found)
+
+    def _borrow(self, found: RunningLoop) -> None:
+        if not self._responds(found):
+            return
+        self.borrowed = found
+        if self._registry.actors or self._registry.entities:
+            self._watching_close.close()
+            self._watching_close.enter_context(before_close(found.loop, partial(self._finish_calls, found)))
+
+    def _finish_calls(self, borrowed: RunningLoop) -> None:
+        """Let the `call_asyncio` of each handler end, because a closing loop would cancel it and so crash the actor."""
+
+        async def finish() -> None:
+            if calls := [task for task in asyncio.all_tasks() if task.get_name() == CALL_TASK_NAME]:
+                await asyncio.wait(calls, timeout=RESPONSE_TIMEOUT)
+
+        self._closing = borrowed
+        if self._paused_loop() is not None:
+            self.wait(asyncio.run_coroutine_threadsafe(finish(), borrowed.loop))
 
     def _may_borrow(self) -> bool:
         registry = self._registry
@@ -107,20 +131,27 @@ class AsyncioLoops:
         return registry.hooks.loop == "asyncio" or any(job.loop == "asyncio" for job in registry.jobs.values())
 
     def take(self) -> asyncio.AbstractEventLoop | None:
-        """Return the loop that `choose` has borrowed if it can run a task now, or else None for the block's own."""
+        """For the app, return the borrowed loop if it can run a task now, or else None for the block's own."""
+        self._is_needed.set()
+        return self._take()
+
+    def _take(self) -> asyncio.AbstractEventLoop | None:
         if (borrowed := self.borrowed) is None:
             self._has_used_own_loop = True
-        return borrowed.loop if borrowed is not None and self._responds(borrowed) else None
+            return None
+        if borrowed is self._closing or not self._responds(borrowed):
+            return None
+        return None if borrowed is self._closing else borrowed.loop  # It may have responded only in order to close.
 
     def take_for_wait(self) -> asyncio.AbstractEventLoop | None:
         """Like `take`, for a caller that then calls `wait`, and so can also use a paused loop."""
-        return self._paused_loop() or self.take()
+        return self._paused_loop() or self._take()
 
     def _paused_loop(self) -> asyncio.AbstractEventLoop | None:
         """Return the borrowed loop if it is paused, or running only for the `wait` of another thread."""
         if (borrowed := self.borrowed) is None or borrowed.loop.is_closed() or _is_current(borrowed.loop):
             return None
-        return borrowed.loop if self._paused.can_run(borrowed.loop) else None
+        return borrowed.loop if runner_of(borrowed.loop).can_run(borrowed.loop) else None
 
     def _responds(self, running: RunningLoop) -> bool:
         if _is_current(running.loop):
@@ -150,10 +181,15 @@ class AsyncioLoops:
     # ---------------------------------------------------------------- waiting
 
     @property
+    def is_on_borrowed_loop(self) -> bool:
+        return (borrowed := self.borrowed) is not None and _is_current(borrowed.loop)
+
+    @property
     def is_nested(self) -> bool:
         """Whether the caller is a task of the borrowed loop that runs inside a `wait`."""
-        is_waiting = self._nested_waits > 0 or self._paused.is_running
-        return is_waiting and self.borrowed is not None and _is_current(self.borrowed.loop)
+        if (borrowed := self.borrowed) is None or not _is_current(borrowed.loop):
+            return False
+        return self._nested_waits > 0 or runner_of(borrowed.loop).is_running
 
     def wait(self, future: futures.Future[T]) -> T:
         """Block for a result that may need the borrowed loop. On that loop, or if it is paused, run it meanwhile."""
@@ -165,8 +201,14 @@ class AsyncioLoops:
             finally:
                 self._nested_waits -= 1
         elif (loop := self._paused_loop()) is not None:
-            self._paused.run_until(loop, future)
+            runner_of(loop).run_until(loop, future)
         return future.result()
+
+    def wait_for_start(self, started: futures.Future[T]) -> T:
+        """Like `wait`, but run the loop only once the app needs it. Each task that uses the app would nest a wait."""
+        started.add_done_callback(lambda _: self._is_needed.set())
+        self._is_needed.wait()
+        return self.wait(started)
 
     def start_wait(self, future: futures.Future[T]) -> futures.Future[T]:
         """Like `wait`, for a task of another loop. Return the future that it must await."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import sys
 from contextlib import ExitStack, contextmanager
 from contextvars import ContextVar
@@ -18,7 +19,7 @@ from ._process_clock import real_monotonic
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Generator, Sequence
-    from concurrent.futures import Executor
+    from concurrent.futures import Executor, Future
 
     from actors._job_table._manual import ManualStore
     from actors._job_table._values import Inserted, NewJob
@@ -59,7 +60,16 @@ class BlockClient(ManualClient, Override):
         return self._apps.adapt(settings)
 
     def start_app(self) -> RunningApp:
+        if (started := self._pending_start()) is not None:
+            self._apps.loops.wait(started)
         return self._apps.start()
+
+    async def wait_until_started(self) -> None:
+        if (started := self._pending_start()) is not None:
+            await asyncio.shield(asyncio.wrap_future(started))
+
+    def _pending_start(self) -> Future[RunningApp | None] | None:
+        return None if self._runner.is_in_job else self._apps.pending_start()  # A hook may be waiting for that job.
 
     @property
     def needs_this_thread(self) -> bool:

@@ -8,6 +8,7 @@ import threading
 from concurrent import futures
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Any, Final, final
+from weakref import WeakKeyDictionary
 
 import trio
 
@@ -23,11 +24,11 @@ class PausedLoopRunner:
     """Runs a loop that is neither running nor closed, for any number of threads that wait for results.
 
     The first of them runs it for the others too, because a query of SQLAlchemy must end in the thread where it began.
-    Another one's result may depend on what that thread does next, though, so one of `threads` takes over in the end.
+    Another one's result may depend on what that thread does next, though, so a helper thread takes over in the end.
     """
 
-    def __init__(self, threads: futures.Executor) -> None:
-        self._threads = threads
+    def __init__(self) -> None:
+        self._threads = futures.ThreadPoolExecutor(1, "tenure-testing")
         self._awaited: list[futures.Future[Any]] = []
         self._changed = threading.Condition()
 
@@ -71,6 +72,14 @@ class PausedLoopRunner:
         finally:
             self._notify()
         self._threads.submit(self._run, loop)
+
+
+_RUNNERS: Final = WeakKeyDictionary[asyncio.AbstractEventLoop, PausedLoopRunner]()
+
+
+def runner_of(loop: asyncio.AbstractEventLoop) -> PausedLoopRunner:
+    """Return the runner for the pauses of `loop`, which the blocks of all apps share."""
+    return _RUNNERS.get(loop) or _RUNNERS.setdefault(loop, PausedLoopRunner())
 
 
 async def _completes(future: futures.Future[Any], within: float | None) -> bool:

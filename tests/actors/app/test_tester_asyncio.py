@@ -432,6 +432,108 @@ def test_a_job_of_another_thread_can_wait_for_the_test_after_an_async_fixture(mo
         assert loops.seen == [fixtures.get_loop()] * 2
 
 
+def test_two_apps_share_the_loop_of_an_async_fixture():
+    first, second, started, calls = Loops(), Loops(), asyncio.Event(), []
+
+    @first.app.job
+    async def short() -> None:
+        calls.append(thread.submit(long.enqueue_sync))
+        await started.wait()
+
+    @second.app.job
+    async def long() -> None:
+        started.set()
+        await asyncio.sleep(0.1)
+        second.seen.append(asyncio.get_running_loop())
+
+    with ThreadPoolExecutor(1) as thread, asyncio.Runner() as fixtures:
+        with first.app.testing(eager=True), second.app.testing(eager=True):
+            fixtures.run(first.work.enqueue())
+            fixtures.run(second.work.enqueue())
+            short.enqueue_sync()
+            calls[0].result(20)
+        assert second.seen == [fixtures.get_loop()] * 2
+
+
+def test_a_handler_finishes_its_asyncio_call_before_the_loop_of_a_test_closes(caplog):
+    loops, started, saved = Loops(), asyncio.Event(), []
+
+    async def save(number):
+        started.set()
+        saved.append(await asyncio.sleep(0.05, number))
+
+    @loops.app.actor
+    class Writer(Actor[int]):
+        @handles(int)
+        async def write(self, number):
+            await aio.call_asyncio(save(number))
+
+    async def test():
+        for number in range(3):
+            await loops.app.ref(Writer).send(number)
+        await started.wait()
+
+    with loops.app.testing():
+        asyncio.run(test())
+    assert (saved, caplog.messages) == ([0, 1, 2], [])
+
+
+@pytest.mark.parametrize("kind", ["actor", "entity", "entity_with_hook"])
+def test_many_tasks_can_be_the_first_to_use_the_app(kind):
+    app = Loops().app
+
+    class Echo(Actor[Query] if kind == "actor" else Entity[Query, int]):
+        @handles(Query)
+        def query(self, msg):
+            return msg.number
+
+    async def resource():
+        yield await asyncio.sleep(0.01)
+
+    app.actor(Echo) if kind == "actor" else app.entity(Echo)
+    if kind == "entity_with_hook":
+        app.around_run(resource)
+
+    async def ask(number):
+        return await (app.ref(Echo) if kind == "actor" else app.ref(Echo, "a")).ask(Query(number))
+
+    async def test():
+        with app.testing():
+            return await asyncio.gather(*map(ask, range(300)))
+
+    assert asyncio.run(test()) == list(range(300))
+
+
+@pytest.mark.parametrize("is_blocking", [False, True])
+def test_a_task_of_the_test_waits_for_a_starting_app_but_its_hook_does_not(is_blocking):
+    app, is_starting, is_asking = Loops().app, asyncio.Event(), asyncio.Event()
+
+    @app.entity
+    class Echo(Entity[Query, int]):
+        @handles(Query)
+        def query(self, msg):
+            return msg.number
+
+    @app.around_run
+    async def resource():
+        with pytest.raises(RuntimeError, match="not started yet"):
+            await app.ref(Echo, "a").ask(Query(0))
+        is_starting.set()
+        await is_asking.wait()
+        yield
+
+    async def ask_later():
+        await is_starting.wait()
+        is_asking.set()
+        return app.ref(Echo, "a").ask_sync(Query(2)) if is_blocking else await app.ref(Echo, "a").ask(Query(2))
+
+    async def test():
+        with app.testing():
+            return await asyncio.gather(app.ref(Echo, "a").ask(Query(1)), ask_later())
+
+    assert asyncio.run(test()) == [1, 2]
+
+
 def test_an_async_test_can_block_its_loop_with_a_lifespan_after_a_hook_has_started():
     loops, events = Loops(), []
 
