@@ -365,6 +365,9 @@ def _takes_messages(cell: Cell) -> bool:
     if cell.state == "stopping" or cell.instance == "inbox_ended" or cell.body.interrupt_on_stop or _takes_jobs(cell):
         return False
     target = cell.target
+    # The body does not show these if a factory makes the actor. A lingering supervisor would restart no child.
+    if cell.as_supervisor is not None or (target is not None and target.interrupt_on_stop_):
+        return False
     if target is not None and not target.may_linger_():
         return False
     if target is None or "__call__" in target.hooks_:  # Such an actor may read its inbox only to wait for the stop.
