@@ -49,7 +49,7 @@ SYSTEM_FIXTURES = frozenset({"installed_wheel", "tiny_disk"})
 # `--parameter-sets` keeps one of each function, or of each of its groups if they are marked `parameter_group`.
 COSTLY_PATHS = (
     *(f"tests/actors/{name}/" for name in ("aio", "app", "cli", "demo", "django", "entities", "mq", "node", "page")),
-    *(f"tests/actors/{name}/" for name in ("testing", "tubes", "workers")),
+    *(f"tests/actors/{name}/" for name in ("job_table", "testing", "tubes", "workers")),
     *(f"tests/lifecycle/{name}/" for name in ("files", "runtime", "schedules")),
     "tests/acceptance/test_simulated.py",
     "tests/actors/core/test_open_system.py",
