@@ -60,7 +60,6 @@ def pytest_collection(session: pytest.Session) -> Generator[None, object, object
         return (yield)
     finally:
         # Tests that call `gc.collect()` must not rescan the collected items.
-        gc.collect()
         gc.freeze()
         gc.enable()
         gc.set_threshold(20_000)
@@ -163,4 +162,8 @@ def postgres_schema(postgres):
 
     name = f"test_{secrets.token_hex(4)}"
     sql(postgres.url(), f"CREATE SCHEMA {name}")
-    return f"{postgres.url()}?options=-csearch_path={name}&timeout=60"
+    yield f"{postgres.url()}?options=-csearch_path={name}&timeout=60"
+    # A lookup of a routine reads those of that name in all schemas, so each remaining schema would slow later tests.
+    others = "datname = current_database() AND backend_type = 'client backend' AND pid <> pg_backend_pid()"
+    release_locks = f"SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE {others}"
+    sql(postgres.url(), f"{release_locks}; DROP SCHEMA IF EXISTS {name} CASCADE")
