@@ -252,7 +252,8 @@ class Route:
         if self.name.store == "testing":
             self.deployment.tester.run(during=3600, raises=False)
             return workflow.ask(Events())
-        return eventually(lambda: len(events := workflow.ask(Events())) >= count and events)
+        # Workflows wait for retries and reminders, and each poll is a request, so `eventually` would keep a core busy.
+        return wait_for(lambda: len(events := workflow.ask(Events())) >= count and events)
 
     @contextmanager
     def paused(self, job):
