@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import types
 from collections.abc import Callable, Mapping, Sequence
-from functools import partial
+from functools import cache, partial
 from typing import Any, Final, NotRequired, TypeAlias, TypedDict, Union, cast, final
 
 import msgspec
@@ -65,7 +65,8 @@ class Hooks:
         self._for_storage = for_storage
         self.encoding = TypeChecker(reading=False, allows_references=allows_references)
         self.decoding = TypeChecker(reading=True)
-        self._converter = Converter(detailed_validation=False)
+        # Most types need no converter, and creating one costs more than the rest of their codec.
+        self._converter = cache(lambda: Converter(detailed_validation=False))
         self._writers: dict[Kind, Writer] = {}
         self._readers: dict[Kind, Reader] = {}
 
@@ -108,7 +109,7 @@ class Hooks:
             writers = [(name, self.writer(field)) for name, field in field_kinds(kind).items()]
             return lambda value: {name: write(getattr(value, name)) for name, write in writers}
         hooks = {name: override(unstruct_hook=self.writer(field)) for name, field in field_kinds(kind).items()}
-        return make_dict_unstructure_fn(kind, self._converter, **_by_name(hooks))
+        return make_dict_unstructure_fn(kind, self._converter(), **_by_name(hooks))
 
     def read_fields(self, kind: Kind) -> Callable[[Fields], Any]:
         """Return a function that builds an instance from a dict of fields."""
@@ -121,7 +122,7 @@ class Hooks:
             )
             return lambda fields: build({name: readers[name](value, None) for name, value in fields.items()})
         hooks = {name: override(struct_hook=self.reader(field)) for name, field in field_kinds(kind).items()}
-        read = make_dict_structure_fn(kind, self._converter, **_by_name(hooks))
+        read = make_dict_structure_fn(kind, self._converter(), **_by_name(hooks))
         return cast("Callable[[Fields], Any]", read)
 
     def unpack_fields(self, kind: Kind, bodies: Sequence[str] = ()) -> Callable[[bytes | msgspec.Raw], Fields]:
