@@ -14,7 +14,7 @@ import sys
 import threading
 import time
 from contextlib import ExitStack, contextmanager
-from types import BuiltinFunctionType, ModuleType
+from types import BuiltinFunctionType, FunctionType, ModuleType
 from typing import TYPE_CHECKING, Any, Final, NoReturn, final
 
 from actors.testing._source import KIT
@@ -146,8 +146,12 @@ def simulated_machine() -> Generator[None]:
         for module_name, module in list(sys.modules.items()):
             is_exempt = _in_stdlib(module_name) or module_name.startswith((KIT, "trio.", "_pytest", "time_machine"))
             if type(module) is ModuleType and (module in (time, os, random) or not is_exempt):
-                for name, value in list(vars(module).items()):
-                    if type(value) is BuiltinFunctionType and value in replacements:
+                namespace: dict[str, object] = vars(module).copy()
+                for name, value in namespace.items():
+                    kind = type(value)
+                    if kind is type or kind is FunctionType or kind is str or kind is ModuleType:
+                        continue  # These are most globals, and each simulation reads those of every module.
+                    if kind is BuiltinFunctionType and value in replacements:
                         replace_attribute(stack, module, name, replacements[value])
                     elif not is_exempt and needs_copies(value):
                         module_level[id(value)] = value
