@@ -202,3 +202,20 @@ async def test_invalid_timer_is_rejected(actor_system: System) -> None:
         return -1
 
     assert await ref.ask(calls(floods)) == 10_000
+
+
+@pytest.mark.parametrize("is_busy", [False, True])
+async def test_timers_that_are_due_together_search_the_mailbox_once(system: System, monkeypatch, is_busy) -> None:
+    ref, owner = await system.spawn(Recorder, log := []), await system.spawn(Doer)
+    searched, search = [], type(cell_of(ref)).undelivered
+    monkeypatch.setattr(type(cell_of(ref)), "undelivered", lambda cell: searched.append(cell) or search(cell))
+    ref.tell(Hold(release := trio.Event()))
+    if not is_busy:
+        release.set()
+    timers = await owner.ask(calls(lambda me: [me.context.send_every(10, Note(n), to=ref) for n in range(1200)]))
+    await settled(25)
+    release.set()
+    await settled()
+    assert len(searched) == 2
+    assert sorted(log) == sorted([*range(1200)] * (1 if is_busy else 2))
+    assert {timer.missed for timer in timers} == {int(is_busy)}
