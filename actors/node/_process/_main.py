@@ -17,11 +17,15 @@ from actors.node._node import Node
 from actors.node._settings import NodeSettings
 from lifecycle._util._fork import close_in_child
 from transport.link import LinkSettings
+from transport.wire._messages import MAX_FIELD_BYTES, Messages
 
 from ._controller import ProcessController
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
     from io import TextIOWrapper
+
+    from actors.node._settings import Grant
 
 CONTROLLER: Final = "warden"
 """The export name of the controller."""
@@ -56,6 +60,13 @@ def node_name(pid: int) -> str:
     return f"process-{pid}"
 
 
+def private_node(name: str, grants: Mapping[str, tuple[Grant, ...]], *, imports: bool = False) -> Node:
+    """Create one end of the link between a parent and its child."""
+    settings = NodeSettings(name, grants=grants, patience=0, links=LINKS, imports=imports)
+    # The default limit protects a node from crafted input, which the program's own process does not send.
+    return Node(settings, messages=Messages(longest=MAX_FIELD_BYTES))
+
+
 def run(link: int, setup: Setup) -> None:
     """Run until the actor has stopped."""
     for stream in (sys.stdout, sys.stderr):
@@ -71,9 +82,7 @@ def run(link: int, setup: Setup) -> None:
 
 
 async def _main(link: socket.socket, setup: Setup) -> None:
-    node = Node(
-        NodeSettings(node_name(os.getpid()), grants={PROGRAM: ("spawn", "stop")}, patience=0, links=LINKS, imports=True)
-    )
+    node = private_node(node_name(os.getpid()), {PROGRAM: ("spawn", "stop")}, imports=True)
     node.home_.forwards_dead_letters = True
     stream = trio.SocketStream(trio.socket.from_stdlib_socket(close_in_child(link)))
     async with open_system(name=node.name, shutdown_within=setup["within"]) as outside:

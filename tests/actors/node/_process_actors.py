@@ -147,6 +147,16 @@ async def late(inbox: Inbox[Square]) -> None:
         inbox.reply(msg, 0)
 
 
+@attrs.frozen
+class Repeat(Request[str]):
+    text: str
+
+
+async def repeats(inbox: Inbox[Repeat], prefix: str) -> None:
+    async for msg in inbox:
+        inbox.reply(msg, prefix + msg.text)
+
+
 def has_ended(pid: int) -> bool:
     """Return whether the process is gone or a zombie."""
     try:

@@ -26,6 +26,7 @@ from tests.actors.node._process_actors import (
     Fail,
     Leave,
     Note,
+    Repeat,
     Shielded,
     Sleep,
     Spin,
@@ -37,6 +38,7 @@ from tests.actors.node._process_actors import (
     has_ended,
     late,
     lines,
+    repeats,
 )
 from tests.actors.tubes.server._programs import children_of
 
@@ -332,3 +334,14 @@ def test_a_body_that_another_process_cannot_import_is_refused(body: Any) -> None
 def test_in_process_rejects_invalid_options(options: Any) -> None:
     with pytest.raises(InvalidSetting):
         in_process(Worker, **options)
+
+
+async def test_arguments_messages_and_replies_can_have_a_megabyte_of_text() -> None:
+    async with open_long() as system:
+        ref = await system.spawn(in_process(repeats), "a" * 500_000)
+        assert await ref.ask(Repeat("b" * 500_000)) == "a" * 500_000 + "b" * 500_000
+        for size in (600_000, 1_100_000):  # too much for the reply, and for the request
+            with pytest.raises(NotPortable, match="as `bytes`") as caught:
+                await ref.ask(Repeat("b" * size))
+            assert "longest" not in str(caught.value)
+        assert await ref.ask(Repeat("")) == "a" * 500_000
