@@ -488,8 +488,10 @@ class RestartLimitExceeded(ActorError, ExceptionGroup[Exception]):
         rate = f"more than {max_restarts} restart{'' if max_restarts == 1 else 's'} within {within:g} s"
         more = f" ({omitted} older causes omitted)" if omitted else ""
         text = (
-            f"Supervisor {supervisor} exceeded its restart limit: {rate}{more}. Fix the errors below, or raise "
-            "max_restarts."
+            f"Supervisor {supervisor} exceeded its restart limit: {rate}{more}. All its children share that limit. "
+            "Fix the errors below. If a handler expects one of them, as for an unknown key, declare it with "
+            "@handles(Message, raises=KeyError), so that it fails only its request. To keep an actor's state after any "
+            'crash, pass on={Exception: "resume"} to the strategy. For an outage, add a backoff and raise max_restarts.'
         )
         return super().__new__(cls, text, causes)
 

@@ -26,6 +26,7 @@ from lifecycle._util._callables import (
 
 from ._actor import Actor, is_actor
 from ._dispatch import bind
+from ._handlers import NUMERIC_PROMOTIONS
 from ._inbox import Inbox
 from ._loop import serve
 from ._message import is_shielded
@@ -359,4 +360,5 @@ def accepted_types(fn: Callable[..., object]) -> tuple[type[object], ...] | None
             issubclass(object, cls)
     except TypeError:  # a `Protocol` or a `TypedDict`
         return None
+    classes += [number for number, wider in NUMERIC_PROMOTIONS.items() if any(cls in classes for cls in wider)]
     return None if object in classes else tuple(classes)

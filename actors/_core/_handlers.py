@@ -14,10 +14,13 @@ from actors._errors import HandlerDoubled, HandlerMissing
 from lifecycle._util._annotations import runtime_class, union_members
 from lifecycle._util._callables import call_target, is_async, is_lambda, layers, resolved, wraps_async
 
+from ._raises import catching_async, catching_sync, check_raises, declare
+
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
 
     from ._message import Asked
+    from ._raises import ErrorClasses
     from ._reply import DeferredReply
 
 R = TypeVar("R")
@@ -33,10 +36,20 @@ PLAIN_HANDLER = "A handler that is not an `async def`"
 _MARK = "__tenure_handles__"
 
 
+@attrs.frozen
+class _Mark:
+    """The arguments of `@handles`, which it stores on the method."""
+
+    annotation: object
+    """The message class, possibly with type arguments."""
+    message_type: type[object]
+    raises: ErrorClasses
+
+
 @final
 class _Handles(Generic[Q, R]):
-    def __init__(self, message_type: type[object]) -> None:
-        self._message_type = message_type
+    def __init__(self, mark: _Mark) -> None:
+        self._mark = mark
 
     @overload
     def __call__(self, fn: Callable[[S, Q], DeferredReply[R]], /) -> Callable[[S, Q], DeferredReply[R]]: ...
@@ -51,7 +64,7 @@ class _Handles(Generic[Q, R]):
     @overload
     def __call__(self, fn: Callable[[S, Q], R | DeferredReply[R]], /) -> Callable[[S, Q], R | DeferredReply[R]]: ...
     def __call__(self, fn: Callable[[S, Q], object], /) -> Callable[[S, Q], object]:
-        setattr(fn, _MARK, self._message_type)
+        setattr(fn, _MARK, self._mark)
         if inspect.isfunction(fn):
             # The message loop is protected from KeyboardInterrupt so that it loses no message; user code is not.
             trio.lowlevel.disable_ki_protection(fn)
@@ -59,18 +72,35 @@ class _Handles(Generic[Q, R]):
 
 
 @overload
-def handles(message_type: type[Asked[Q, R]], /) -> _Handles[Q, R]: ...  # type: ignore[overload-overlap]  # pyright: ignore[reportOverlappingOverload]  # the first match wins
+def handles(  # type: ignore[overload-overlap]  # pyright: ignore[reportOverlappingOverload]  # the first match wins
+    message_type: type[Asked[Q, R]], /, *, raises: type[Exception] | tuple[type[Exception], ...] = ()
+) -> _Handles[Q, R]: ...
 @overload
-def handles(message_type: type[Q], /) -> _Handles[Q, None]: ...
-def handles(message_type: object, /) -> object:
+def handles(
+    message_type: type[Q], /, *, raises: type[Exception] | tuple[type[Exception], ...] = ()
+) -> _Handles[Q, None]: ...
+def handles(message_type: object, /, *, raises: object = ()) -> object:
     """Mark a method of an `Actor` as the handler for `message_type` and its subclasses.
 
     A `def` handler cannot suspend, so `ask` can run it inline when the actor is idle. An `async def` handler may await,
     and the next message waits until it returns. A handler for a `Request[R]` returns an `R` or `context.later(msg)`.
-    Dispatch ignores the arguments of a generic class. Raises `TypeError` if `message_type` is not a class.
+    Dispatch ignores the arguments of a generic class. The handler for `float` also gets an `int` that has no other.
 
-    Other decorators can be above or below this one. A `def` handler that returns a coroutine must be annotated to
-    return `Awaitable` or `Coroutine`.
+    `raises` is an exception class, or a tuple of them, that the handler expects. Such an exception fails only its
+    request: `ask` raises it, and the actor keeps its state and is not restarted. Nothing is rolled back, so raise it
+    before you change the state. If no caller receives it, as after a `tell` or a timeout, it is logged as a warning.
+    Any other exception crashes the actor. The handlers of an entity cannot use `raises`.
+
+    - An exception group, as from a nursery, is expected if all its members are. The caller gets the first member, and
+      the others are logged.
+    - After `context.later`, the exception fails the deferred reply, and a later `set` or `fail` does nothing. After
+      `context.stash`, the message stays in the stash, and the exception is logged.
+
+    Other decorators can be above or below this one, and `raises` applies to what leaves the outermost. An override
+    without `@handles` inherits `raises`. A `def` handler that returns a coroutine must be annotated to return
+    `Awaitable` or `Coroutine`.
+
+    Raises `TypeError` if `message_type` is not a class, or if `raises` has anything but subclasses of `Exception`.
 
     Example::
 
@@ -86,11 +116,15 @@ def handles(message_type: object, /) -> object:
         assert await fetcher.ask(Fetch()) == "done"
     """
     members = union_members(message_type)
-    if len(members) != 1 or runtime_class(members[0]) is None:
+    cls = runtime_class(members[0]) if len(members) == 1 else None
+    if cls is None:
         raise TypeError(
             f"@handles requires a message class (got {message_type!r}). For a union, write one method per class."
         )
-    return _Handles[Any, Any](members[0])
+    mark = _Mark(members[0], cls, check_raises(raises))
+    if mark.raises:
+        declare(cls, mark.raises)
+    return _Handles[Any, Any](mark)
 
 
 @attrs.define(eq=False)
@@ -101,46 +135,62 @@ class HandlerTable:
     async_handlers: dict[type[object], Callable[[Any, Any], Coroutine[Any, Any, Any]]]
     declared: list[object] = attrs.field(factory=list[object])
     """The arguments of `@handles`, such as `Batch[int]`."""
+    methods_with_raises: list[str] = attrs.field(factory=list[str])
+    adopted: set[type[object]] = attrs.field(factory=set[type[object]])
+    """The classes that are in the tables only as a cache of `adopt`."""
     is_context_checked: bool = False
     """Whether an instance was checked for an attribute named `context` of its own."""
 
     def takes(self, message_type: type[object]) -> bool:
         """Return whether `message_type` or one of its bases has a handler."""
-        return any(base in self.sync_handlers or base in self.async_handlers for base in message_type.__mro__)
+        return any(base in self.sync_handlers or base in self.async_handlers for base in supertypes(message_type))
 
     def adopt(self, message_type: type[object]) -> bool:
         """Cache the nearest base class's handler under `message_type`. Return False if there is none."""
-        for base in message_type.__mro__:
-            if base in self.sync_handlers:
-                self.sync_handlers[message_type] = self.sync_handlers[base]
-                return True
-            if base in self.async_handlers:
-                self.async_handlers[message_type] = self.async_handlers[base]
+        for base in supertypes(message_type):
+            handlers = self.sync_handlers if base in self.sync_handlers else self.async_handlers
+            # A cached class is skipped, or the choice among several bases would depend on the earlier messages.
+            if base in handlers and base not in self.adopted:
+                if base is not message_type:
+                    handlers[message_type] = handlers[base]
+                    self.adopted.add(message_type)
                 return True
         return False
 
 
+NUMERIC_PROMOTIONS: dict[type[object], tuple[type[object], ...]] = {int: (float, complex), float: (complex,)}
+"""The classes for which type checkers accept each number, although it is not an instance of them."""
+
+
+def supertypes(cls: type[object]) -> tuple[type[object], ...]:
+    """Return the classes for which an instance of `cls` is accepted, in the order in which their handlers apply."""
+    return (*cls.__mro__, *(wider for base in cls.__mro__ for wider in NUMERIC_PROMOTIONS.get(base, ())))
+
+
 def compile_handlers(cls: type[object]) -> HandlerTable:
     """Collect the `@handles` methods of `cls` and its bases. Raise `HandlerDoubled` for duplicates."""
-    found: dict[type[object], tuple[str, Any]] = {}
+    found: dict[type[object], tuple[str, Any, ErrorClasses]] = {}
     methods, table = _methods(cls), HandlerTable({}, {})
     # A mark below a decorator that hides it comes last, because a helper may also refer to a handler.
     for guess in (False, True):
         for name, method in list(methods.items()):
-            message_type = runtime_class(annotation := _mark(cls, name, guess))
-            if message_type is None or (guess and message_type in found):
+            mark = _mark(cls, name, guess)
+            if mark is None or (guess and mark.message_type in found):
                 continue
-            if message_type in found:
-                raise HandlerDoubled(cls, message_type, (found[message_type][0], name))
-            found[message_type] = (name, method)
-            table.declared.append(annotation)
+            if mark.message_type in found:
+                raise HandlerDoubled(cls, mark.message_type, (found[mark.message_type][0], name))
+            found[mark.message_type] = (name, method, mark.raises)
+            table.declared.append(mark.annotation)
             del methods[name]
-    for message_type, (name, method) in found.items():
+    for message_type, (name, method, raises) in found.items():
         fn = _as_function(name, method)
         if wraps_async(method, guess=True) or is_lambda(method) or _returns_awaitable(method):
-            table.async_handlers[message_type] = fn if is_async(method) else _awaiting(fn)
+            fn = fn if is_async(method) else _awaiting(fn)
+            table.async_handlers[message_type] = catching_async(fn, raises) if raises else fn
         else:
-            table.sync_handlers[message_type] = fn
+            table.sync_handlers[message_type] = catching_sync(fn, raises) if raises else fn
+        if raises:
+            table.methods_with_raises.append(name)
     return table
 
 
@@ -175,11 +225,11 @@ def _methods(cls: type[object]) -> dict[str, Any]:
     }
 
 
-def _mark(cls: type[object], name: str, guess: bool) -> object:
-    """Return the message class of a method or of one that it overrides, so that an override needs no decorator."""
+def _mark(cls: type[object], name: str, guess: bool) -> _Mark | None:
+    """Return the mark of a method or of one that it overrides, so that an override needs no decorator."""
     for method in (vars(base)[name] for base in cls.__mro__ if name in vars(base)):
         for layer in layers(method, guess=True) if guess else (method,):
-            if runtime_class(mark := getattr(layer, _MARK, None)):
+            if isinstance(mark := getattr(layer, _MARK, None), _Mark):
                 return mark
     return None
 

@@ -55,6 +55,10 @@ class _Resume(Outcome[None]):
 
 RESUME: Final = _Resume()
 
+FAILED_BY_HANDLER: Final = object()
+"""The `value` of an ask that a declared exception has failed. A task may still hold its `DeferredReply`, and cannot
+know that, so its reply must not crash the actor with `AlreadyReplied`."""
+
 
 class Ask:
     """An in-flight request. It reschedules the caller directly, which is cheaper than an event or a channel."""
@@ -241,12 +245,15 @@ class DeferredReply(Generic[R]):
     def set(self, value: R, /) -> None:
         """Reply with `value`, which is dropped if the caller has left. Raises `AlreadyReplied` on a second reply."""
         self._ask.cell.check_thread()
-        self._ask.settle(value)
-        self._forget()
+        if self._ask.value is not FAILED_BY_HANDLER:
+            self._ask.settle(value)
+            self._forget()
 
     def fail(self, error: BaseException, /) -> None:
         """Make the ask raise `error`. Raises `AlreadyReplied` on a second reply."""
         self._ask.cell.check_thread()
+        if self._ask.value is FAILED_BY_HANDLER:
+            return
         if self._ask.done:
             raise AlreadyReplied(self._ask.cell.path, self._ask.message)
         self._ask.count_if_late()

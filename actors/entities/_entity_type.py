@@ -9,7 +9,13 @@ from typing import TYPE_CHECKING, Any, Union, final, get_args, get_origin
 import attrs
 import msgspec
 
-from actors._core._handlers import check_complete, compile_handlers, message_annotations, message_classes
+from actors._core._handlers import (
+    NUMERIC_PROMOTIONS,
+    check_complete,
+    compile_handlers,
+    message_annotations,
+    message_classes,
+)
 from actors._core._message import Request
 from actors._errors import InvalidSetting, MessageRefused, NameInvalid, NotABody
 from actors._job_table._ends import MESSAGE_TYPE as JOB_ENDED
@@ -100,6 +106,8 @@ class EntityType:
     def encode_message(self, key: bytes, message: object) -> tuple[MessageType, bytes]:
         """Serialize a message for the entity `key`. Raises `MessageRefused` or `NotSerializable`."""
         message_type = self._by_class.get(type(message))
+        if message_type is None and float in NUMERIC_PROMOTIONS.get(type(message), ()):
+            message_type = self._by_class.get(float)
         if message_type is None:
             raise MessageRefused(path_of((self.name, key)), type(message))
         try:
@@ -201,6 +209,11 @@ def _check_constructor(cls: type[object], factory: Callable[[], object]) -> None
 def _message_types(cls: type[object], protocol: object) -> dict[type[object], MessageType]:
     table = compile_handlers(cls)
     check_complete(cls, protocol, table)
+    if table.methods_with_raises:
+        raise InvalidSetting(
+            f"{cls.__name__}.{table.methods_with_raises[0]} cannot use raises=, because an entity rolls back every turn"
+            " that raises an exception. Remove it. The caller gets ActorCrashed, with the exception as its cause."
+        )
     declared = message_classes(protocol)
     # A handler for a common base class needs no codec of its own.
     bases = {base for message in declared for base in message.__mro__}

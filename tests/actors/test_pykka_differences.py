@@ -46,11 +46,9 @@ class Summer(Actor[Add | Fail]):
         self.log.append(msg.number)
         return self.total
 
-    @handles(Fail)
+    @handles(Fail, raises=KeyError)
     def fail(self, msg):
-        if not msg.is_expected:
-            raise KeyError
-        self.context.later(msg).fail(KeyError())
+        raise KeyError if msg.is_expected else ValueError
 
 
 @pytest.mark.parametrize(("how", "handled"), [("stop", []), ("drain", [1, 2])])
@@ -69,7 +67,7 @@ async def test_stop_discards_queued_messages_and_drain_handles_them(actor_system
 
 
 @pytest.mark.parametrize(("is_expected", "error", "total"), [(False, ActorCrashed, 1), (True, KeyError, 6)])
-async def test_exception_in_a_request_resets_an_apps_actor_unless_it_is_the_reply(is_expected, error, total):
+async def test_exception_in_a_request_resets_an_apps_actor_unless_it_is_declared(is_expected, error, total):
     app, fail = App("sums", store="embedded:"), Fail()
     app.actor(Summer, [])
     fail.is_expected = is_expected
@@ -77,11 +75,13 @@ async def test_exception_in_a_request_resets_an_apps_actor_unless_it_is_the_repl
         await app.ref(Summer).ask(Add(5))
         with pytest.raises(error):
             await app.ref(Summer).ask(fail)
+        with pytest.raises(error):
+            await trio.to_thread.run_sync(app.ref(Summer).ask_sync, fail)
         assert await app.ref(Summer).ask(Add(1)) == total
 
 
 async def test_crash_fails_the_system_unless_the_actor_is_supervised(autojump_clock):
-    with pytest.RaisesGroup(KeyError):
+    with pytest.RaisesGroup(ValueError):
         async with open_system() as system:
             (await system.spawn(Summer, [])).tell(Fail())
     async with open_system() as system:

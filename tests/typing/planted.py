@@ -160,6 +160,13 @@ class Handlers(Actor[Deposit | Close | Take | Note]):
     @handles(Close)  # BAD: one argument too many
     def close_more(self, msg: Close, more: int) -> None: ...
 
+    @handles(Deposit, raises=KeyError)  # BAD: the reply is still an int
+    def deposit_raising(self, msg: Deposit) -> str:
+        return ""
+
+    @handles(Close, raises=KeyboardInterrupt)  # BAD: not an Exception
+    def close_raising(self, msg: Close) -> None: ...
+
     @handles(Deposit | Close)  # BAD: a class at a time
     def both(self, msg: Deposit | Close) -> None: ...
 

@@ -121,7 +121,10 @@ class Account(Actor[Deposit | Close]):
 
 
 class Savings(Account):
-    @handles(Deposit)
+    @handles(Close, raises=(KeyError, ValueError))
+    async def close(self, msg: Close) -> None: ...
+
+    @handles(Deposit, raises=KeyError)
     def deposit(self, msg: Deposit) -> int:
         return assert_type(super().deposit(msg), int) + 1
 

@@ -1,4 +1,4 @@
-"""Serialize errors and exits. Known errors keep their class, and all others become `RemoteFailure`."""
+"""Serialize errors and exits. Known and declared errors keep their class, and all others become `RemoteFailure`."""
 
 from __future__ import annotations
 
@@ -41,6 +41,8 @@ from lifecycle._util._tracebacks import frames_of
 from transport.link import FrameTooLarge
 from transport.wire import Refused, WireError
 
+from ._declared_errors import DeclaredError, decode_declared, encode_declared
+
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -62,6 +64,8 @@ class EncodedError(Struct, frozen=True):
     exit: str = ""
     progress: str = "unknown"
     """For `ActorStopped`, how far the request got in the asked actor; see `Progress`. Version 0.2.0 omits it."""
+    declared: DeclaredError | None = None
+    """Set for an exception that the handler has declared. Versions up to 0.5.0 ignore it."""
 
 
 class EncodedExit(Struct, frozen=True):
@@ -146,6 +150,11 @@ def encode_relay_error(error: BaseException) -> EncodedError:
             return encoded
 
 
+def with_declared(encoded: EncodedError, error: BaseException, message: object) -> EncodedError:
+    """Add what the caller needs for a copy of `error`, if it has no code and a handler of `message` has declared it."""
+    return encoded if encoded.code else replace(encoded, declared=encode_declared(error, message))
+
+
 def decode_error(encoded: EncodedError, path: str, message: object) -> Exception:
     """Rebuild the error for the request `message` to the actor at `path`."""
     failure = RemoteFailure(encoded.kind or "Exception", encoded.text, encoded.trace)
@@ -176,7 +185,11 @@ def decode_error(encoded: EncodedError, path: str, message: object) -> Exception
         case code if code in _PLAIN:
             return _plain(_PLAIN[code], encoded.fields, path) or failure
         case _:
-            return failure
+            copy = None if encoded.declared is None else decode_declared(encoded.declared, encoded.text, message)
+            if copy is None:
+                return failure
+            object.__setattr__(copy, "__cause__", failure)  # It has the traceback. A frozen class refuses assignments.
+            return copy
 
 
 def _plain(kind: Callable[..., Exception], fields: tuple[str | int | None, ...], path: str) -> Exception | None:

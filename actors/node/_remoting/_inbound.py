@@ -15,6 +15,8 @@ from actors._errors import ActorError, ActorStopped, MailboxFull, MessageRefused
 from actors._mailbox._envelopes import is_loss
 from actors._stopping._losses import note_late
 from actors.node._errors import NotSerializable
+from lifecycle._util._error_observers import report_caught
+from lifecycle._util._logs import get_logger
 from transport.wire import ClassNotAdded, Frame, NamesReceived, Operation, Refused, read_frame
 
 from ._error_codec import decode_error, decode_exit, pack, read_error, read_exit
@@ -30,8 +32,11 @@ if TYPE_CHECKING:
     from actors._mailbox._envelopes import MessageEnvelope
     from transport.link import Link
 
+    from ._error_codec import EncodedError
     from ._exports import ExportEntry
     from ._session import PeerSession
+
+_log = get_logger("tenure.actors.node")
 
 MAX_INLINE_MESSAGES: Final = 1024
 MAX_INLINE_SECONDS: Final = 1e-3
@@ -366,12 +371,22 @@ class FrameDispatcher:
     def _error(self, frame: Frame) -> None:
         entry = self._session.asks.pop(frame.id, None)
         encoded = read_error(frame.meta)
+        if entry is None and encoded.declared is not None:
+            self._log_late_error(encoded)
+            return
         if entry is None:
             self._session.control.failed(frame.id, encoded)
             return
         ask, box, *_ = entry
         box.load -= 1
         ask.fail(decode_error(encoded, ask.cell.path, ask.message))
+
+    def _log_late_error(self, encoded: EncodedError) -> None:
+        """Log a declared exception that the peer sent before it learned that the caller had stopped waiting."""
+        failure, system = decode_error(encoded, "", None), self._session.local.system
+        report_caught(failure, f"node {self._session.node!r}", system)
+        text = "An actor on node %r raised %r, and no caller received it"
+        _log.warning(text, self._session.node, failure, exc_info=failure, extra={"system": system.name})
 
     def _cancel(self, frame: Frame) -> None:
         self._session.abandon(frame.id)

@@ -11,7 +11,7 @@ from lifecycle._util._struct import replace
 from transport.link import FrameTooLarge, Lane, LinkLost, OutboxFull
 from transport.wire import ClassNotAdded, Frame, NamesSent, Operation, Refused, WireError, read_frame
 
-from ._error_codec import encode_error, encode_relay_error, pack
+from ._error_codec import encode_error, encode_relay_error, pack, with_declared
 from ._remote_cell import RemoteCell, ask_deadline, cost_of, path_in
 from ._trace import ReceivedHeaders, encode_headers, trace_sent, traced_item
 
@@ -266,6 +266,8 @@ class FrameSender:
         """Send an error as the reply to request `serial`, which is `ask` if it has been dispatched."""
         encode = encode_relay_error if ask is not None and isinstance(ask.cell, RemoteCell) else encode_error
         encoded = replace(encode(error), progress="unknown" if ask is None else ask.progress(error))
+        if ask is not None and not ask.abandoned:  # Otherwise this node has logged a declared exception.
+            encoded = with_declared(encoded, error, ask.message)
         self.send_reply(Frame(Operation.ERROR, serial, meta=pack(encoded)), _CONTROL)
 
     def send_reply(self, frame: Frame, priority: Lane) -> None:

@@ -41,6 +41,17 @@ async def test_wrong_constructor_arguments_fail_at_startup(serve, factory):
             pass
 
 
+async def test_declared_exceptions_are_refused_because_a_failed_turn_must_roll_back(serve):
+    class Declaring(Entity[Write, Tally]):
+        @handles(Write, raises=KeyError)
+        def write(self, msg):
+            raise KeyError
+
+    with pytest.raises(InvalidSetting, match=r"Declaring\.write cannot use raises="):
+        async with serve(Declaring):
+            pass
+
+
 @pytest.mark.parametrize("name", ["unannotated", "misspelled"])
 async def test_attribute_that_would_not_be_stored_fails_the_turn(serve, name):
     async with serve(partial(Runner, lambda state: setattr(state, name, 1))) as entities:

@@ -9,8 +9,8 @@ from datetime import timedelta
 import pytest
 import trio
 
-from actors import ActorCrashed, ActorStopped, AskCycle, MessageRefused, open_system
-from actors.entities import open_entities
+from actors import ActorCrashed, ActorStopped, AskCycle, MessageRefused, handles, open_system
+from actors.entities import Entity, open_entities
 from actors.node import DeliveryUnknown, NotDelivered, NotPortable
 from leases import NotAStore, OutcomeUnknown, PermissionRefused, StoreUnavailable
 
@@ -20,6 +20,20 @@ from .conftest import fence
 UNKNOWN = OutcomeUnknown("db", "commit", "connection reset")
 DOWN = StoreUnavailable("db", "connect", "connection refused")
 EVERYTHING = {"write": "x", "tell": (("b", "told"),), "remind": "new", "after": 1, "cancel": "old"}
+
+
+async def test_int_is_accepted_for_a_float(autojump_clock, serve):
+    readings = []
+
+    class Thermometer(Entity[float, int]):
+        @handles(float)
+        def measure(self, degrees):
+            readings.append(degrees)
+
+    async with serve(Thermometer) as entities:
+        await entities.ref(Thermometer, "a").send(20.5)
+        await entities.ref(Thermometer, "a").send(21)
+    assert readings == [20.5, 21]
 
 
 async def test_state_survives_restart(autojump_clock, serve):

@@ -1,0 +1,180 @@
+"""Copy an exception that a handler has declared with `raises=` to a caller in another process.
+
+Invariants:
+
+- A peer can choose only among the built-in exceptions, the classes that this process has declared for the request, and
+  their subclasses. Nothing is imported or unpickled.
+- A value that cannot be serialized does not cost the exception its class, because callers catch it by class.
+
+Design: The copy gets the arguments and attributes of the original, and its class's `__init__` is not called. Calling it
+with `args`, as pickle does, fails for the many classes that build their text from several parameters.
+"""
+
+from __future__ import annotations
+
+import builtins
+import reprlib
+from contextlib import suppress
+from datetime import date, datetime, time, timedelta
+from decimal import Decimal
+from functools import lru_cache
+from typing import Any, Final, cast, get_type_hints
+from uuid import UUID
+
+from actors._core._raises import declared_for
+from actors.node._errors import NodeError
+from lifecycle._util._struct import Struct
+from lifecycle._util._text import encodable, try_format
+from transport.wire._values import ValueCodec
+
+from ._wire_names import wire_name
+
+MAX_VALUE_BYTES: Final = 8192
+MAX_BYTES: Final = 32768
+"""The limit for all values of one exception. An error must fit into a control frame."""
+
+_STANDARD_TYPES: Final[dict[str, type[object]]] = {
+    cls.__name__: cls for cls in (tuple, set, frozenset, UUID, Decimal, datetime, date, time, timedelta)
+}
+"""The types that arrive unchanged without an annotation, in addition to plain data."""
+
+
+class EncodedValue(Struct, frozen=True):
+    """The wire form of an exception's argument or attribute."""
+
+    kind: str
+    """A key of `_STANDARD_TYPES`, `plain`, `repr`, or `annotated` for the type in the class's annotation.
+
+    An argument can also be an `attribute`, whose name is then in `data`.
+    """
+    data: bytes
+
+
+class DeclaredError(Struct, frozen=True):
+    """The wire form of a declared exception."""
+
+    classes: tuple[str, ...]
+    """The wire names of its class and of the bases below `Exception`, most specific first."""
+    args: tuple[EncodedValue, ...] | None = None
+    """None if the values are too large to send."""
+    attributes: dict[str, EncodedValue] | None = None
+
+
+def encode_declared(error: BaseException, message: object) -> DeclaredError | None:
+    """Return the wire form of `error`, or None if no handler of `message` has declared it."""
+    # An error of a node is about another request. As itself, it could tell the caller that a retry is safe.
+    if not isinstance(error, declared_for(message)) or isinstance(error, NodeError):
+        return None
+    cls = type(error)
+    bases = [base for base in cls.__mro__[1:] if issubclass(base, Exception) and base is not Exception]
+    classes = tuple(wire_name(each) for each in (cls, *bases))
+    values, annotations = _attributes(error), _annotations(cls)
+    attributes = {name: _encode_value(value, annotations.get(name)) for name, value in values.items()}
+    names = {id(value): name for name, value in values.items()}
+    args = tuple(
+        EncodedValue("attribute", names[id(value)].encode()) if id(value) in names else _encode_value(value, None)
+        for value in _builtin_base(cls).__reduce__(error)[1]  # Unlike `args`, this has the file name of an `OSError`.
+    )
+    size = sum(len(value.data) + 32 for value in (*args, *attributes.values())) + sum(map(len, attributes))
+    return DeclaredError(classes, args, attributes) if size <= MAX_BYTES else DeclaredError(classes)
+
+
+def decode_declared(encoded: DeclaredError, text: str, message: object) -> Exception | None:
+    """Return a copy of the exception that `message` has caused, or None if this process knows none of its classes.
+
+    If the exact copy is impossible, the result has the most specific class that is possible, and only the `text`.
+    """
+    known = _known_classes(encoded.classes, message)
+    for position, name in enumerate(encoded.classes):
+        if (cls := known.get(name)) is None:
+            continue
+        if position == 0 and encoded.args is not None:
+            with suppress(Exception):  # The class is an extension type, or it differs between the processes.
+                return _copy(cls, encoded.args, encoded.attributes or {})
+        with suppress(Exception):
+            return _create(cls, (text,))
+    return None
+
+
+def _known_classes(names: tuple[str, ...], message: object) -> dict[str, type[Exception]]:
+    """Return the classes with these wire names that a reply to `message` may have."""
+    short_names = {name.rpartition(".")[2] for name in names}
+    declared = declared_for(message)
+    candidates = list(declared)
+    for cls in candidates:  # The list grows during the loop.
+        candidates += type.__subclasses__(cls)
+    for name in short_names:
+        if isinstance(built_in := vars(builtins).get(name), type) and issubclass(built_in, Exception):
+            candidates.append(built_in)
+    # The newest subclass wins: attrs and dataclasses replace a class to add slots, and the old one may still exist.
+    return {wire_name(cls): cls for cls in (*candidates, *declared) if cls.__name__ in short_names}
+
+
+def _copy(cls: type[Exception], args: tuple[EncodedValue, ...], attributes: dict[str, EncodedValue]) -> Exception:
+    annotations = _annotations(cls)
+    values = {name: _decode_value(value, annotations.get(name)) for name, value in attributes.items()}
+    decoded = (values[arg.data.decode()] if arg.kind == "attribute" else _decode_value(arg, None) for arg in args)
+    error = _create(cls, tuple(decoded))
+    for name in filter(_is_copied, values):
+        object.__setattr__(error, name, values[name])  # A frozen class refuses assignments.
+    if lost := [name for name, value in attributes.items() if value.kind == "repr"]:
+        note = (
+            f"These attributes could not be serialized, and hold only their repr: {', '.join(lost)}. To receive their"
+            f" values, annotate them in {cls.__qualname__} with serializable types."
+        )
+        object.__setattr__(error, "__notes__", [*getattr(error, "__notes__", ()), note])
+    return error
+
+
+def _create(cls: type[Exception], args: tuple[object, ...]) -> Exception:
+    error = cls.__new__(cls, *args)
+    _builtin_base(cls).__init__(error, *args)
+    return error
+
+
+def _builtin_base(cls: type[BaseException]) -> Any:
+    return next(base for base in cls.__mro__ if vars(builtins).get(base.__name__) is base)
+
+
+def _attributes(error: BaseException) -> dict[str, object]:
+    """Return the instance attributes, including those in slots."""
+    state: Any = object.__getstate__(error)
+    in_dict, in_slots = cast("tuple[Any, Any]", state) if isinstance(state, tuple) else (state, None)
+    found: dict[str, object] = {**(in_dict or {}), **(in_slots or {})}
+    return {name: value for name, value in found.items() if _is_copied(name)}
+
+
+def _is_copied(name: str) -> bool:
+    return name == "__notes__" or not name.startswith("__")
+
+
+def _annotations(cls: type[object]) -> dict[str, Any]:
+    try:
+        return get_type_hints(cls)
+    except Exception:  # Their names may be imported only for type checkers.
+        return {}
+
+
+def _encode_value(value: object, annotation: Any) -> EncodedValue:
+    if annotation is not None:
+        with suppress(Exception):
+            return EncodedValue("annotated", _codec(annotation).encode(value))
+    cls = type(value)
+    kind = cls.__name__ if _STANDARD_TYPES.get(cls.__name__) is cls else "plain"
+    with suppress(Exception):
+        return EncodedValue(kind, _codec(_STANDARD_TYPES.get(kind, Any)).encode(value))
+    text = try_format(_shortened.repr, value) or cls.__qualname__
+    return EncodedValue("repr", _codec(Any).encode(encodable(text, MAX_VALUE_BYTES // 8)))
+
+
+def _decode_value(value: EncodedValue, annotation: Any) -> object:
+    return _codec(annotation if value.kind == "annotated" else _STANDARD_TYPES.get(value.kind, Any)).decode(value.data)
+
+
+@lru_cache(maxsize=256)
+def _codec(annotation: Any) -> ValueCodec:
+    return ValueCodec(annotation, MAX_VALUE_BYTES)
+
+
+_shortened: Final = reprlib.Repr()
+_shortened.maxstring = _shortened.maxother = MAX_VALUE_BYTES // 8

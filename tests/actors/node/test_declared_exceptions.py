@@ -1,0 +1,122 @@
+"""A caller in another process gets a copy of the exception that a handler has declared."""
+
+from __future__ import annotations
+
+from uuid import UUID
+
+import pytest
+import trio
+
+from actors import ActorCrashed, Child, one_for_one
+from actors.node import RemoteFailure, in_process
+from actors.node._remoting import _declared_errors
+from actors.testing import eventually, open_test_system
+from tests.actors._systems import outcome_of, supervised
+from tests.actors.node._declaring import (
+    EXACT,
+    Count,
+    Declined,
+    FailLater,
+    OutOfStock,
+    Raise,
+    RaiseAnything,
+    Reason,
+    Shop,
+    ShopError,
+)
+from tests.actors.node._pair import open_pair
+
+
+async def exported_shop(pair):
+    pair.b.export(await supervised(pair.there, Shop), "shop")
+    return await pair.find("shop", Shop)
+
+
+async def assert_exact_copies(ref):
+    for name, make in EXACT.items():
+        original, copy = make(), await outcome_of(ref.ask, Raise(name))
+        assert (type(copy), copy.args, vars(copy)) == (type(original), original.args, vars(original))
+        assert str(copy) == str(original)
+        assert "_declaring.py" in copy.__cause__.trace
+    assert await ref.ask(Count()) == len(EXACT)
+
+
+def unreceived(caplog):
+    return [type(record.exc_info[1]) for record in caplog.records if "no caller received it" in record.getMessage()]
+
+
+async def test_copy_has_the_class_arguments_and_attributes(autojump_clock):
+    async with open_pair() as pair:
+        await assert_exact_copies(await exported_shop(pair))
+
+
+async def test_annotated_attributes_keep_their_types(autojump_clock):
+    async with open_pair() as pair:
+        with pytest.raises(Declined) as caught:
+            await (await exported_shop(pair)).ask(Raise("attrs"))
+    assert caught.value.args == (caught.value.reason, caught.value.order) == (Reason.SOLD_OUT, UUID(int=7))
+
+
+async def test_exception_keeps_its_class_if_its_values_cannot_be_sent(autojump_clock):
+    async with open_pair() as pair:
+        ref = await exported_shop(pair)
+        names = ["lock", "long", "many", "surrogate", "pydantic"]
+        errors = {name: await outcome_of(ref.ask, Raise(name)) for name in names}
+        assert await ref.ask(Count()) == len(names)
+    assert [type(error) for error in errors.values()] == [ShopError, KeyError, ShopError, KeyError, ValueError]
+    assert errors["lock"].code == 3
+    assert "_thread.lock" in errors["lock"].lock
+    assert "only their repr: lock" in errors["lock"].__notes__[0]
+    assert str(errors["many"]) == "with attributes"
+    assert "valid integer" in str(errors["pydantic"])
+
+
+async def test_undeclared_exceptions_and_errors_of_other_requests_stay_remote_failures(autojump_clock):
+    async with open_pair() as pair:
+        ref = await exported_shop(pair)
+        assert type(await outcome_of(ref.ask, FailLater())) is RemoteFailure
+        assert type(await outcome_of(ref.ask, RaiseAnything("not delivered"))) is RemoteFailure
+        assert type(await outcome_of(ref.ask, RaiseAnything("undeclared"))) is ZeroDivisionError
+        with pytest.raises(ActorCrashed):
+            await ref.ask(Raise("undeclared"))
+
+
+@pytest.mark.parametrize(
+    ("classes", "expected"),
+    [
+        (("elsewhere.Unknown", "tests.actors.node._declaring.ShopError"), ShopError),
+        (("subprocess.SubprocessError",), RemoteFailure),
+        (("builtins.SystemExit", "builtins.print"), RemoteFailure),
+    ],
+)
+async def test_peer_can_name_only_declared_and_built_in_exceptions(autojump_clock, monkeypatch, classes, expected):
+    encoded = _declared_errors.DeclaredError(classes, (), {})
+    monkeypatch.setattr("actors.node._remoting._error_codec.encode_declared", lambda error, message: encoded)
+    async with open_pair() as pair:
+        assert type(await outcome_of((await exported_shop(pair)).ask, Raise("key"))) is expected
+
+
+@pytest.mark.parametrize("is_proxy", [False, True])
+async def test_exception_after_a_tell_is_logged_once(autojump_clock, caplog, is_proxy):
+    async with open_pair(b_grants={"a": ["spawn", "stop"]}) as pair:
+        pair.b.allow(Shop)
+        ref = await (pair.here.spawn(pair.a.remote(Shop, at="b")) if is_proxy else exported_shop(pair))
+        ref.tell(Raise("constructor"))
+        assert await ref.ask(Count()) == 1
+    assert unreceived(caplog) == [OutOfStock]
+
+
+async def test_child_process_keeps_its_state_and_no_exception_is_lost(caplog, tmp_path):
+    async with open_test_system(shutdown_within=60) as system:
+        supervision = await system.supervise(one_for_one(max_restarts=0))
+        ref = await supervision.start(Child(in_process(Shop)))
+        await assert_exact_copies(ref)
+        ref.tell(Raise("constructor"))
+        await ref.ask(Count())
+        assert unreceived(caplog) == [OutOfStock]
+        async with trio.open_nursery() as nursery:  # The child is blocked, and replies before it sees the cancellation.
+            nursery.start_soon(ref.ask, Raise("key", blocks_with=str(marker := tmp_path / "blocked")))
+            await eventually(marker.exists, within=60)
+            nursery.cancel_scope.cancel()
+        marker.unlink()
+        await eventually(lambda: unreceived(caplog) == [OutOfStock, KeyError], within=60)
