@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from math import inf
+from typing import TYPE_CHECKING, ClassVar
 
 import attrs
 
@@ -35,6 +36,9 @@ class Backoff:
     max: float = attrs.field(default=60.0, converter=to_seconds)
     factor: float = 2.0
     jitter: float = 0.0
+
+    max_after_message_: ClassVar[float] = inf
+    """The longest delay of a restart after an actor has crashed while it was handling a message."""
 
     def __attrs_post_init__(self) -> None:
         if not is_number(self.initial) or self.initial < 0:

@@ -235,13 +235,13 @@ class SupervisionPolicy:
 
     def ended(
         self, key: str, failure: Exception | None, now: float, *, resumable: bool = True, alone: bool = False,
-        directive: Directive | None = None,
+        directive: Directive | None = None, was_handling: bool = False,
     ) -> Decision:  # fmt: skip
         """Return the decision for a child that exited with `failure`, or normally if that is None.
 
         "resume" becomes a restart after a failed start or if `resumable` is false. With `alone`, the child restarts
         without its siblings and backs off only after a failed start; this still counts toward the limit. `directive`
-        overrides that of the strategy.
+        overrides that of the strategy. `was_handling` says that the child failed while it was handling a message.
         """
         self.expire(now)
         child = self._children[key]
@@ -262,9 +262,9 @@ class SupervisionPolicy:
             delay = 0.0 if child.running else self._next_delay(child.streak)
             child.running = False
             return Restart((), (key,), delay)
-        return self._restart(key, child, now)
+        return self._restart(key, child, now, was_handling)
 
-    def _restart(self, key: str, child: _Child, now: float) -> Restart:
+    def _restart(self, key: str, child: _Child, now: float, was_handling: bool) -> Restart:
         affected = self._affected(key)
         if self._group is not None and self._unstarted:
             self._group.since = None  # the previous group restart never completed
@@ -275,17 +275,21 @@ class SupervisionPolicy:
             if other.restart == "temporary":
                 self.remove(name)
         start = tuple(name for name in affected if name in self._children)
-        delay = self._next_delay(child.streak)
+        delay = self._next_delay(child.streak, was_handling=was_handling)
         if self._group is not None:
             self._unstarted = set(start)
             self._group.since = now + delay
         return Restart(tuple(name for name in reversed(affected) if name != key), start, delay)
 
-    def _next_delay(self, streak: _Streak) -> float:
-        streak.attempts += 1
+    def _next_delay(self, streak: _Streak, *, was_handling: bool = False) -> float:
         backoff = self.strategy.backoff
-        streak.last_delay = 0.0 if backoff is None else backoff.delay(streak.attempts, self._rng)
-        return streak.last_delay
+        delay = 0.0 if backoff is None else backoff.delay(streak.attempts + 1, self._rng)
+        if backoff is not None and was_handling and delay > backoff.max_after_message_:
+            delay = backoff.max_after_message_  # Not counted, or one failed start would then get the longest delay.
+        else:
+            streak.attempts += 1
+        streak.last_delay = delay
+        return delay
 
     def _affected(self, key: str) -> list[str]:
         if self.strategy.kind == "one_for_one":

@@ -311,7 +311,8 @@ class App:
         """Register an actor class or function with its arguments, and return it, so this can be a decorator.
 
         The actor runs in every process. It starts before the jobs, in the order of registration, and stops after them.
-        After a crash it restarts, with a delay that grows to 30 s.
+        After a crash in a handler, it restarts within a second. While its start or a background task keeps failing,
+        the delay grows to 30 s.
 
         Args:
             singleton: Run it in one process at a time, under a distributed lock. It is killed if its process loses the

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, Never, final
+from typing import TYPE_CHECKING, Any, ClassVar, Final, Never, final
 
 import trio
 
@@ -19,7 +19,18 @@ from ._queues import failover_time
 if TYPE_CHECKING:
     from actors import ActorContext, Child
 
-KEEP_RESTARTING: Final = one_for_one(max_restarts=1_000_000, within=5.0, backoff=Backoff(0.1, max=30.0, jitter=0.2))
+
+@final
+class _AppBackoff(Backoff):
+    """Backs off fully from failed starts and tasks, as in an outage, but only briefly from a crash in a handler.
+
+    One client can cause any number of the latter, and the other clients wait for the restart.
+    """
+
+    max_after_message_: ClassVar[float] = 1.0
+
+
+KEEP_RESTARTING: Final = one_for_one(max_restarts=1_000_000, within=5.0, backoff=_AppBackoff(0.1, max=30.0, jitter=0.2))
 """The strategy of an app. An actor that keeps crashing must not take the jobs and the web server down with it."""
 
 _RETRY: Final = Backoff(0.1, max=5.0, jitter=0.2)
