@@ -8,8 +8,7 @@ from typing import TYPE_CHECKING, Literal, Self, final
 
 import trio
 
-from actors._errors import ActorError
-from lifecycle import OperationalError, RuntimeConfig, leaves, open_runtime
+from lifecycle import RuntimeConfig, open_runtime
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._error_observers import report_interrupted, report_received
 from lifecycle._util._event_loop import require_trio
@@ -50,7 +49,7 @@ class _BlockExit:
             self.system.leave_(None)
             self.ended_by = exc
             return True
-        keeps_draining = not failed and self._is_expected_in_shutdown(exc)
+        keeps_draining = not failed and self.system.is_expected_in_shutdown_(exc)
         if keeps_draining:  # The process may be killed before the error is raised.
             text = "System %r finishes its shutdown, and then raises the error of its block: %r"
             _log.warning(text, self.system.name, exc, extra={"system": self.system.name})
@@ -59,15 +58,6 @@ class _BlockExit:
             self._held = exc
             return True
         return False
-
-    def _is_expected_in_shutdown(self, exc: BaseException | None) -> bool:
-        """Return whether `exc` only reports calls to actors, channels or lanes that failed during the shutdown.
-
-        The block cannot avoid those: a signal can arrive while it waits in `send`.
-        """
-        if exc is None or not self.system.stopping.is_set():
-            return False
-        return all(isinstance(each, ActorError | OperationalError) for each in leaves(exc))
 
     def failure(self, stray: BaseException | None) -> BaseException | None:
         """Return the exception that `open_system` raises, given `stray`, the one that escaped the block."""

@@ -218,9 +218,13 @@ class ChannelClient:
         keep_shared_leases: bool = True,
         **settings: Unpack[ChannelOptions],
     ) -> AsyncGenerator[Producer, None]:
-        """Open a producer for an `async with` block; see `open_producer`."""
+        """Open a producer for an `async with` block; see `open_producer`.
+
+        During a shutdown, code outside actors leaves the block only after the actors have drained, because their
+        handlers may still use the producer.
+        """
         producer = await self.open_producer(channel, weight=weight, keep_shared_leases=keep_shared_leases, **settings)
-        async with producer:
+        async with self._closing_after_drain(producer):
             yield producer
 
     @asynccontextmanager
@@ -237,7 +241,7 @@ class ChannelClient:
         keep_shared_leases: bool = True,
         **settings: Unpack[ChannelOptions],
     ) -> AsyncGenerator[Consumer, None]:
-        """Open a consumer for an `async with` block; see `open_consumer`."""
+        """Open a consumer for an `async with` block; see `open_consumer`. In a shutdown, it waits like `producer`."""
         consumer = await self.open_consumer(
             channel,
             dead_letters=dead_letters,
@@ -249,7 +253,7 @@ class ChannelClient:
             keep_shared_leases=keep_shared_leases,
             **settings,
         )
-        async with consumer:
+        async with self._closing_after_drain(consumer):
             yield consumer
 
     # ---------------------------------------------------------------- inspection
@@ -385,12 +389,41 @@ class ChannelClient:
 
         Raises CloseFailed if an endpoint cannot be closed. The client then keeps running, and this can be called again.
         """
-        if self._system.stopping.is_set() and current_cell() is None:
-            await self._wait_for_actors()
-            await self._wait_for_handlers()
+        await self._wait_for_drain()
         await self.workers_.close(self._close_within)
         await self._children.close(self._close_within)
         await self._supervision.stop()
+
+    @asynccontextmanager
+    async def _closing_after_drain(self, endpoint: Producer | Consumer) -> AsyncGenerator[None, None]:
+        """Close `endpoint` after the block. In a shutdown, first let the actors finish, because they may use it."""
+        has_drained_after_error = False
+        try:
+            yield
+            await self._wait_for_drain()
+        except Exception as error:
+            has_drained_after_error = await self.drain_after_(error)
+            raise
+        finally:
+            with trio.CancelScope(shield=has_drained_after_error):
+                await endpoint.aclose()  # noqa: ASYNC102 (closing continues if it is cancelled)
+
+    async def drain_after_(self, error: Exception) -> bool:
+        """Wait for the actors and return True, if `open_system` lets them finish after `error`, as after a refusal.
+
+        The end of the shutdown cancels the main function. This is shielded, so that the error is not replaced.
+        """
+        if not self._system.is_expected_in_shutdown_(error):
+            return False
+        deadline = self._system.deadline
+        with trio.CancelScope(shield=True), scope_until(deadline, lambda: deadline.work):
+            await self._wait_for_drain()
+        return True
+
+    async def _wait_for_drain(self) -> None:
+        if self._system.stopping.is_set() and current_cell() is None:  # An actor would wait for itself.
+            await self._wait_for_actors()
+            await self._wait_for_handlers()
 
     async def finish_deliveries_(self) -> None:
         """After the client's actors have stopped, close the consumers that a shutdown left with messages in flight."""

@@ -159,7 +159,11 @@ async def _client(context: ClientContext, system: System, close_within: float) -
     client = ChannelClient(context, supervision, close_within)
     try:
         with observed("channels", client), system.showing_("channels", client):
-            yield client
+            try:
+                yield client
+            except Exception as error:
+                await client.drain_after_(error)
+                raise
             await client.aclose()
     finally:
         client.children.begin_closing()

@@ -36,18 +36,25 @@ class CompletionHistory:
         self.counts: OutcomeCounts = OutcomeCounts()
         self.notes: list[ShutdownReport] = []
         self.omitted: int = 0
-        self._dropped: dict[str, int] | None = None
+        self._dropped: dict[str, tuple[int, str]] | None = None
+        """The count and the latest remedy for each kind of dropped work."""
 
-    def note_dropped(self, what: str, count: int) -> None:
+    def note_dropped(self, what: str, count: int, remedy: str = "") -> None:
         """Count accepted work that a shutdown gave up. It appears in the report, but does not make it unhealthy."""
         dropped = self._dropped = self._dropped or {}
         if what not in dropped and len(dropped) >= MAX_DROPPED:
-            what = "other work dropped"
-        dropped[what] = dropped.get(what, 0) + count
+            what, remedy = "other work dropped", ""
+        earlier_count, earlier_remedy = dropped.get(what, (0, ""))
+        dropped[what] = earlier_count + count, remedy or earlier_remedy
 
     def annotations(self) -> tuple[str, ...]:
         """Return one line for each kind of dropped work."""
-        return tuple(f"{what}: {count}" for what, count in self._dropped.items()) if self._dropped else ()
+        if not self._dropped:
+            return ()
+        return tuple(
+            f"{what} ({remedy}): {count}" if remedy else f"{what}: {count}"
+            for what, (count, remedy) in self._dropped.items()
+        )
 
     def outcomes(self) -> Outcomes:
         """Return the totals, including those of the report entries."""
