@@ -39,6 +39,8 @@ NEEDS_INBOX = (
     " context.start_soon() in an actor."
 )
 
+CATCH_STOPPED = "The system is shutting down. Catch ActorStopped and stop sending."
+
 SEND_AN_INSTANCE = "Send an instance instead: add the parentheses."
 
 HOOK_PREFIX = "around_run hook "
@@ -137,8 +139,12 @@ class ActorStopped(ActorError):
         progress_: Progress = attrs.field(init=False)
         drained_: Callable[[], Any] | None = attrs.field(init=False)
         """A weak reference to the cell that a graceful shutdown has drained, if that is why the actor stopped."""
+        is_temporary_: bool = attrs.field(init=False)
+        """Whether that actor is a temporary child."""
+        remedy_: str = attrs.field(init=False)
+        """Replaces the usual advice, which nobody can follow in a shutdown."""
     else:
-        origin_, progress_, drained_ = None, "unknown", None
+        origin_, progress_, drained_, is_temporary_, remedy_ = None, "unknown", None, False, ""
 
     def is_from_(self, cell: object) -> bool:
         """Return whether the error is about this local actor. Its path is not unique across systems."""
@@ -160,14 +166,11 @@ class ActorStopped(ActorError):
             how = f"has terminated ({self.exit.kind})"
         else:
             how = f"has terminated ({self.exit.kind}: {describe_error(self.exit.cause)})"
-        if self.drained_ is None:
-            remedy = "Spawn it again, or use watch() to detect termination."
+        if _is_entity(self.path):
+            usual = "Catch ActorStopped, and send the request again when entities are being served."
         else:
-            remedy = (
-                "The system is shutting down. To keep it open for another actor, list it in that one's needs=, or start"
-                " it first under the same supervisor. Outside an actor, catch ActorStopped and stop sending."
-            )
-        return f"Actor {self.path} {how} and no longer accepts messages. {remedy}"
+            usual = "Spawn it again, or use watch() to detect termination."
+        return f"Actor {self.path} {how} and no longer accepts messages. {self.remedy_ or usual}"
 
 
 @attrs.define(eq=False)
@@ -258,7 +261,7 @@ class AskCycle(ActorError):
     path: tuple[str, ...]
 
     def __str__(self) -> str:
-        is_entity = [name.endswith("]") and not name.startswith("/") for name in self.path]  # as in Cart['alice']
+        is_entity = [_is_entity(name) for name in self.path]
         in_actor = "tell() or context.start_soon() for one of the steps, or reply with context.later()."
         in_entity = "self.tell(EntityType, key, message) for one of the steps, which sends it when the turn commits."
         advice = f"Use {in_entity if any(is_entity) else in_actor}"
@@ -651,6 +654,10 @@ def _holds_limit(causes: tuple[Exception, ...]) -> bool:
             return True
         rest.extend(_members(cause))
     return False
+
+
+def _is_entity(path: str) -> bool:
+    return path.endswith("]") and not path.startswith("/")  # as in Cart['alice']
 
 
 def _named(cls: type[object]) -> str:

@@ -18,7 +18,7 @@ from __future__ import annotations
 
 import logging
 from math import inf
-from typing import TYPE_CHECKING, Protocol, final
+from typing import TYPE_CHECKING, Final, Protocol, final
 
 from trio.lowlevel import current_task
 
@@ -30,6 +30,9 @@ from ._deadlock import must_await, owns_task
 
 if TYPE_CHECKING:
     from ._cell import Cell
+
+BRIEF_WAIT: Final = 0.5
+"""Seconds to wait for the call of a background task. Siblings stop one after another, so their waits add up."""
 
 
 class LaneCall(Protocol):
@@ -82,13 +85,15 @@ class BlockingCall:
         """Wait until `call` returns or times out. `briefly` shortens the wait for a task's call. Shielded."""
         cell, now = self._cell, self._cell.system.now()
         if not self.blocks_messages and self._brief_wait_ends > -inf:
-            self._brief_wait_ends = min(self._brief_wait_ends, now + policy_of(cell, now).stall_timeout)
+            seconds = min(BRIEF_WAIT, policy_of(cell, now).stall_timeout)
+            self._brief_wait_ends = min(self._brief_wait_ends, now + seconds)
             await self._wait_until(call, min(call.times_out_at, self._brief_wait_ends))
             self._brief_wait_ends = -inf
             if not call.released:
                 text = (
                     "has cancelled a background task, but its blocking call %s is still running. That delays a stop or"
-                    " restart for up to task_timeout. Run a call that must be woken with lanes.start_thread(wake=...)."
+                    " restart for up to task_timeout. Run a call that must be woken with"
+                    " lanes.start_thread(fn, name=..., wake=...)."
                 )
                 cell.system.log_(cell, logging.WARNING, text, call.name)
         if self.blocks_messages or not briefly:

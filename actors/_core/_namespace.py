@@ -98,7 +98,7 @@ class ChildNamespace:
                 group.check_open()
             else:
                 if cell.exit is not None or cell.state in ("restarting", "stopping"):
-                    raise cell.stopped_error()
+                    raise cell.cannot_start_error()
                 if self.task_group is None and cell.group.state == "closed" and cell.ending != "kill":
                     # The actor still processes messages, and closes this group itself when it has finished.
                     self.task_group = TaskGroup(cell.name, cell.group, cell.group.tree, cell)
@@ -110,7 +110,7 @@ class ChildNamespace:
         except (GroupClosed, GroupPoisoned) as exc:
             if cell is None or self.system.stopping.is_set():
                 raise SystemStopped(self.system.name) from exc
-            raise cell.stopped_error() from exc
+            raise cell.cannot_start_error() from exc
         return group
 
     def child_failed(self, causes: list[Exception]) -> None:

@@ -7,6 +7,8 @@ from outside, but it accepts the messages of other actors until none of them has
 
 An actor lingers for the work in its *scope*, which is normally the whole system. If another actor stops only after it,
 such as an earlier sibling or one that it needs, its scope is its own subtree. The other one waits for that work anyway.
+A temporary child is the exception, and lingers like a top-level actor. It is typically a server's connection, which
+was started after the hub that writes to it.
 
 A lingering actor's background tasks and children keep running, although it would have stopped them when it was first
 idle. They may take new items from outside. Refusing their messages would lose those items, and accepting them without a
@@ -22,6 +24,7 @@ Invariants:
 
 from __future__ import annotations
 
+import logging
 from math import inf
 from typing import TYPE_CHECKING, Never, cast, final
 
@@ -68,6 +71,7 @@ class Linger:
         """The lingering actors that have been idle, and so would have stopped, with their `handled` at that time."""
         self._leaving: set[Cell] = set()
         """The lingering actors that stop when they are next idle."""
+        self._has_warned = False
         self.is_tracking: bool = False
         """Whether a shutdown has found any work."""
         self.endless: set[Cell] = set()
@@ -95,7 +99,7 @@ class Linger:
         has_children = cell.children is not None and cell.children.task_group is not None
         if not (self.is_tracking or has_children):
             return
-        scope = outer = self._scopes.get(cell.namespace.cell)
+        scope = outer = self._scopes.get(None if cell.is_temporary else cell.namespace.cell)
         if _is_waited_for(cell):
             scope = self._open_scope(cell.subtree(), outer) if has_children else None
         self._scopes[cell] = scope
@@ -220,10 +224,30 @@ class Linger:
             if scope.check_at == due and not scope.policy.is_over:
                 scope.check_at = inf
                 self._advance(scope)
+                self._warn_about_slow_handler(scope)
 
         if due < scope.check_at:
             scope.check_at = due
             self._system.timers.add(due, check)
+
+    def _warn_about_slow_handler(self, scope: Scope) -> None:
+        """Name the handler that idle actors have long been lingering for, once in a shutdown.
+
+        It may be a loop that waits for one of them to stop, and the process may be killed before the report says so.
+        """
+        cell, limit = scope.policy.awaited, self._times.stall_timeout
+        if self._has_warned or cell is None or min(cell.age, self._system.now() - self._began) < limit:
+            return
+        if not (waiting := sum(self._lingering[idle] is scope and idle is not cell for idle in self._idle)):
+            return
+        self._has_warned = True
+        work = "job" if cell.current is None else f"{type(cell.current[0]).__qualname__} handler"
+        signal = "context.system.stopping is set" if cell.ending is None else "context.stopping is true"
+        text = (
+            "delays the shutdown: its %s has run for %.0f s, and idle actors stay open for its messages (%d). If it is"
+            " only slow, no change is needed. If it runs until another actor stops, make it return when %s."
+        )
+        self._system.log_(cell, logging.WARNING, text, work, cell.age, waiting, signal)
 
     def give_up(self, root: Cell) -> None:
         """Stop waiting for the work in and below an actor that has exceeded its `Child.shutdown`."""
@@ -250,7 +274,9 @@ class Linger:
         if cell not in self._lingering or sender is None:
             return False
         origin = origin_of(sender, self._system, task)
-        if origin == "task":  # An actor that still has its backlog must not get another.
+        # A child's tasks and timers run until the actor has finished its backlog, so they could extend it forever.
+        is_new_input = origin == "task" or (origin == "tick" and cell in sender.lineage())
+        if is_new_input:  # An actor that still has its backlog must not get another.
             return cell in self._idle or (sender is not cell and self._would_have_stopped(sender))
         return origin != "outside" and sender is not cell
 
@@ -303,8 +329,10 @@ class Linger:
         """Let the actors go whose lingering keeps `cell` running. Return whether there are any."""
         keepers = [above for above in cell.lineage() if above in self._idle]
         for keeper in keepers:
-            self._leaving.add(keeper)
-            keeper.mailbox.wake()
+            # While a reply is owed, the task presumably works for that caller, who may have more requests.
+            if keeper.deferred is None or not keeper.deferred.owes_reply:
+                self._leaving.add(keeper)
+                keeper.mailbox.wake()
         return bool(keepers)
 
     def signals(self, cell: Cell) -> bool:
@@ -346,7 +374,7 @@ def _is_waited_for(cell: Cell) -> bool:
     """Return whether an actor that is not its ancestor, or a parent that collects, stops only after this one."""
     if cell.needs is not None and (cell.needs.needed or cell.needs.delegate_of is not None):
         return True
-    return cell.supervisor is not None and cell.supervisor.has_children_to_stop_
+    return not cell.is_temporary and cell.supervisor is not None and cell.supervisor.has_children_to_stop_
 
 
 def _takes_jobs(cell: Cell) -> bool:

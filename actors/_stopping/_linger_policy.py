@@ -128,6 +128,11 @@ class LingerPolicy(Generic[A]):
         """Return whether the actor had work at the last `advance`, or has accepted some since."""
         return actor in self._goals
 
+    @property
+    def awaited(self) -> A | None:
+        """The actor whose work the last `advance` found unfinished."""
+        return None if self.is_over else next(reversed(self._round), None)
+
     def has_work(self, actor: A, times: StopPolicy, now: float) -> bool:
         """Return whether the actor has work that lingering waits for."""
         return not self.is_over and actor in self._goals and self._is_before(actor, self._goals[actor], times, now)

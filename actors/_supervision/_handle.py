@@ -9,7 +9,7 @@ import trio
 from actors._core._actor import Actor
 from actors._core._namespace import children_of
 from actors._core._ref import cell_of
-from actors._errors import ActorStopped, ActorTypeMismatch, NoSuchActor
+from actors._errors import CATCH_STOPPED, ActorStopped, ActorTypeMismatch, NoSuchActor
 from lifecycle._util._callables import name_of
 
 from ._supervisor import Supervisor
@@ -83,7 +83,9 @@ class Supervision:
     def _running_supervisor(self) -> Supervisor:
         supervisor = self._supervisor
         if supervisor is None or not self._cell.has_instance:
-            raise ActorStopped(self._cell.path, self._cell.exit)
+            error = ActorStopped(self._cell.path, self._cell.exit)
+            error.remedy_ = CATCH_STOPPED if self._cell.system.is_shutting_down_ else ""
+            raise error
         return supervisor
 
     async def stop(self) -> Exit:

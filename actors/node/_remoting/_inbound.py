@@ -11,7 +11,7 @@ from trio.lowlevel import current_task, reschedule
 from actors._core._inline import PENDING, run_inline
 from actors._core._links import links_of
 from actors._core._open_scopes import innermost_scope
-from actors._errors import ActorError, ActorStopped, MailboxFull, MessageRefused
+from actors._errors import CATCH_STOPPED, ActorError, ActorStopped, MailboxFull, MessageRefused
 from actors._mailbox._envelopes import is_loss
 from actors._stopping._losses import note_late
 from actors.node._errors import NotSerializable
@@ -379,7 +379,10 @@ class FrameDispatcher:
             return
         ask, box, *_ = entry
         box.load -= 1
-        ask.fail(decode_error(encoded, ask.cell.path, ask.message))
+        error = decode_error(encoded, ask.cell.path, ask.message)
+        if isinstance(error, ActorStopped) and self._session.local.system.is_shutting_down_:
+            error.remedy_ = CATCH_STOPPED
+        ask.fail(error)
 
     def _log_late_error(self, encoded: EncodedError) -> None:
         """Log a declared exception that the peer sent before it learned that the caller had stopped waiting."""

@@ -249,9 +249,9 @@ async def test_hook_can_still_end_the_call_of_a_background_task(mock_clock, gate
         await gate.reached()
         system.drain()
         await trio.testing.wait_all_tasks_blocked()
-        mock_clock.jump(5)
+        mock_clock.jump(0.5)
     assert (gate.log, system.report.is_healthy()) == (["thread"], True)
-    assert caplog.text.count("start_thread(wake=...)") == 1
+    assert caplog.text.count("start_thread(fn, name=..., wake=...)") == 1
 
 
 async def test_restart_of_a_parent_waits_for_the_call_of_a_childs_task(mock_clock, gate):

@@ -26,6 +26,12 @@ from actors import (
 )
 from tests.actors._systems import BreakSlowly, Do, Doer, DoNow, Note, Recorder, Urgent, busy, supervised
 
+NEEDS_AND_TIME = (
+    "start /first with needs=[the recipient], and raise shutdown_within; an actor with needs= does not stay open, so"
+    " each earlier stage must list the next one too, or else start all stages under one supervisor, the last stage"
+    " first"
+)
+
 
 class Collector(Recorder, Doer):
     @handles(Terminated)
@@ -99,10 +105,12 @@ async def test_shutdown_reports_and_logs_dropped_messages(autojump_clock, caplog
         for n in range(3):
             first.tell(Note(n))
     reason = "because it stopped before their sender /first"
-    note = f"messages to /last dropped {reason} (start /first with needs=[the recipient]): 3"
+    note = f"messages to /last dropped {reason} ({NEEDS_AND_TIME}): 3"
     assert not system.report.is_healthy()
     assert system.report.annotations == (note,)
-    assert [note in record.getMessage() for record in caplog.records if record.levelname == "WARNING"] == [True]
+    slow_handler, summary = [record.getMessage() for record in caplog.records if record.levelname == "WARNING"]
+    assert "/first delays the shutdown" in slow_handler
+    assert note in summary
 
 
 @pytest.mark.parametrize(("options", "within"), [({}, 30), ({"shutdown": 28}, 30), ({}, 40)])
@@ -144,7 +152,7 @@ async def test_shutdown_reports_the_broadcasts_that_stopped_actors_miss(autojump
             first = await system.spawn(forward, send, name="first", needs=refs if is_needed else [])
             for n in range(2):
                 first.tell(Note(n))
-        reason = "because it stopped before their sender /first (start /first with needs=[the recipient])"
+        reason = f"because it stopped before their sender /first ({NEEDS_AND_TIME})"
         note = f"messages to a recipient of {kind} 'news' dropped {reason}: 4"
         assert system.report.annotations == (() if is_needed else (note,))
         assert system.report.is_healthy() == is_needed

@@ -1,0 +1,81 @@
+"""The shutdown of a server: a hub with temporary children, and an actor that replies from tasks."""
+
+from __future__ import annotations
+
+import pytest
+import trio
+
+from actors import Actor, Child, Group, Topic, handles, one_for_one, open_system, rest_for_one
+
+from ._actors import Save, Store, Worker, idle
+
+
+async def hub(inbox, members):
+    async for number in inbox:
+        await trio.sleep(0.1)
+        for member in members:
+            member.tell(Save(number))
+
+
+@pytest.mark.parametrize("strategy", [one_for_one, rest_for_one])
+@pytest.mark.parametrize("is_hub_outside", [False, True])
+async def test_temporary_children_stay_open_for_the_backlog_of_a_hub(autojump_clock, strategy, is_hub_outside):
+    members, disks = [], [[], [], []]
+    async with open_system() as system:
+        server = await system.supervise(strategy(), *idle(1))
+        ref = await (system.spawn(hub, members) if is_hub_outside else server.start(Child(hub, members)))
+        members += [await server.start(Child(Store, disk, restart="temporary")) for disk in disks]
+        for number in range(100):
+            ref.tell(number)
+        began = trio.current_time()
+    assert disks == [list(range(100))] * 3
+    assert (system.report.is_healthy(), system.report.annotations) == (True, ())
+    assert trio.current_time() - began < 10.6
+
+
+@pytest.mark.parametrize("how", ["tell", "send", "group", "topic"])
+@pytest.mark.parametrize("restart", ["temporary", "transient"])
+async def test_message_that_a_temporary_child_misses_is_only_noted(autojump_clock, caplog, how, restart):
+    group, topic = Group("members"), Topic("lines")
+
+    class Room(Actor[str]):
+        @handles(str)
+        async def announce(self, line):
+            await trio.sleep(0.1)
+            if how == "send":
+                await member.send(Save(line))
+            else:
+                {"tell": member.tell, "group": group.broadcast, "topic": topic.publish}[how](Save(line))
+
+    class Member(Store):
+        async def stopping(self, reason):
+            room.tell("a member has left")
+
+    async with open_system() as system:
+        server = await system.supervise(one_for_one())
+        room = await server.start(Child(Room))
+        member = await server.start(Child(Member, [], restart=restart))
+        group.join(member)
+        topic.subscribe(member)
+    assert "dropped because it stopped before their sender" in caplog.text
+    assert system.report.is_healthy() == ("reverse order" not in caplog.text) == (restart == "temporary")
+
+
+async def test_actor_that_owes_a_reply_stays_open_although_its_task_sends(autojump_clock):
+    class Fetcher(Actor[Save]):
+        @handles(Save)
+        def fetch(self, msg):
+            self.context.start_service(self.download, msg, reply := self.context.later(msg))
+            return reply
+
+        async def download(self, msg, reply):
+            await trio.sleep(0.05)
+            await store.ask(msg)
+            reply.set(None)
+
+    async with open_system() as system:
+        store = await system.spawn(Store, disk := [])
+        await system.spawn(Fetcher, name="fetcher")
+        await system.spawn(Worker, 10, 0.01, "/fetcher", "ask")
+    assert disk == list(range(10))
+    assert system.report.is_healthy()
