@@ -5,13 +5,20 @@ from __future__ import annotations
 import signal
 import socket
 import struct
+import textwrap
 from contextlib import ExitStack, suppress
 
 import pytest
+import trio
+import trio.testing
 
-from examples.gateway import MAX_LINE
-from tests._subprocess import TIMEOUT, Child
+from actors import Child, one_for_one
+from actors.testing import open_test_system
+from examples.gateway import MAX_LINE, Broadcast, Connection, Hub
+from tests import _subprocess
+from tests._subprocess import ROOT, TIMEOUT
 from tests.examples.programs import until
+from tests.project.tutorial_runner import marked_blocks
 
 
 class Client:
@@ -28,7 +35,7 @@ class Client:
 
 @pytest.fixture
 def gateway():
-    with Child("-m", "examples.gateway") as process, ExitStack() as stack:
+    with _subprocess.Child("-m", "examples.gateway") as process, ExitStack() as stack:
         port = int(process.read_line().removeprefix("listening on 127.0.0.1:"))
         process.connect = lambda: Client(port, stack)
         yield process
@@ -65,11 +72,11 @@ def test_client_that_has_finished_sending_gets_its_lines_and_is_disconnected(gat
 def test_client_that_leaves_during_a_send_ends_only_its_own_actor(gateway):
     staying, leaving = gateway.connect(), gateway.connect()
     line = b"x" * MAX_LINE + b"\n"
-    for _ in range(300):  # 12 MB, which is more than the socket buffers of the client that does not read
+    for _ in range(140):  # 6 MB, which is more than the socket buffers of the client that does not read
         staying.socket.sendall(line * 10)
         assert {staying.lines.readline() for _ in range(10)} == {line}
     leaving.reset()
-    until(lambda: any("/connections/Connection-2" in line for line in gateway.errors), gateway.process)
+    until(lambda: any("disconnecting a" in line for line in gateway.errors), gateway.process)
     gateway.connect().socket.sendall(b"still here\n")
     assert staying.lines.readline() == b"still here\n"
     assert "Connection-1" not in shut_down(gateway)
@@ -87,10 +94,89 @@ def test_any_number_of_clients_can_crash_their_actors(gateway):
     assert f"A line must have at most {MAX_LINE} bytes" in shut_down(gateway)
 
 
-def test_client_is_told_how_many_lines_it_missed(gateway):
-    client = gateway.connect()
-    client.socket.sendall(b"\n" * 3000)  # arrives at once, and overflows the mailbox
-    assert {client.lines.readline() for _ in range(1000)} == {b"\n"}
-    client.socket.sendall(b"end\n")
-    *rest, notice = iter(client.lines.readline, b"end\n")
-    assert notice == b"* missed %d lines\n" % (2000 - len(rest))
+def test_names_are_unique_and_free_again_after_a_departure(gateway):
+    ada, other = gateway.connect(), gateway.connect()
+    ada.socket.sendall(b"/name ada\r\nnamed\n")
+    assert other.lines.readline() == ada.lines.readline() == b"named\n"
+    other.socket.sendall(b"/name ada\n/name\n/tell ada hello there\n")
+    assert other.lines.readline() == b"* error: that name is taken\n"
+    assert other.lines.readline() == b"* error: a name must be one word\n"
+    assert ada.lines.readline() == b"hello there\n"
+    ada.socket.shutdown(socket.SHUT_WR)
+    assert ada.lines.read() == b""
+
+    def takes_the_name():
+        other.socket.sendall(b"/name ada\n/tell ada mine\n")
+        return other.lines.readline() == b"mine\n"
+
+    until(takes_the_name, gateway.process)
+
+
+@pytest.mark.system
+def test_bad_requests_and_a_stalled_reader_do_not_affect_the_other_clients(gateway):
+    bad, stalled, *others = [gateway.connect() for _ in range(20)]
+    line = b"x" * MAX_LINE + b"\n"
+    for _ in range(100):
+        bad.socket.sendall(b"/tell nobody hello\n")
+        assert bad.lines.readline() == b"* error: no client has that name\n"
+        others[0].socket.sendall(line * 30)  # 12 MB in all, which is more than the socket buffers and the mailbox
+        for client in (bad, *others):
+            assert client.lines.read(30 * len(line)) == line * 30
+    with suppress(ConnectionResetError):
+        assert len(stalled.lines.read()) < 3000 * len(line)
+    (logged,) = shut_down(gateway).splitlines()
+    assert "disconnecting a" in logged
+
+
+@pytest.mark.system
+def test_bursts_from_all_clients_disconnect_nobody(gateway):
+    clients = [gateway.connect() for _ in range(20)]
+    for client in clients:
+        client.socket.sendall(b"\n" * 200)
+    assert {client.lines.read(4000) for client in clients} == {b"\n" * 4000}
+    assert shut_down(gateway) == ""
+
+
+def test_shutdown_under_load_gives_every_client_the_same_lines_without_a_gap(gateway):
+    clients = [gateway.connect() for _ in range(10)]
+    for number, client in enumerate(clients):
+        client.socket.sendall(b"".join(b"%d %d\n" % (number, count) for count in range(5000)))
+    first_lines = [client.lines.readline() for client in clients]
+    gateway.signal(signal.SIGTERM)
+    (received,) = {first + client.lines.read() for first, client in zip(first_lines, clients, strict=True)}
+    assert (gateway.finish()[0], gateway.errors) == (0, [])
+    lines = [tuple(map(int, line.split())) for line in received.splitlines()]
+    assert len(lines) < 50_000, "the signal came after the last line"
+    for number in range(10):
+        counts = [count for sender, count in lines if sender == number]
+        assert counts == list(range(len(counts)))
+
+
+async def test_shutdown_delivers_the_backlog_of_the_hub(autojump_clock):
+    streams = [trio.testing.memory_stream_pair() for _ in range(3)]
+    async with open_test_system(shutdown_within=30) as system:
+        server = await system.supervise(one_for_one())
+        hub = await server.start(Child(Hub, {}))
+        for ours, _ in streams:
+            await server.start(Child(Connection, ours, hub, restart="temporary"))
+        await trio.testing.wait_all_tasks_blocked()
+        for number in range(900):
+            hub.tell(Broadcast(b"%d" % number))
+    for _, theirs in streams:
+        assert b"".join([data async for data in theirs]).split()[2:] == [b"%d" % number for number in range(900)]
+
+
+@pytest.mark.system
+def test_stalled_reader_does_not_make_the_shutdown_unhealthy(gateway):
+    sender, _ = gateway.connect(), gateway.connect()
+    line = b"x" * MAX_LINE + b"\n"
+    for _ in range(140):  # more than the socket buffers, but not the mailbox as well
+        sender.socket.sendall(line * 10)
+        assert sender.lines.read(10 * len(line)) == line * 10
+    assert "disconnecting a" in shut_down(gateway)
+
+
+def test_excerpts_in_the_guide_are_from_the_example():
+    source = (ROOT / "examples" / "gateway.py").read_text()
+    for excerpt in marked_blocks("test_excerpts_in_the_guide_are_from_the_example"):
+        assert any(textwrap.indent(excerpt, " " * depth) in source for depth in range(0, 20, 4)), excerpt
