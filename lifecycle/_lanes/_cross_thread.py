@@ -68,6 +68,7 @@ class CrossThreadCall(Generic[T]):
             raise
         return self._result()
 
+    @trio.lowlevel.enable_ki_protection
     async def wait_in_trio(self, owner: trio.lowlevel.TrioToken | None) -> T:
         """Wait for the call from another Trio run, forwarding cancellation to it."""
         task = trio.lowlevel.current_task()

@@ -130,8 +130,13 @@ class LanePool:
 
     # -- one call
 
+    @trio.lowlevel.enable_ki_protection
     async def perform(self, call: Call[T], scope: TaskGroup | None, plan: CallOptions) -> T:
-        """Run `call` in a thread. Stopping `scope` fails a queued call; drain leases pass None."""
+        """Run `call` in a thread. Stopping `scope` fails a queued call; drain leases pass None.
+
+        The protection prevents a KeyboardInterrupt from leaking the slot, or from leaving a wakeup registered for a
+        task that does not wait, which crashes Trio.
+        """
         if self.enter(call, scope, plan):
             call.started_at = call.called_at
         else:
@@ -191,6 +196,7 @@ class LanePool:
             return True
         return False
 
+    @trio.lowlevel.enable_ki_protection
     async def wait_for_slot(self, call: Call[T], scope: TaskGroup | None, plan: CallOptions) -> None:
         """Wait until a queued call has a slot. Raises `LaneClosed` or `LaneQueueTimedOut`."""
         await self._wait_in_queue(call, scope, plan)

@@ -286,6 +286,11 @@ class Link:
         if number:
             self._wake()
             return number
+        return await self._post_blocked(item, queue)
+
+    @trio.lowlevel.enable_ki_protection
+    async def _post_blocked(self, item: Item, queue: SendQueue) -> int:
+        """Wait until the full `queue` admits `item`, and return its number."""
         task = trio.lowlevel.current_task()
         blocked = queue.add_blocked(item, lambda: trio.lowlevel.reschedule(task))
 

@@ -365,8 +365,7 @@ class Activation:
     def _run_sync_turn(self, call: Call) -> None:
         turn = Turn(call, self.partition, self, self._turn_ended)
         try:
-            message_type, instance, message = self._begin(call)
-            self._succeed(turn, message_type, instance, message_type.handler(instance, message))
+            self._call_sync_handler(call, turn)
         except BaseException as error:  # noqa: ASYNC103 (a cancellation is no Exception)
             # Ctrl-C goes to the caller.
             if not isinstance(error := with_ordinary_errors(error, exits=True), Exception):
@@ -375,6 +374,12 @@ class Activation:
                 raise
             self._fail(call, turn, error)
         self._commit(turn)
+
+    @trio.lowlevel.disable_ki_protection
+    def _call_sync_handler(self, call: Call, turn: Turn) -> None:
+        """Run the application's code, including its constructors, without the protection of `Router.request`."""
+        message_type, instance, message = self._begin(call)
+        self._succeed(turn, message_type, instance, message_type.handler(instance, message))
 
     def _fail(self, call: Call, turn: Turn, error: Exception) -> None:
         assert self.cell is not None

@@ -41,6 +41,7 @@ class Lookup:
     def found_nothing(self) -> bool:
         return self.is_done and self.reply is None and self.stored is None and self.error is None
 
+    @trio.lowlevel.enable_ki_protection
     async def wait(self) -> None:
         """Wait for `finish`. Only the entity's actor waits, so this needs none of the objects of a `trio.Event`."""
         self._waiter = trio.lowlevel.current_task()

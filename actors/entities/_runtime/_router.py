@@ -81,6 +81,7 @@ class Router:
 
     # -- callers
 
+    @trio.lowlevel.enable_ki_protection
     async def request(self, call: Call) -> bytes:
         """Route a request and return the reply. Cancellation abandons it."""
         task = current_task()

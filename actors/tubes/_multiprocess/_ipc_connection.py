@@ -133,6 +133,7 @@ class IpcConnection:
             if self._out and self._writer is not None and not self._send():
                 self._wake()
 
+    @trio.lowlevel.enable_ki_protection
     async def _write(self) -> None:
         while True:
             if not self._out and not self._rest:

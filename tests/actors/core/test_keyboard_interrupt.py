@@ -2,29 +2,18 @@
 
 from __future__ import annotations
 
-import signal
-import sys
-
 import pytest
 import trio
 from trio.testing import MockClock
 
 from actors import Mailbox, open_system
+from tests._interrupts import interrupt_before_next_wait
 from tests.actors.stopping._actors import Save
 
 
 async def slow(inbox):
     async for _ in inbox:
         await trio.sleep(1)
-
-
-def interrupt_before_next_wait():
-    def profile(frame, event, _):
-        if event == "call" and frame.f_code is trio.lowlevel.wait_task_rescheduled.__code__:
-            sys.setprofile(None)
-            signal.getsignal(signal.SIGINT)(signal.SIGINT, frame)
-
-    sys.setprofile(profile)
 
 
 @pytest.mark.parametrize("call", ["send", "ask", "stop"])
