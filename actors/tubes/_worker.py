@@ -31,7 +31,7 @@ from lifecycle._util._redact import redact
 from lifecycle._util._validation import is_integer, is_number
 from transport.beanstalk import is_tube_name
 
-from ._client import TubeClient, TubeJob, TubeNotFound, TubeRefused, TubeTimedOut
+from ._client import TubeClient, TubeDisconnected, TubeJob, TubeNotFound, TubeRefused, TubeTimedOut
 from ._errors import TubesError, TubeSettingsInvalid
 
 if TYPE_CHECKING:
@@ -65,6 +65,14 @@ MAX_COUNTED: Final = 10_000
 
 # ValueError and KeyError come from malformed replies.
 _SERVER_ERRORS: Final = (OSError, TubesError, trio.TooSlowError, trio.ClosedResourceError, ValueError, KeyError)
+
+_DISCONNECTIONS: Final = (TubeDisconnected, ConnectionError, trio.ClosedResourceError)
+
+_SHUTDOWN_REMEDY: Final = (
+    " If the server is an actor of this system, the shutdown has stopped it too early: pass needs=[the server] to the"
+    " spawn() or supervise() call that starts the worker, or start the worker after the server under one supervisor."
+    " If you already do, raise shutdown_within."
+)
 
 _log = get_logger("tenure.tubes")
 
@@ -132,7 +140,8 @@ class TubeWorker(QueueWorkerBase[TubeJob]):
 
     The worker starts even if the server is down, and reconnects through outages of any length. When stopped or
     drained, it takes no new jobs and waits for running handlers. At the shutdown deadline they are cancelled, or
-    abandoned if they run in threads, and their jobs become ready again.
+    abandoned if they run in threads, and their jobs become ready again. If the server is an actor of the same system,
+    start the worker with `needs=[server]`, so that it can still report the results of those handlers.
 
     Example::
 
@@ -143,7 +152,7 @@ class TubeWorker(QueueWorkerBase[TubeJob]):
         async def handle(job: TubeJob) -> None:
             await send.send(job.body)
 
-        await system.supervise(one_for_one(), Child(TubeWorker(address, "default", handle)))
+        await system.supervise(one_for_one(), Child(TubeWorker(address, "default", handle)), needs=[server])
         async with await TubeClient.connect(address) as client:
             await client.put(b"resize photo 7")
         assert await received.receive() == b"resize photo 7"
@@ -215,13 +224,17 @@ class TubeWorker(QueueWorkerBase[TubeJob]):
             except _SERVER_ERRORS as error:
                 if trio.current_time() - shared.warned_at >= WARNING_INTERVAL:
                     shared.warned_at, shared.is_reported = trio.current_time(), True
-                    _warn(run, f"cannot use the tube server at {self._address}: {error!r}. Reconnecting.")
+                    self._warn_of_outage(run, error)
             finally:
                 if client is not None:
                     await client.aclose()  # noqa: ASYNC102 (it closes even when cancelled)
             failures += 1
             with run.until_stopping():
                 await trio.sleep(RECONNECT_BACKOFF.delay(failures, run.context.system.random))
+
+    def _warn_of_outage(self, run: WorkerRun, error: BaseException) -> None:
+        next_step = "" if run.is_stopping else " Reconnecting."
+        _warn(run, f"cannot use the tube server at {self._address}: {error!r}.{next_step}{_remedy(run, error)}")
 
     async def _process(self, run: WorkerRun, shared: _Shared, client: TubeClient, job: TubeJob) -> None:
         with trio.fail_after(REPLY_TIMEOUT):
@@ -320,7 +333,8 @@ class TubeWorker(QueueWorkerBase[TubeJob]):
                 await command()
         except _SERVER_ERRORS as error:
             # Never retry on a new connection: a restarted server may have given this id to a different job.
-            _warn(run, f"could not report the result of {self._label(job)}, which may be delivered again: {error!r}")
+            text = f"could not report the result of {self._label(job)}, which may be delivered again: {error!r}."
+            _warn(run, text + _remedy(run, error))
             if isinstance(error, TubeNotFound):
                 return False
             raise
@@ -378,6 +392,11 @@ async def _touch_until(done: trio.Event, run: WorkerRun, client: TubeClient, job
         except _SERVER_ERRORS as error:
             _warn(run, f"lost its reservation of job {job.id}; the handler continues: {error!r}")
             return
+
+
+def _remedy(run: WorkerRun, error: BaseException) -> str:
+    """Return the advice for a disconnection in a shutdown. An address does not tell in which process the server is."""
+    return _SHUTDOWN_REMEDY if isinstance(error, _DISCONNECTIONS) and run.context.system.stopping.is_set() else ""
 
 
 def _warn(run: WorkerRun, message: str, level: int = logging.WARNING) -> None:

@@ -1,0 +1,102 @@
+"""A `TubeWorker` whose server is an actor of the same system, at a shutdown."""
+
+from __future__ import annotations
+
+import pytest
+import trio
+from trio.testing import memory_stream_pair
+
+from actors import Child, one_for_one, open_system
+from actors.tubes import Connect, TubeClient, TubeServer, TubeWorker
+
+
+async def spawned(system, server, worker):
+    await system.spawn(worker)
+
+
+async def spawned_with_needs(system, server, worker):
+    await system.spawn(worker, needs=[server.child("server", TubeServer)])
+
+
+async def supervised_with_needs(system, server, worker):
+    await system.supervise(one_for_one(), Child(worker), needs=[server.child("server", TubeServer)])
+
+
+async def after_the_server(system, server, worker):
+    await server.start(Child(worker))
+
+
+@pytest.fixture
+def shut_down(monkeypatch):
+    async def run(start, *, seconds=3, ttr=60, within=30):
+        """Shut down during a job. Return whether the server has deleted it, and the shutdown is healthy."""
+        deleted, delete = [], TubeClient.delete
+
+        async def handle(job):
+            await trio.sleep(seconds)
+
+        async def connect(_):
+            ours, theirs = memory_stream_pair()
+            await server.child("server", TubeServer).ask(Connect(theirs))
+            return TubeClient(ours)
+
+        async def record(client, number):
+            await delete(client, number)
+            deleted.append(number)
+
+        with monkeypatch.context() as patch:
+            patch.setattr(TubeClient, "connect", connect)
+            patch.setattr(TubeClient, "delete", record)
+            async with open_system(shutdown_within=within) as system:
+                server = await system.supervise(one_for_one(), Child(TubeServer, name="server"))
+                job = await (await connect(None)).put(b"", ttr=ttr)
+                await start(system, server, TubeWorker("127.0.0.1:1", "default", handle))
+                await trio.sleep(0.1)
+        return deleted == [job] and system.report.is_healthy()
+
+    return run
+
+
+@pytest.mark.parametrize(
+    ("remedy", "start"),
+    [
+        ("pass needs=[the server] to the spawn()", spawned_with_needs),
+        ("or supervise() call that starts the worker", supervised_with_needs),
+        ("start the worker after the server under one supervisor", after_the_server),
+    ],
+    ids=["spawn", "supervise", "order"],
+)
+async def test_remedy_for_a_server_that_stops_before_its_worker_works(autojump_clock, shut_down, caplog, remedy, start):
+    assert not await shut_down(spawned)
+    assert "could not report the result of job 1" in caplog.messages[0]
+    assert all(remedy in message for message in caplog.messages)
+    assert "Reconnecting" not in caplog.text
+    caplog.clear()
+    assert await shut_down(start)
+    assert not caplog.messages
+
+
+async def test_remedy_is_also_logged_if_a_touch_notices_the_disconnection(autojump_clock, shut_down, caplog):
+    assert not await shut_down(spawned, ttr=3)
+    assert "lost its reservation" in caplog.messages[0]
+    assert "needs=[the server]" in caplog.messages[1]
+
+
+async def test_remedy_for_a_job_that_outlasts_the_wait_of_needs_works(autojump_clock, shut_down, caplog):
+    assert not await shut_down(spawned_with_needs, seconds=25)
+    assert "If you already do, raise shutdown_within" in caplog.text
+    caplog.clear()
+    assert await shut_down(spawned_with_needs, seconds=25, within=60)
+    assert not caplog.messages
+
+
+async def test_disconnection_outside_a_shutdown_gets_no_remedy(actor_system, monkeypatch, caplog):
+    async def refuse(_):
+        raise ConnectionRefusedError
+
+    monkeypatch.setattr(TubeClient, "connect", refuse)
+    worker = await actor_system.spawn(TubeWorker("127.0.0.1:1", "default", trio.sleep))
+    await trio.sleep(1)
+    await worker.stop()
+    (message,) = caplog.messages
+    assert message.endswith("ConnectionRefusedError(). Reconnecting.")
