@@ -3,12 +3,18 @@
 from __future__ import annotations
 
 import logging
-from typing import TYPE_CHECKING, final
+from contextlib import contextmanager
+from contextvars import ContextVar
+from typing import TYPE_CHECKING, Final, final
 
 from ._policy import DEFAULT_TIMEOUT
 
 if TYPE_CHECKING:
+    from collections.abc import Generator
+
     from actors._core._cell import Cell
+
+_is_internal_stop: Final = ContextVar("tenure_internal_stop", default=False)
 
 
 @final
@@ -37,9 +43,22 @@ class SlowStopWarning:
         self._timer = system.timers.call_after(DEFAULT_TIMEOUT, self._check)
 
 
+@contextmanager
+def internal_stop() -> Generator[None, None, None]:
+    """Disable the warning around a stop that Tenure makes itself, with its own limit on the wait.
+
+    The application has not made that call and holds no ref to the actor, so it could not follow the advice.
+    """
+    token = _is_internal_stop.set(True)
+    try:
+        yield
+    finally:
+        _is_internal_stop.reset(token)
+
+
 def warn_if_slow(cell: Cell, operation: str) -> SlowStopWarning | None:
     """Begin to watch a local actor that is about to be asked to stop, unless it can stop at once."""
-    if cell.task is None or cell.exit is not None:
+    if cell.task is None or cell.exit is not None or _is_internal_stop.get():
         return None
     has_only_handlers = cell.target is not None and not cell.target.hooks_ and cell.behaviors is None
     if has_only_handlers and cell.mailbox.waiter is not None and cell.children is None and cell.resources is None:
@@ -49,18 +68,24 @@ def warn_if_slow(cell: Cell, operation: str) -> SlowStopWarning | None:
 
 def _delay_of(cell: Cell) -> str | None:
     """Return what keeps the actor from stopping and what to do about it, or None if it makes progress."""
+    instance = cell.original_instance
+    if instance is not None and instance.is_internal_:  # The application cannot change what it waits for.
+        return None
+    is_killed = cell.ending == "kill"
+    remedy = "It has been cancelled, so look for a shielded wait." if is_killed else "Use kill() to cancel it."
     if cell.is_cleaning_up:
         return f"the stopping hook or a context manager of {cell.path}"
     if cell.state == "stopping":
-        return f"a background task of {cell.path}. Use kill() to cancel it." if cell.has_tasks else None
+        return f"a background task of {cell.path}. {remedy}" if cell.has_tasks else None
     if cell.current is not None or cell.activities:
         what = "a job" if cell.current is None else f"the {type(cell.current[0]).__qualname__} handler"
-        text = f"{what} of {cell.path}, which has run for {cell.age:.0f} s. Use kill() to cancel it."
+        text = f"{what} of {cell.path}, which has run for {cell.age:.0f} s. {remedy}"
         return text if cell.age >= DEFAULT_TIMEOUT else None
     if cell.state != "running" or not (cell.target is None or "__call__" in cell.target.hooks_):
         return None
     if cell.instance == "inbox_ended":
-        return f"the code after the inbox loop of {cell.path}. Use kill() to cancel it."
+        return f"the code after the inbox loop of {cell.path}. {remedy}"
     if cell.mailbox.waiter is None and cell.system.now() - cell.since >= DEFAULT_TIMEOUT:
-        return f"{cell.path}, which is not reading its inbox. Read it, check context.stopping, or use kill()."
+        remedy = remedy if is_killed else "Read it, check context.stopping, or use kill()."
+        return f"{cell.path}, which is not reading its inbox. {remedy}"
     return None

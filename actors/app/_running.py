@@ -15,6 +15,7 @@ import trio
 
 from actors._errors import ActorStopped, SystemStopped
 from actors._job_table._open import open_job_store
+from actors._stopping._slow_stop import internal_stop
 from actors._supervision._child import Child
 from actors._supervision._policy import one_for_one
 from actors.aio._bridge import BridgedRef
@@ -267,5 +268,5 @@ def _cluster(app: str, address: str, settings: AppSettings, leases: Leases) -> C
 
 
 async def _end(stop: Callable[[], Any]) -> None:
-    with trio.CancelScope(shield=True):  # The shutdown deadline bounds it.
+    with trio.CancelScope(shield=True), internal_stop():  # The shutdown deadline bounds it.
         await stop()

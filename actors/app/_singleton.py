@@ -9,6 +9,7 @@ import trio
 from actors._core._inbox import Inbox
 from actors._core._recovery import record_crash
 from actors._errors import ActorStopped, StartFailed, SystemStopped
+from actors._stopping._slow_stop import internal_stop
 from actors._supervision._backoff import Backoff
 from actors._supervision._policy import one_for_one
 from leases import Leases, LeasesError
@@ -83,7 +84,8 @@ class Singleton:
         self._is_holding = True
         try:
             await self._stopping.wait()
-            await supervision.stop()
+            with internal_stop():
+                await supervision.stop()
         finally:
             self._is_holding = False
             with context.cleanup():

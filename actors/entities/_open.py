@@ -10,6 +10,7 @@ import attrs
 import trio
 
 from actors._errors import InvalidSetting, StartFailed
+from actors._stopping._slow_stop import internal_stop
 from actors._supervision._backoff import Backoff
 from actors._supervision._child import Child
 from actors._supervision._policy import one_for_one
@@ -132,7 +133,7 @@ async def host_entities(
         finally:
             router.is_draining = True
             # The actors must not outlive the store. The supervisor bounds the wait.
-            with trio.CancelScope(shield=True):
+            with trio.CancelScope(shield=True), internal_stop():
                 await supervision.stop()
 
 

@@ -14,6 +14,7 @@ import trio
 
 from actors._job_table._values import QueueDeclaration, WorkerDeclaration
 from actors._stopping._infrastructure import SHUTDOWN_POLL_INTERVAL
+from actors._stopping._slow_stop import internal_stop
 from actors._store_retry import CallRetry
 from actors._supervision._backoff import Backoff
 from actors._supervision._child import Child
@@ -155,9 +156,10 @@ class Engine:
             return last if has_results else min(last, began + LEAVE_TIMEOUT)
 
         with trio.CancelScope(shield=True):
-            with scope_until(system.deadline, limit):
-                await supervision.stop()
-            await supervision.ref.kill()
+            with internal_stop():
+                with scope_until(system.deadline, limit):
+                    await supervision.stop()
+                await supervision.ref.kill()
             if fetcher is not None:
                 with scope_until(system.deadline, limit):
                     await self._leave(fetcher)
