@@ -62,8 +62,8 @@ class Tree:
         self.names = (f"actor{number}" for number in itertools.count())
         self.stores, self.ledgers, self.disk, self.expected = [], [], [], set()
         self.has_stuck_actor = False
-        self.has_careful_sender = False
-        """Whether a worker catches the refusal of its result, which the report then does not count."""
+        self.careful_senders = set()
+        """The workers that catch the refusal of a result, which the report then does not count."""
         self.children = [self.store(""), *self.level("", (), 3)]
 
     def store(self, path):
@@ -85,7 +85,8 @@ class Tree:
                     count = self.random.randint(1, int(20 / seconds))
                     self.expected.update((name, number) for number in range(count))
                     how = choice(["tell", "send", "ask"])
-                    self.has_careful_sender |= how != "tell"
+                    if how != "tell":
+                        self.careful_senders.add(name)
                     children.append(Child(Accountant, ledgers, count, seconds, choice(self.stores), how, name=name))
                 case "stuck":
                     self.has_stuck_actor = True
@@ -136,7 +137,12 @@ SLOW = (0.1, 0.7, 2.5, 6, 10, 18)
 """The durations of handlers. No rule can tell the longest from stuck ones."""
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+LOSING_SEED = 80
+"""One of the few trees that are unhealthy only because a shutdown loses the result of a `tell`."""
+
+
+# `make test` runs only four parameter sets, so a larger number of seeds could leave out the losing one.
+@pytest.mark.parametrize("seed", scaled([4, LOSING_SEED], SEEDS))
 @pytest.mark.parametrize("how", ["shutdown", "drain"])
 async def test_slow_handlers_finish_and_any_loss_is_reported(autojump_clock, how, seed):
     tree = Tree(seed, durations=SLOW)
@@ -145,10 +151,14 @@ async def test_slow_handlers_finish_and_any_loss_is_reported(autojump_clock, how
         if how == "drain":
             await supervision.ref.drain()
     tree.check_transactions()
-    is_lost = bool(tree.expected - set(tree.disk))
-    assert not (is_lost and how == "drain")
-    assert not (is_lost and system.report.is_healthy() and not tree.has_careful_sender)
-    assert is_lost or tree.has_stuck_actor or system.report.is_healthy()
+    senders_with_losses = {name for name, _ in tree.expected - set(tree.disk)}
+    must_report = bool(senders_with_losses - tree.careful_senders)
+    assert not (senders_with_losses and how == "drain")
+    assert not (must_report and system.report.is_healthy())
+    assert senders_with_losses or tree.has_stuck_actor or system.report.is_healthy()
+    if (how, seed) == ("shutdown", LOSING_SEED):
+        is_only_fault = must_report and not tree.has_stuck_actor
+        assert is_only_fault, "this tree no longer tests the report, so choose another seed"
 
 
 async def stage(inbox, recipient, seconds, how):

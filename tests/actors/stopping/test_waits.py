@@ -125,6 +125,27 @@ async def test_chain_of_needs_stops_in_order(autojump_clock, count, seconds, sav
     assert disk == [*range(saved), "last"]
 
 
+class Flusher(Worker):
+    """Saves its results only in `stopping`, after a flush of 2 s."""
+
+    async def save(self, row):
+        pass
+
+    async def stopping(self, reason):
+        await trio.sleep(2)
+        for row in range(self.count):
+            await super().save(row)
+
+
+async def test_needed_store_waits_beyond_half_the_timeout_for_a_dependent_that_progresses(autojump_clock):
+    disk = []
+    async with open_system() as system:
+        store = await system.spawn(Store, disk, name="store")
+        await system.spawn(Flusher, 16, 1, needs=[store])
+    assert disk == list(range(16))
+    assert system.report.is_healthy()
+
+
 async def test_store_outlasts_a_sibling_that_an_outside_worker_needs(autojump_clock):
     disk = []
     async with open_system() as system:
