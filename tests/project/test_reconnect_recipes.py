@@ -1,0 +1,87 @@
+"""The two guides on reconnecting keep many connections through a long outage.
+
+Each test runs the actor, the strategy and the start function of its page. Only the network is replaced.
+"""
+
+from __future__ import annotations
+
+import ast
+import logging
+from contextlib import asynccontextmanager
+
+import pytest
+import trio
+
+from tests.project.test_docs_snippets import programs
+from tools.conformance import ROOT
+
+pytestmark = pytest.mark.system  # Each test has thousands of restarts.
+
+HOSTS = [f"host-{number}" for number in range(20)]
+OUTAGE = 3600
+
+
+def definitions(page):
+    """Return the globals of the page's program, without its calls of `logging.disable` and `trio.run`."""
+    ((program, _),) = programs(ROOT / "docs/howto" / page)
+    module = ast.parse(program)
+    module.body = [statement for statement in module.body if not isinstance(statement, ast.Expr)]
+    names = {"__name__": __name__}
+    exec(compile(module, page, "exec", dont_inherit=True), names)
+    return names
+
+
+class Network:
+    """Refuses all connections for `OUTAGE` seconds."""
+
+    def __init__(self):
+        self.down_until = trio.current_time() + OUTAGE
+        self.sent = []
+
+    async def connect(self, host):
+        await trio.lowlevel.checkpoint()
+        if trio.current_time() < self.down_until:
+            raise ConnectionRefusedError(host)
+        return host
+
+    @asynccontextmanager
+    async def open_websocket_url(self, url, **_timeouts):
+        yield WebSocket(await self.connect(url), self.sent)
+
+
+class WebSocket:
+    def __init__(self, url, sent):
+        self.url, self.sent = url, sent
+
+    async def get_message(self):
+        await trio.sleep_forever()
+
+    async def send_message(self, text):
+        self.sent.append((self.url, text))
+
+
+@pytest.fixture(autouse=True)
+def _no_crash_logs(caplog):
+    caplog.set_level(logging.CRITICAL, "tenure.actors")  # Formatting the tracebacks would take most of the time.
+
+
+async def wait_out_the_outage(system, start):
+    """Start a connection to each host with `start`, queue a message for each, and wait until all can have recovered."""
+    for host in HOSTS:
+        (await start(system, host)).tell("queued")
+    await trio.sleep(OUTAGE + 40)
+
+
+async def test_twenty_feeds_survive_an_outage_of_an_hour(actor_system, capsys):
+    recipe = definitions("retry-with-backoff.md")
+    recipe["connect"] = Network().connect
+    await wait_out_the_outage(actor_system, recipe["start_feed"])
+    assert sorted(capsys.readouterr().out.splitlines()) == sorted(f"queued by {host}" for host in HOSTS)
+
+
+@pytest.mark.timeout(600)  # The hour has about 15,000 restarts, which are slow on a loaded machine.
+async def test_twenty_clients_survive_an_outage_of_an_hour(actor_system):
+    recipe, network = definitions("keep-a-connection.md"), Network()
+    recipe["open_websocket_url"] = network.open_websocket_url
+    await wait_out_the_outage(actor_system, recipe["start_client"])
+    assert sorted(network.sent) == sorted((host, "queued") for host in HOSTS)
