@@ -79,7 +79,6 @@ async def test_twenty_feeds_survive_an_outage_of_an_hour(actor_system, capsys):
     assert sorted(capsys.readouterr().out.splitlines()) == sorted(f"queued by {host}" for host in HOSTS)
 
 
-@pytest.mark.timeout(600)  # The hour has about 15,000 restarts, which are slow on a loaded machine.
 async def test_twenty_clients_survive_an_outage_of_an_hour(actor_system):
     recipe, network = definitions("keep-a-connection.md"), Network()
     recipe["open_websocket_url"] = network.open_websocket_url
