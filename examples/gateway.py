@@ -241,7 +241,8 @@ class Listener(Actor[Never]):
 async def serve(context: ServiceContext, port: int) -> None:
     async with open_system(context, name="gateway") as system:
         server = await system.supervise(one_for_one(), name="server")
-        hub = await server.start(Child(Hub, {}, name="hub"))
+        members: dict[AnyRef, Member] = {}
+        hub = await server.start(Child(Hub, members, name="hub"))
         # Its own supervisor stops it as soon as a shutdown begins.
         await system.supervise(one_for_one(), Child(Listener, port, server, hub, name="listener"), name="network")
         await system.wait_stopped()

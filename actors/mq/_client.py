@@ -12,6 +12,7 @@ import trio
 
 from actors._core._current import current_cell
 from actors._stopping._infrastructure import SHUTDOWN_POLL_INTERVAL, wait_for_other_actors
+from actors._stopping._slow_stop import internal_stop
 from actors._supervision._child import Child
 from lifecycle import scope_until
 from lifecycle._util._durations import to_seconds
@@ -392,7 +393,8 @@ class ChannelClient:
         await self._wait_for_drain()
         await self.workers_.close(self._close_within)
         await self._children.close(self._close_within)
-        await self._supervision.stop()
+        with internal_stop():
+            await self._supervision.stop()
 
     @asynccontextmanager
     async def _closing_after_drain(self, endpoint: Producer | Consumer) -> AsyncGenerator[None, None]:
@@ -402,7 +404,7 @@ class ChannelClient:
             yield
             await self._wait_for_drain()
         except Exception as error:
-            has_drained_after_error = await self.drain_after_(error)
+            has_drained_after_error = await self.drain_after_(error)  # noqa: ASYNC120 (shielded)
             raise
         finally:
             with trio.CancelScope(shield=has_drained_after_error):

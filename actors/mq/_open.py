@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 import trio
 
 from actors._core._open_system import open_system
+from actors._stopping._slow_stop import internal_stop
 from actors._supervision._backoff import Backoff
 from actors._supervision._child import Child
 from actors._supervision._policy import one_for_one
@@ -162,11 +163,12 @@ async def _client(context: ClientContext, system: System, close_within: float) -
             try:
                 yield client
             except Exception as error:
-                await client.drain_after_(error)
+                await client.drain_after_(error)  # noqa: ASYNC120 (shielded)
                 raise
             await client.aclose()
     finally:
         client.children.begin_closing()
         with trio.CancelScope(shield=True):  # takes seconds at most, and must precede closing the stores
-            await supervision.stop()
+            with internal_stop():
+                await supervision.stop()
             await client.finish_deliveries_()

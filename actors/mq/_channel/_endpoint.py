@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Generic, Literal, Self, TypeVar, final
 
 import trio
 
+from actors._stopping._slow_stop import internal_stop
 from actors.mq._errors import ClientClosed, CloseFailed
 
 if TYPE_CHECKING:
@@ -89,7 +90,8 @@ class ChannelEndpoint(Generic[E]):
             finally:  # closing continues even if the caller is cancelled
                 self._actor.mailbox_.cell.end("stop")
                 self._engine.shut("it was closed")
-            await self._actor.stop()
+            with internal_stop():
+                await self._actor.stop()
         async with self._closing:
             if self._actor is not None and not self._engine.is_closed:  # the actor failed to close it
                 await self._engine.close("it was closed")

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final, final
 
 import trio
 
+from actors._stopping._slow_stop import internal_stop
 from actors.mq._channel._endpoint import ChannelEndpoint
 from actors.mq._errors import PayloadRefused
 from actors.mq._payload._codec import pack_contiguous, unpack_contiguous
@@ -117,5 +118,5 @@ class Producer(ChannelEndpoint["ProducerEngine"]):
     async def _prepare_close(self) -> None:
         """Give the messages that `ref` has accepted some time to reach the channel."""
         if self._actor is not None and self._actor.mailbox_.cell.load():
-            with trio.move_on_after(DRAIN_WITHIN):
+            with trio.move_on_after(DRAIN_WITHIN), internal_stop():
                 await self._actor.drain()

@@ -115,6 +115,7 @@ class MessageSender:
         finally:
             del self._puts[pending[-1]]
 
+    @trio.lowlevel.enable_ki_protection
     async def _send(self, pending: Sequence[PendingMessage]) -> None:
         waiting = self._buffer.waiting
         while len(waiting) >= MAX_WAITING and self.closed is None:

@@ -33,7 +33,7 @@ MAX_VALUE_BYTES: Final = 8192
 MAX_BYTES: Final = 32768
 """The limit for all values of one exception. An error must fit into a control frame."""
 
-_STANDARD_TYPES: Final[dict[str, type[object]]] = {
+_STANDARD_TYPES: Final[dict[str, Any]] = {
     cls.__name__: cls for cls in (tuple, set, frozenset, UUID, Decimal, datetime, date, time, timedelta)
 }
 """The types that arrive unchanged without an annotation, in addition to plain data."""

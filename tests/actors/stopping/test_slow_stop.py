@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import pytest
 import trio
 
 from actors import Child, one_for_one, open_system
 from actors.app import App
 from actors.entities import open_entities
 from actors.keepalive import LeaseKeepalive
+from actors.mq import Outgoing, PutMessages, open_channels
 from leases import LeaseManager, MemoryStore
 from tests.actors.entities._journal import Journal, Script
 
@@ -33,6 +35,21 @@ async def test_leaving_an_app_during_a_slow_handler_of_a_singleton_logs_nothing(
         await trio.sleep(1)
     assert trio.current_time() >= 12
     assert not caplog.messages
+
+
+async def test_leaving_open_channels_during_a_blocked_put_does_not_advise_kill(autojump_clock, caplog):
+    async def fail_during_put(system):
+        async with open_channels("embedded:", system=system) as client:
+            producer = await client.open_producer("full", capacity=1)
+            for _ in range(2):
+                producer.ref.tell(PutMessages((Outgoing(b"x"),)))
+            await trio.sleep(3)
+            raise LookupError
+
+    async with open_system() as system:
+        with pytest.raises(LookupError):
+            await fail_during_put(system)
+    assert "kill()" not in caplog.text
 
 
 async def test_application_is_still_warned_after_an_internal_stop(autojump_clock, caplog):
