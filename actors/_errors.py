@@ -493,8 +493,9 @@ class RestartLimitExceeded(ActorError, ExceptionGroup[Exception]):
         text = (
             f"Supervisor {supervisor} exceeded its restart limit: {rate}{more}. All its children share that limit. "
             "Fix the errors below. If a handler expects one of them, as for an unknown key, declare it with "
-            "@handles(Message, raises=KeyError), so that it fails only its request. To keep an actor's state after any "
-            'crash, pass on={Exception: "resume"} to the strategy. For an outage, add a backoff and raise max_restarts.'
+            "@handles(Message, raises=KeyError), so that it fails only its request. To keep a class actor's state "
+            'after a crash, pass on={Exception: "resume"} to the strategy. For an outage, add a backoff and raise '
+            "max_restarts."
         )
         return super().__new__(cls, text, causes)
 

@@ -103,7 +103,8 @@ def _fail_if_declared(cell: Cell, item: MessageEnvelope | None, raised: BaseExce
 
     The caller gets the first member of such a group. Its `except` clause then works however many tasks have failed.
     """
-    errors = [raised] if isinstance(raised, raises) else leaves(raised)
+    is_from_nursery = type(raised) is ExceptionGroup and ExceptionGroup not in raises  # `Exception` matches it too.
+    errors = [raised] if isinstance(raised, raises) and not is_from_nursery else leaves(raised)
     if item is None or not all(isinstance(error, raises) for error in errors):
         return False
     is_received = deferred_of(cell).fail_request(item, errors[0])

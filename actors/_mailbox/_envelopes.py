@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Any, TypeAlias, final
 if TYPE_CHECKING:
     from actors._core._cell import Cell
     from actors._core._reply import Ask
-    from actors._core._timers import Timer
     from actors._telemetry._tracing import TracedMessage
     from lifecycle import Permit
 
@@ -39,10 +38,17 @@ class TracedEnvelope(tuple[object, "Cell | None", "Ask | None"]):
 
 
 @final
+class TickMark:
+    """The identity of one message of a timer. The timer refers to it weakly, which it cannot do to a tuple."""
+
+    __slots__ = ("__weakref__",)
+
+
+@final
 class TimerEnvelope(tuple[object, "Cell | None", "Ask | None"]):
     """A message that a timer sent."""
 
-    timer: Timer
+    timer: TickMark
 
 
 @final
@@ -54,11 +60,11 @@ class BudgetedEnvelope(tuple[object, "Cell | None", "Ask | None"]):
     """Whether the message is stashed, in which case it keeps its permit after the handler returns."""
     trace: TracedMessage | None = None
     """See `TracedEnvelope`."""
-    timer: Timer | None = None
+    timer: TickMark | None = None
 
 
-def timer_of(item: MessageEnvelope) -> Timer | None:
-    """Return the timer that sent this message, if any."""
+def timer_of(item: MessageEnvelope) -> TickMark | None:
+    """Return the mark of a message that a timer has sent, or None for any other."""
     return getattr(item, "timer", None)
 
 

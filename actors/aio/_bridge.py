@@ -13,6 +13,7 @@ import trio
 from trio.lowlevel import RunVar
 
 from actors import aio
+from actors._core._raises import declared_for, log_unreceived
 from actors._core._ref import Ref
 from actors._errors import SystemStopped
 from lifecycle._util._environment import simulated_environment
@@ -70,15 +71,20 @@ class Bridge:
         """Whether the caller is in the thread of the run, possibly as an asyncio task."""
         return get_ident() == self.thread
 
-    async def call(self, function: Callable[[], Awaitable[T]]) -> T:
-        """Await `function()` in the run, from any event loop."""
+    async def call(
+        self, function: Callable[[], Awaitable[T]], on_late_error: Callable[[BaseException], None] | None = None
+    ) -> T:
+        """Await `function()` in the run, from any event loop.
+
+        `on_late_error` is called in the run with an exception that comes after a caller in another thread has left.
+        """
         if self.is_own_thread:
             return await (function() if trio.lowlevel.in_trio_task() else aio.call(function()))
-        future = self._submit(function)
+        future = self._submit(function, on_late_error)
         try:
             awaited = future if self._borrower is None else self._borrower.start_wait(future)
             if trio.lowlevel.in_trio_task():
-                return await trio.to_thread.run_sync(awaited.result, abandon_on_cancel=True)
+                return await trio.to_thread.run_sync(_result_of, awaited, abandon_on_cancel=True)
             import asyncio
 
             return await asyncio.wrap_future(awaited)
@@ -91,7 +97,9 @@ class Bridge:
             return trio.from_thread.run(function, trio_token=self._token)
         future = self._submit(function)
         try:
-            return future.result() if self._borrower is None else self._borrower.wait(future)
+            if self._borrower is not None:
+                self._borrower.wait(future)
+            return _result_of(future)
         finally:
             future.cancel()
 
@@ -103,12 +111,17 @@ class Bridge:
             with suppress(trio.RunFinishedError):
                 self._token.run_sync_soon(function, argument)
 
-    def _submit(self, function: Callable[[], Awaitable[T]]) -> Future[T]:
+    def _submit(
+        self, function: Callable[[], Awaitable[T]], on_late_error: Callable[[BaseException], None] | None = None
+    ) -> Future[T]:
         future, scope, context = Future[T](), trio.CancelScope(), copy_context()
 
-        def fail(error: BaseException) -> None:
-            with suppress(InvalidStateError):
+        def fail(error: BaseException) -> bool:
+            try:
                 future.set_exception(error)
+            except InvalidStateError:
+                return False
+            return True
 
         async def run() -> None:
             try:
@@ -117,7 +130,8 @@ class Bridge:
                     with suppress(InvalidStateError):
                         future.set_result(result)
             except (Exception, SystemExit, KeyboardInterrupt) as error:  # In a system task, it would crash the run.
-                fail(error)
+                if not fail(error) and on_late_error is not None:
+                    on_late_error(error)
             finally:
                 if not future.done():
                     fail(SystemStopped(self._name))
@@ -139,6 +153,16 @@ class Bridge:
         except trio.RunFinishedError:
             fail(SystemStopped(self._name))
         return future
+
+
+def _result_of(future: Future[T]) -> T:
+    """Like `future.result()`, which returns None for an exception that is false, such as one whose length is 0."""
+    if (error := future.exception()) is not None:
+        try:
+            raise error
+        finally:
+            del error, future  # avoid a reference cycle between the frame and the exception
+    return future.result()
 
 
 @final
@@ -171,7 +195,11 @@ class BridgedRef(Ref[M_contra]):
         await self._bridge.call(partial(self._ref.send, msg))
 
     async def ask(self, msg: Asked[M_contra, T], /, *, timeout: float | timedelta | None = None) -> T:  # noqa: ASYNC109
-        return await self._bridge.call(lambda: self._ref.ask(msg, timeout=timeout))
+        def log_if_declared(error: BaseException) -> None:
+            if isinstance(error, declared_for(msg)):
+                log_unreceived(self.mailbox_.cell, type(msg), error)
+
+        return await self._bridge.call(lambda: self._ref.ask(msg, timeout=timeout), log_if_declared)
 
     def ask_sync(self, msg: Asked[M_contra, T], /, *, timeout: float | timedelta | None = None) -> T:
         """Like `ask`, but block. Call it from any thread, such as that of a `def` endpoint or job.

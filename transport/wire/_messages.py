@@ -218,9 +218,9 @@ class Messages:
 
     def _too_long(self, codec: TypeCodec, fields: bytes) -> MessageUnfit:
         problem = f"serialized fields are {len(fields)} bytes, limit is {self._max_bytes}"
-        remedy = "send large data as `bytes`, in one field of the message or as the whole reply"
+        remedy = "put large data into a field of bytes"
         if self._max_bytes < MAX_FIELD_BYTES:
-            remedy += ", or raise the limit with Messages(longest=...)"
+            remedy += ", or set `longest`"
         return MessageUnfit(codec.name, f"{problem}; {remedy}")
 
     def _refused_as_too_long(self, codec: TypeCodec, fields: bytes) -> MessageRefused:

@@ -17,8 +17,8 @@ import reprlib
 from contextlib import suppress
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
-from functools import lru_cache
-from typing import Any, Final, cast, get_type_hints
+from functools import lru_cache, partial
+from typing import TYPE_CHECKING, Any, Final, cast, get_type_hints
 from uuid import UUID
 
 from actors._core._raises import declared_for
@@ -28,6 +28,11 @@ from lifecycle._util._text import encodable, try_format
 from transport.wire._values import ValueCodec
 
 from ._wire_names import wire_name
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+_TEXT: Final = "__tenure_text__"
 
 MAX_VALUE_BYTES: Final = 8192
 MAX_BYTES: Final = 32768
@@ -90,10 +95,31 @@ def decode_declared(encoded: DeclaredError, text: str, message: object) -> Excep
             continue
         if position == 0 and encoded.args is not None:
             with suppress(Exception):  # The class is an extension type, or it differs between the processes.
-                return _copy(cls, encoded.args, encoded.attributes or {})
+                return _printable(partial(_copy, args=encoded.args, attributes=encoded.attributes or {}), cls, text)
         with suppress(Exception):
-            return _create(cls, (text,))
+            return _printable(partial(_create, args=(text,)), cls, text)
     return None
+
+
+def _printable(make: Callable[[type[Exception]], Exception], cls: type[Exception], text: str) -> Exception:
+    """Return `make(cls)`. If its `str` or `repr` needs a value that did not arrive, use a subclass that has `text`."""
+    error = make(cls)
+    if try_format(str, error) is None or try_format(repr, error) is None:
+        error = make(_with_fixed_text(cls))
+        vars(error)[_TEXT] = text
+    return error
+
+
+@lru_cache(maxsize=256)
+def _with_fixed_text(cls: Any) -> type[Exception]:
+    def text(error: Exception) -> str:
+        return str(vars(error)[_TEXT])
+
+    def shown(error: Exception) -> str:
+        return f"{cls.__name__}({text(error)!r})"
+
+    names = {"__module__": cls.__module__, "__qualname__": cls.__qualname__, "__str__": text, "__repr__": shown}
+    return cast("type[Exception]", type(cls.__name__, (cls,), {**names, _TEXT: ""}))
 
 
 def _known_classes(names: tuple[str, ...], message: object) -> dict[str, type[Exception]]:
@@ -102,7 +128,7 @@ def _known_classes(names: tuple[str, ...], message: object) -> dict[str, type[Ex
     declared = declared_for(message)
     candidates = list(declared)
     for cls in candidates:  # The list grows during the loop.
-        candidates += type.__subclasses__(cls)
+        candidates += (subclass for subclass in type.__subclasses__(cls) if _TEXT not in vars(subclass))
     for name in short_names:
         if isinstance(built_in := vars(builtins).get(name), type) and issubclass(built_in, Exception):
             candidates.append(built_in)

@@ -8,6 +8,7 @@ import attrs
 import msgspec
 
 from actors._core._message import Exit, ExitKind
+from actors._core._reply import FAILED_BY_HANDLER
 from actors._errors import (
     ActorCrashed,
     ActorStopped,
@@ -45,6 +46,8 @@ from ._declared_errors import DeclaredError, decode_declared, encode_declared
 
 if TYPE_CHECKING:
     from collections.abc import Callable
+
+    from actors._core._reply import Ask
 
 MAX_TEXT_LENGTH: Final = 2000
 """Maximum characters sent of an exception's message, and of its traceback."""
@@ -150,9 +153,15 @@ def encode_relay_error(error: BaseException) -> EncodedError:
             return encoded
 
 
-def with_declared(encoded: EncodedError, error: BaseException, message: object) -> EncodedError:
-    """Add what the caller needs for a copy of `error`, if it has no code and a handler of `message` has declared it."""
-    return encoded if encoded.code else replace(encoded, declared=encode_declared(error, message))
+def with_declared(encoded: EncodedError, error: BaseException, ask: Ask) -> EncodedError:
+    """Add what the caller needs for a copy of `error`, if a handler of the request has declared it."""
+    if encoded.code:
+        # A handler that raises an error of Tenure passes on that of another request. With its code, the caller and
+        # a proxy would take it for the state of the actor that they asked.
+        return _encode_cause(error, "") if ask.value is FAILED_BY_HANDLER else encoded
+    if ask.abandoned:  # This node has logged it.
+        return encoded
+    return replace(encoded, declared=encode_declared(error, ask.message))
 
 
 def decode_error(encoded: EncodedError, path: str, message: object) -> Exception:

@@ -266,8 +266,8 @@ class FrameSender:
         """Send an error as the reply to request `serial`, which is `ask` if it has been dispatched."""
         encode = encode_relay_error if ask is not None and isinstance(ask.cell, RemoteCell) else encode_error
         encoded = replace(encode(error), progress="unknown" if ask is None else ask.progress(error))
-        if ask is not None and not ask.abandoned:  # Otherwise this node has logged a declared exception.
-            encoded = with_declared(encoded, error, ask.message)
+        if ask is not None:
+            encoded = with_declared(encoded, error, ask)
         self.send_reply(Frame(Operation.ERROR, serial, meta=pack(encoded)), _CONTROL)
 
     def send_reply(self, frame: Frame, priority: Lane) -> None:

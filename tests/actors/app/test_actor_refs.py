@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import threading
 from contextlib import asynccontextmanager
 
 import pytest
 import trio
 
-from actors import ActorCrashed, ActorStopped
+from actors import Actor, ActorCrashed, ActorStopped, handles
 from actors.app import App
-from tests.actors._systems import Ask, AskSlowly, Break, Note, Recorder
+from tests.actors._systems import Ask, AskSlowly, Break, DoNow, Note, Recorder
 
 
 @pytest.fixture
@@ -64,3 +65,34 @@ async def test_hook_that_never_yields_is_named_once(autojump_clock, caplog):
 
     async with app.open():
         assert caplog.text.count("around_run hook connect has not yielded after 30 s") == 1
+
+
+class NoProblemsError(Exception):
+    def __len__(self):
+        return 0
+
+
+class Validator(Actor[DoNow]):
+    @handles(DoNow, raises=NoProblemsError)
+    def validate(self, msg):
+        msg.fn()
+        raise NoProblemsError
+
+
+async def test_declared_exception_reaches_another_thread_or_is_logged(app, caplog):
+    app.actor(Validator)
+    has_begun, has_left = threading.Event(), threading.Event()
+
+    async def leave_early(ref):
+        asking = asyncio.ensure_future(ref.ask(DoNow(lambda: (has_begun.set(), has_left.wait()))))
+        await asyncio.to_thread(has_begun.wait)
+        asking.cancel()
+        await asyncio.wait([asking])
+        has_left.set()
+
+    async with app.open():
+        with pytest.raises(NoProblemsError):
+            await trio.to_thread.run_sync(app.ref(Validator).ask_sync, DoNow(lambda: None))
+        assert not caplog.records
+        await trio.to_thread.run_sync(asyncio.run, leave_early(app.ref(Validator)))
+    assert caplog.text.count("no caller received it") == 1

@@ -10,7 +10,7 @@ import trio
 from actors import Actor, ActorCrashed, Child, handles
 from actors.app import App
 from actors.app._singleton import KEEP_RESTARTING
-from tests.actors._systems import Ask, Break, BreakSlowly, Crash, Note, Recorder, outcome_of
+from tests.actors._systems import Ask, AskSlowly, Break, BreakSlowly, Crash, Note, Recorder, outcome_of
 from tests.actors.node._declaring import Count, Raise, Shop
 from tests.actors.node._pair import open_pair
 
@@ -96,6 +96,28 @@ async def test_outage_backs_off_step_by_step_to_30_seconds_even_after_many_crash
     delays = [later - earlier for earlier, later in pairwise(starts)]
     assert delays[0] < 2
     assert all(24 <= delay <= 30.001 for delay in delays[-3:])
+
+
+@pytest.mark.parametrize("kind", ["long poll", "slow handler"])
+async def test_failing_task_backs_off_although_a_request_is_in_progress(autojump_clock, kind):
+    class Busy(Recorder):
+        async def started(self):
+            self.context.start_soon(self.read)
+
+        async def read(self):
+            await trio.sleep(0.05)
+            raise Crash
+
+        def answer(self, msg):
+            self.poll = self.context.later(msg)
+
+    app = App("notes", store="embedded:")
+    app.actor(Busy, [])
+    async with app.open():
+        with trio.move_on_after(100):
+            while True:
+                await outcome_of(app.ref(Busy).ask, Ask(0) if kind == "long poll" else AskSlowly(0))
+        assert 8 < app.ref(Busy).generation < 15
 
 
 async def test_proxy_of_a_remote_actor_restarts_promptly_too(autojump_clock):

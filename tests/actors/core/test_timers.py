@@ -204,18 +204,35 @@ async def test_invalid_timer_is_rejected(actor_system: System) -> None:
     assert await ref.ask(calls(floods)) == 10_000
 
 
+@pytest.mark.parametrize("spread", [0, 0.001])
 @pytest.mark.parametrize("is_busy", [False, True])
-async def test_timers_that_are_due_together_search_the_mailbox_once(system: System, monkeypatch, is_busy) -> None:
-    ref, owner = await system.spawn(Recorder, log := []), await system.spawn(Doer)
+async def test_many_timers_rarely_search_the_mailbox(actor_system: System, monkeypatch, is_busy, spread) -> None:
+    ref, owner = await actor_system.spawn(Recorder, log := []), await actor_system.spawn(Doer)
     searched, search = [], type(cell_of(ref)).undelivered
     monkeypatch.setattr(type(cell_of(ref)), "undelivered", lambda cell: searched.append(cell) or search(cell))
     ref.tell(Hold(release := trio.Event()))
     if not is_busy:
         release.set()
-    timers = await owner.ask(calls(lambda me: [me.context.send_every(10, Note(n), to=ref) for n in range(1200)]))
+
+    def start(me):  # more than the mailbox holds
+        return [me.context.send_every(10 + n % 50 * spread, Note(n), to=ref) for n in range(1200)]
+
+    timers = await owner.ask(calls(start))
     await settled(25)
     release.set()
     await settled()
-    assert len(searched) == 2
+    assert len(searched) <= 1
     assert sorted(log) == sorted([*range(1200)] * (1 if is_busy else 2))
     assert {timer.missed for timer in timers} == {int(is_busy)}
+
+
+async def test_timer_continues_while_something_still_refers_to_its_handled_tick(system: System) -> None:
+    kept = []
+
+    def keep(actor):
+        kept.append(cell_of(actor.context.ref).current)  # as the frames of a stored exception do
+
+    ref = await system.spawn(Doer)
+    timer = await ref.ask(calls(lambda me: me.context.send_every(1, DoNow(keep))))
+    await settled(5.5)
+    assert (len(kept), timer.missed) == (5, 0)

@@ -13,7 +13,7 @@ from uuid import UUID
 import attrs
 import pydantic
 
-from actors import Actor, Request, handles
+from actors import Actor, ActorStopped, Request, handles
 from actors.node import NotDelivered
 
 
@@ -42,6 +42,16 @@ class Declined(ShopError):
 @dataclass
 class Closed(ShopError):
     hours: tuple[int, int]
+
+
+class UnprintableError(ShopError):
+    """Its text needs an attribute that cannot be serialized."""
+
+    def __init__(self):
+        self.lock = threading.Lock()
+
+    def __str__(self):
+        return f"locked: {self.lock.locked()}"
 
 
 def carrying(**attributes):
@@ -74,6 +84,9 @@ ERRORS = EXACT | {
     "many": lambda: carrying(**{f"field{number}": "x" * 1000 for number in range(100)}),
     "surrogate": lambda: KeyError("\ud800"),
     "pydantic": lambda: raised_by(lambda: pydantic.TypeAdapter(int).validate_python("x")),
+    "unprintable": UnprintableError,
+    "stopped": lambda: ActorStopped("/other"),
+    "group": lambda: ExceptionGroup("from a nursery", [KeyError("tea")]),
     "undeclared": ZeroDivisionError,
     "not delivered": lambda: NotDelivered("/other", "it is about another request"),
 }

@@ -7,7 +7,7 @@ from uuid import UUID
 import pytest
 import trio
 
-from actors import ActorCrashed, Child, one_for_one
+from actors import ActorCrashed, ActorStopped, Child, one_for_one
 from actors.node import RemoteFailure, in_process
 from actors.node._remoting import _declared_errors
 from actors.testing import eventually, open_test_system
@@ -23,6 +23,7 @@ from tests.actors.node._declaring import (
     Reason,
     Shop,
     ShopError,
+    UnprintableError,
 )
 from tests.actors.node._pair import open_pair
 
@@ -71,11 +72,22 @@ async def test_exception_keeps_its_class_if_its_values_cannot_be_sent(autojump_c
     assert "valid integer" in str(errors["pydantic"])
 
 
+async def test_copy_has_its_text_even_if_its_class_cannot_format_it(autojump_clock):
+    async with open_pair() as pair:
+        ref = await exported_shop(pair)
+        for _ in range(2):
+            with pytest.raises(UnprintableError) as caught:
+                await ref.ask(Raise("unprintable"))
+            assert str(caught.value) == "locked: False"
+
+
 async def test_undeclared_exceptions_and_errors_of_other_requests_stay_remote_failures(autojump_clock):
     async with open_pair() as pair:
         ref = await exported_shop(pair)
         assert type(await outcome_of(ref.ask, FailLater())) is RemoteFailure
         assert type(await outcome_of(ref.ask, RaiseAnything("not delivered"))) is RemoteFailure
+        assert "Actor /other is stopping" in (await outcome_of(ref.ask, RaiseAnything("stopped"))).text
+        assert type(await outcome_of(ref.ask, RaiseAnything("group"))) is KeyError
         assert type(await outcome_of(ref.ask, RaiseAnything("undeclared"))) is ZeroDivisionError
         with pytest.raises(ActorCrashed):
             await ref.ask(Raise("undeclared"))
@@ -102,8 +114,9 @@ async def test_exception_after_a_tell_is_logged_once(autojump_clock, caplog, is_
         pair.b.allow(Shop)
         ref = await (pair.here.spawn(pair.a.remote(Shop, at="b")) if is_proxy else exported_shop(pair))
         ref.tell(Raise("constructor"))
-        assert await ref.ask(Count()) == 1
-    assert unreceived(caplog) == [OutOfStock]
+        ref.tell(RaiseAnything("stopped"))
+        assert await ref.ask(Count()) == 2
+    assert unreceived(caplog) == [OutOfStock, RemoteFailure if is_proxy else ActorStopped]
 
 
 async def test_child_process_keeps_its_state_and_no_exception_is_lost(caplog, tmp_path):

@@ -341,7 +341,7 @@ async def test_arguments_messages_and_replies_can_have_a_megabyte_of_text() -> N
         ref = await system.spawn(in_process(repeats), "a" * 500_000)
         assert await ref.ask(Repeat("b" * 500_000)) == "a" * 500_000 + "b" * 500_000
         for size in (600_000, 1_100_000):  # too much for the reply, and for the request
-            with pytest.raises(NotPortable, match="as `bytes`") as caught:
+            with pytest.raises(NotPortable, match="a field of bytes") as caught:
                 await ref.ask(Repeat("b" * size))
             assert "longest" not in str(caught.value)
         assert await ref.ask(Repeat("")) == "a" * 500_000
