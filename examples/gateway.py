@@ -31,7 +31,9 @@ MAX_LINE = 4096
 MAX_UNSENT = 65536
 """The bytes that a connection collects for one write."""
 SEND_TIMEOUT = 5
-"""Seconds. A client that has stopped reading delays a shutdown by this much."""
+"""Seconds for one write."""
+SHUTDOWN_MARGIN = 20
+"""Seconds. A client that is still reading this long before the shutdown deadline, 30 s by default, is disconnected."""
 CLOSE_TIMEOUT = 1
 """Seconds for a client to close its side in a shutdown."""
 
@@ -195,8 +197,9 @@ class Connection(Actor[bytes | EndOfInput]):
 
     async def flush(self) -> None:
         data, self.unsent = self.unsent, bytearray()
+        shutdown_limit = self.context.system.deadline.end - SHUTDOWN_MARGIN  # infinite until a shutdown begins
         try:
-            with trio.fail_after(SEND_TIMEOUT):
+            with trio.fail_at(min(trio.current_time() + SEND_TIMEOUT, shutdown_limit)):
                 await self.stream.send_all(data)
         except (trio.TooSlowError, trio.BrokenResourceError) as error:  # The client's fault, so this is no crash.
             self.context.log.warning("disconnecting a client that does not read", error=type(error).__name__)

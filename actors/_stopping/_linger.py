@@ -69,6 +69,8 @@ class Linger:
         self._lingering: dict[Cell, Scope] = {}
         self._idle: dict[Cell, int] = {}
         """The lingering actors that have been idle, and so would have stopped, with their `handled` at that time."""
+        self._released_at: dict[Cell, float] = {}
+        """When each temporary child that was idle has stopped lingering."""
         self._leaving: set[Cell] = set()
         """The lingering actors that stop when they are next idle."""
         self._has_warned = False
@@ -154,6 +156,12 @@ class Linger:
         """Return whether the actor lingers without work, so that nothing needs to wake it."""
         return cell in self._idle and cell not in self._leaving and cell.mailbox.waiter is not None
 
+    def idle_until(self, cell: Cell) -> float:
+        """Return the latest time, up to now, at which a temporary child was only waiting for the work of others."""
+        if cell.is_temporary and cell in self._idle and not _unfinished(cell):
+            return self._system.now()
+        return self._released_at.get(cell, -inf)
+
     def _note_idle(self, cell: Cell) -> None:
         self._idle[cell] = cell.handled
         if cell.children is None:
@@ -174,7 +182,8 @@ class Linger:
         """Close the mailbox of an actor that lingers, so that it stops when that is empty."""
         if (scope := self._lingering.pop(cell, None)) is not None:
             scope.policy.end(cell)
-            self._idle.pop(cell, None)
+            if self._idle.pop(cell, None) is not None and cell.is_temporary:
+                self._released_at[cell] = self._system.now()
             self._leaving.discard(cell)
             cell.close_mailbox()
             cell.mailbox.wake()
@@ -190,6 +199,7 @@ class Linger:
         if self.is_tracking:
             self.check(cell)
         self._scopes.pop(cell, None)
+        self._released_at.pop(cell, None)
 
     # -- work
 
@@ -238,14 +248,16 @@ class Linger:
         cell, limit = scope.policy.awaited, self._times.stall_timeout
         if self._has_warned or cell is None or min(cell.age, self._system.now() - self._began) < limit:
             return
+        if cell.target is not None and cell.target.is_internal_:  # The application cannot change its code.
+            return
         if not (waiting := sum(self._lingering[idle] is scope and idle is not cell for idle in self._idle)):
             return
         self._has_warned = True
         work = "job" if cell.current is None else f"{type(cell.current[0]).__qualname__} handler"
         signal = "context.system.stopping is set" if cell.ending is None else "context.stopping is true"
         text = (
-            "delays the shutdown: its %s has run for %.0f s, and idle actors stay open for its messages (%d). If it is"
-            " only slow, no change is needed. If it runs until another actor stops, make it return when %s."
+            "delays the shutdown: its %s has run for %.0f s, and idle actors stay open for its messages (%d). A slow"
+            " handler is no error in itself. If it runs until another actor stops, make it return when %s."
         )
         self._system.log_(cell, logging.WARNING, text, work, cell.age, waiting, signal)
 
@@ -329,11 +341,20 @@ class Linger:
         """Let the actors go whose lingering keeps `cell` running. Return whether there are any."""
         keepers = [above for above in cell.lineage() if above in self._idle]
         for keeper in keepers:
-            # While a reply is owed, the task presumably works for that caller, who may have more requests.
-            if keeper.deferred is None or not keeper.deferred.owes_reply:
+            if not self._serves_a_backlog(keeper):
                 self._leaving.add(keeper)
                 keeper.mailbox.wake()
         return bool(keepers)
+
+    def _serves_a_backlog(self, cell: Cell) -> bool:
+        """Return whether a lingering actor owes a reply to one that has work. Its tasks presumably work on that reply.
+
+        A long poll does not count, or it would let a task supply new input until the deadline.
+        """
+        if cell.deferred is None:
+            return False
+        policy, times, now = self._lingering[cell].policy, self._times, self._system.now()
+        return any(policy.has_work(caller, times, now) for caller in cell.deferred.waiting_actors())
 
     def signals(self, cell: Cell) -> bool:
         """Return whether an actor that was not asked to stop must see `context.stopping`. Thread-safe.

@@ -10,9 +10,12 @@ from typing import TYPE_CHECKING, Final
 
 from actors._errors import CATCH_STOPPED
 
+from ._origin import origin_of
 from ._progress import policy_of
 
 if TYPE_CHECKING:
+    from trio.lowlevel import Task
+
     from actors._core._cell import Cell
     from actors._supervision._supervisor import Supervisor
 
@@ -34,13 +37,17 @@ def has_stopped_too_early(recipient: Cell) -> bool:
     return recipient.is_drained_by_shutdown and not recipient.is_temporary
 
 
-def refusal_remedy(recipient: Cell, *, is_own_message: bool = False) -> str:
-    """Return the remedy for the actor's `ActorStopped`, or an empty string outside a shutdown."""
+def refusal_remedy(recipient: Cell, sender: Cell | None = None, task: Task | None = None) -> str:
+    """Return the remedy for the actor's `ActorStopped`, or an empty string outside a shutdown.
+
+    `sender` is the refused actor, if that is known, and `task` its task, if that is not the running one.
+    """
     system = recipient.system
     if not system.is_shutting_down_:
         return ""
     is_forced = system.clock_() >= system.deadline.work  # by a kill, a second signal or the deadline
-    if is_own_message or is_forced or not has_stopped_too_early(recipient):
+    is_own_input = sender is not None and (sender is recipient or _is_feeding(sender, recipient, task))
+    if is_own_input or is_forced or not has_stopped_too_early(recipient):
         return CATCH_STOPPED
     return (
         "The system is shutting down. To keep it open for another actor, list it in that one's needs=, or start it"
@@ -54,6 +61,8 @@ def remedy_for(sender: Cell, recipient: Cell | None) -> str:
     recipients = [] if recipient is None else list(recipient.lineage())[::-1]
     if sender in sender.system.linger_.endless and recipient not in senders[:-1]:
         return ENDLESS
+    if _is_feeding(sender, recipient):
+        return "a background task must stop taking new input when context.system.stopping is set"
     shared = sum(one is other for one, other in zip(senders, recipients, strict=False))
     # Each path begins below the nearest common ancestor. It is empty for an actor that is that ancestor.
     sender_path, recipient_path = senders[shared:], recipients[shared:]
@@ -76,6 +85,11 @@ def remedy_for(sender: Cell, recipient: Cell | None) -> str:
     if supervisor is None:
         return f"start {branch.path} with needs=[the recipient]{_more_time(sender)}; {EARLIER_STAGES}"
     return _between_siblings(supervisor, branch, recipient_path[0])
+
+
+def _is_feeding(sender: Cell, recipient: Cell | None, task: Task | None = None) -> bool:
+    """Return whether a background task sends to an ancestor. With `needs=`, it would extend that one's backlog."""
+    return recipient in sender.lineage() and origin_of(sender, sender.system, task) == "task"
 
 
 def _between_siblings(supervisor: Supervisor, sender: Cell, recipient: Cell) -> str:

@@ -87,6 +87,8 @@ class Child(Generic[M_contra]):
         self.mailbox = mailbox
         self.inline = inline
         self.is_pool_member_: bool = False
+        self.is_restarted_elsewhere_: bool = False
+        """Whether Tenure has made the child temporary only because a proxy or a router decides on its restarts."""
 
     def __repr__(self) -> str:
         return f"<Child {self.name or name_of(self.body, qualified=True)} {self.restart}>"

@@ -14,7 +14,7 @@ import trio.testing
 
 from actors import Child, one_for_one
 from actors.testing import open_test_system
-from examples.gateway import MAX_LINE, Broadcast, Connection, Hub
+from examples.gateway import MAX_LINE, MAX_UNSENT, Broadcast, Connection, Hub
 from tests import _subprocess
 from tests._subprocess import ROOT, TIMEOUT
 from tests.examples.programs import until
@@ -164,6 +164,23 @@ async def test_shutdown_delivers_the_backlog_of_the_hub(autojump_clock):
             hub.tell(Broadcast(b"%d" % number))
     for _, theirs in streams:
         assert b"".join([data async for data in theirs]).split()[2:] == [b"%d" % number for number in range(900)]
+
+
+async def test_slow_reader_is_disconnected_in_time_for_a_healthy_shutdown(autojump_clock):
+    async def read_slowly():
+        while await theirs.receive_some(MAX_UNSENT):  # noqa: ASYNC110
+            await trio.sleep(2)
+
+    ours, theirs = trio.testing.lockstep_stream_pair()
+    async with trio.open_nursery() as nursery, open_test_system(shutdown_within=30) as system:
+        nursery.start_soon(read_slowly)
+        server = await system.supervise(one_for_one())
+        hub = await server.start(Child(Hub, {}))
+        connection = await server.start(Child(Connection, ours, hub, restart="temporary"))
+        for _ in range(900):
+            connection.tell(b"x" * MAX_LINE)
+    assert system.report.is_healthy()
+    assert any("dropped" in note for note in system.report.annotations)
 
 
 @pytest.mark.system

@@ -166,6 +166,7 @@ class ActivationTable:
         kind, key = activation.entity
         name = f"{quote(kind, safe='')[:60]}:{quote(key, safe='')[:100]}#{next(self._serials)}"
         child = Child[Any](self._actor_classes[kind], activation, name=name, restart="temporary")
+        child.is_restarted_elsewhere_ = True
         activation.cell = cell = self._variables.run(self._supervision.start_soon_, child)
         for call in activation.queued:
             cell.mailbox.post(call)

@@ -243,3 +243,17 @@ class Delegator(Worker):
         child = await self.context.spawn(reports)
         for number in range(5):
             child.tell(Note(str(number)))
+
+
+class SlowDelegator(Worker):
+    """Has a child whose result comes after the time for which an idle actor stays open."""
+
+    async def started(self) -> None:
+        async def reports(inbox: Inbox[Note]) -> None:
+            async for note in inbox:
+                system = self.context.system
+                await system.stopping.wait()
+                await trio.sleep((system.deadline.work - trio.current_time()) * 0.4)
+                self.context.ref.tell(note)
+
+        (await self.context.spawn(reports)).tell(Note("late"))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 import trio
 
-from actors import Actor, Child, handles, one_for_one, open_system
+from actors import Actor, ActorStopped, Child, handles, one_for_one, open_system
 
 
 class Importer(Actor[int]):
@@ -115,3 +115,27 @@ async def test_refused_result_of_a_childs_handler_is_reported_with_its_remedy(au
         await system.spawn(Importer, start_child, stored := [])
     assert (stored == [7], system.report.is_healthy()) == (is_fixed, is_fixed)
     assert ("slow with needs=[context.ref]" in caplog.text) != is_fixed
+
+
+@pytest.mark.parametrize("how", ["tell", "send"])
+@pytest.mark.parametrize("is_fixed", [False, True])
+async def test_remedy_for_a_feeding_task_is_to_stop_sending(autojump_clock, caplog, how, is_fixed):
+    class Reader(Feeder):
+        async def feed(self):
+            while not (is_fixed and how == "tell" and self.context.system.stopping.is_set()):
+                try:
+                    self.parent.tell(0) if how == "tell" else await self.parent.send(0)
+                except ActorStopped:
+                    if is_fixed:
+                        return
+                    raise
+                self.accepted.append(0)
+                await trio.sleep(0.03)
+
+    accepted = []
+    async with open_system() as system:
+        await system.spawn(Importer, lambda context, me: context.spawn(Reader, me, accepted), stored := [])
+        await trio.sleep(2)
+    remedy = "stop taking new input when context.system.stopping" if how == "tell" else "Catch ActorStopped and stop"
+    assert (remedy in caplog.text, "needs=" in caplog.text) == (not is_fixed, False)
+    assert not is_fixed or (stored, caplog.text) == (accepted, "")

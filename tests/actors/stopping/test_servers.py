@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+
 import pytest
 import trio
 
-from actors import Actor, Child, Group, Topic, handles, one_for_one, open_system, rest_for_one
+from actors import Actor, ActorError, Child, Group, Topic, handles, one_for_one, open_system, rest_for_one
 
 from ._actors import Save, Store, Worker, idle
 
@@ -79,3 +81,59 @@ async def test_actor_that_owes_a_reply_stays_open_although_its_task_sends(autoju
         await system.spawn(Worker, 10, 0.01, "/fetcher", "ask")
     assert disk == list(range(10))
     assert system.report.is_healthy()
+
+
+@pytest.mark.parametrize(("siblings", "shutdown"), [(4, None), (0, 2)])
+async def test_hook_of_a_temporary_child_reaches_an_earlier_sibling_after_it_has_stayed_open(
+    autojump_clock, siblings, shutdown
+):
+    class Session(Store):
+        async def stopping(self, reason):
+            await trio.sleep(0.1)
+            store.tell(Save("session"))
+
+    async with open_system() as system:
+        await system.spawn(Worker, 10, 1, None)  # unrelated work
+        server = await system.supervise(one_for_one(), *idle(siblings))
+        store = await server.start(Child(Store, disk := []))
+        await server.start(Child(Session, [], restart="temporary", shutdown=shutdown))
+    assert (disk, system.report.is_healthy()) == (["session"], True)
+
+
+@pytest.mark.parametrize("poller", ["outside", "task", "handler"])
+async def test_long_poll_does_not_let_a_task_extend_a_backlog(autojump_clock, poller):
+    class Feed(Actor[Save]):
+        async def started(self):
+            self.context.start_soon(self.read)
+
+        async def read(self):
+            while True:
+                writer.tell(0)
+                await trio.sleep(0.2)
+
+        @handles(Save)
+        def poll(self, msg):
+            self.reply = self.context.later(msg)
+
+    async def poll():
+        with suppress(ActorError):
+            await feed.ask(Save(0))
+
+    async def client(inbox):
+        if poller == "task":
+            inbox.context.start_soon(poll)
+        async for _ in inbox:
+            await poll()
+
+    async with trio.open_nursery() as nursery, open_system() as system:
+        writer = await system.spawn(Worker, 0, 0.4, None)
+        feed = await system.spawn(Feed)
+        ref = await system.spawn(client)
+        if poller == "outside":
+            nursery.start_soon(poll)
+        elif poller == "handler":
+            ref.tell("poll")
+        await trio.sleep(3)
+        began = trio.current_time()
+    assert system.report.is_healthy()
+    assert trio.current_time() - began < 7

@@ -20,6 +20,7 @@ from tests.actors.node._process_actors import (
     Delegator,
     Note,
     Sleep,
+    SlowDelegator,
     Spin,
     Square,
     WhoAreYou,
@@ -212,3 +213,10 @@ async def test_background_work_in_a_child_process_raises_no_alarm():
         await system.spawn(in_process(senses), await system.spawn(Worker, "/dev/null"))
     assert system.dead_letters.count > 0
     assert system.report.is_healthy()
+
+
+async def test_message_that_the_actor_misses_in_its_own_process_is_unhealthy(tmp_path: Path) -> None:
+    async with open_system(shutdown_within=12) as system:
+        await system.spawn(in_process(SlowDelegator), str(tmp_path / "log"), name="worker")
+    assert not system.report.is_healthy()
+    assert "with needs=[context.ref]" in str(system.report)
