@@ -341,7 +341,7 @@ class Linger:
         """Let the actors go whose lingering keeps `cell` running. Return whether there are any."""
         keepers = [above for above in cell.lineage() if above in self._idle]
         for keeper in keepers:
-            if not self._serves_a_backlog(keeper):
+            if keeper not in self._leaving and not self._serves_a_backlog(keeper):
                 self._leaving.add(keeper)
                 keeper.mailbox.wake()
         return bool(keepers)

@@ -89,7 +89,7 @@ def remedy_for(sender: Cell, recipient: Cell | None) -> str:
 
 def _is_feeding(sender: Cell, recipient: Cell | None, task: Task | None = None) -> bool:
     """Return whether a background task sends to an ancestor. With `needs=`, it would extend that one's backlog."""
-    return recipient in sender.lineage() and origin_of(sender, sender.system, task) == "task"
+    return recipient in list(sender.lineage()) and origin_of(sender, sender.system, task) == "task"
 
 
 def _between_siblings(supervisor: Supervisor, sender: Cell, recipient: Cell) -> str:

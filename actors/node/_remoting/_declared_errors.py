@@ -101,7 +101,7 @@ def decode_declared(encoded: DeclaredError, text: str, message: object) -> Excep
     return None
 
 
-def _printable(make: Callable[[type[Exception]], Exception], cls: type[Exception], text: str) -> Exception:
+def _printable(make: Callable[[type[Exception]], Exception], cls: Any, text: str) -> Exception:
     """Return `make(cls)`. If its `str` or `repr` needs a value that did not arrive, use a subclass that has `text`."""
     error = make(cls)
     if try_format(str, error) is None or try_format(repr, error) is None:
