@@ -22,7 +22,7 @@ REPORT = re.compile(r"^shutdown of (\w+): (healthy|NOT HEALTHY), (\w+) in [\d.]+
 
 def test_readme_has_a_command_and_a_drawing_for_each_example() -> None:
     folder = ROOT / "examples"
-    pattern = r"^## \[(\w+)\]\(\1\.py\)\n[^#]*?`python -m examples\.\1`[^#]*?^```text$"
+    pattern = r"^## \[(\w+)\]\(\1\.py\)\n[^#]*?`(?:python -m|tenure run) examples\.\1[`:][^#]*?^```text$"
     drawn = re.findall(pattern, (folder / "README.md").read_text(), re.MULTILINE)
     assert sorted(drawn) == sorted(path.stem for path in folder.glob("[!_]*.py"))
 
