@@ -11,24 +11,28 @@ from pathlib import Path
 
 import pytest
 
-from tests._ports import free_port
-from tests.examples.programs import example, run
+from tests.examples.programs import run
 from tests.project.tutorial_runner import PORTS, File, follow, steps
 from tools.conformance import ROOT
 
 README = (ROOT / "README.md").read_text()
 BLOCKS = re.findall(r"^```(\w*)\n(.*?)^```$", README, re.MULTILINE | re.DOTALL)
-INSTALLATION, HELLO, HELLO_OUTPUT = (block for _, block in BLOCKS[:3])
-COMMANDS = [line for language, block in BLOCKS if language == "sh" for line in block.splitlines() if "make" in line]
+COMMANDS, INSTALLATION = (block.splitlines() for language, block in BLOCKS if language == "sh")
+PORTS_UNCHANGED = {port: port for port in PORTS}  # The README starts no server.
 
 
 @pytest.mark.consistency
 def test_every_block_is_of_a_kind_that_a_test_runs() -> None:
     languages = [language for language, _ in BLOCKS]
-    files = [step for step in steps(ROOT / "README.md") if isinstance(step, File)]
-    # The second `text` block, after the second file, is the drawing.
-    expected = ["sh", "python", "text", "python", "python", "text", *["python"] * (len(files) - 2)]
-    assert [each for each in languages if each != "console"] == expected
+    files = [step.name for step in steps(ROOT / "README.md") if isinstance(step, File)]
+    assert languages == ["sh", "sh", "python", "console", "text", "python", "console"]  # `text` is the drawing
+    assert files == ["calculator.py", "test_calculator.py"]
+
+
+@pytest.mark.consistency
+def test_first_screen_has_the_two_commands() -> None:
+    assert [shlex.split(line, comments=True) for line in COMMANDS] == [["make", "demo"], ["make", "test"]]
+    assert set(COMMANDS) <= set(README.splitlines()[:20])
 
 
 def test_drawing_shows_the_same_tree_as_that_of_the_examples() -> None:
@@ -39,19 +43,14 @@ def test_drawing_shows_the_same_tree_as_that_of_the_examples() -> None:
     assert tree(README) == tree((ROOT / "examples/README.md").read_text())
 
 
-def test_first_program_prints_the_documented_output(tmp_path) -> None:
-    (file := tmp_path / "program.py").write_text(HELLO)
-    assert example(file, folder=tmp_path) == (0, HELLO_OUTPUT, "")
-
-
-def follow_with_free_ports(page, folder, programs, **options):
-    (folder / "examples").symlink_to(ROOT / "examples")  # the reader works in the checkout
-    follow(page, folder, {port: str(free_port()) for port in PORTS}, programs, **options)
+def test_drawing_shows_the_children_of_the_example_in_order() -> None:
+    children = re.findall(r'Child\(.*name="(\w+)"', (ROOT / "examples/components.py").read_text())
+    assert re.findall(r"^[├└]── ([a-z]+) ", README, re.MULTILINE) == children
 
 
 @pytest.mark.system
 def test_examples_print_the_documented_output(tmp_path) -> None:
-    follow_with_free_ports(ROOT / "README.md", tmp_path, Path(sys.executable).parent)
+    follow(ROOT / "README.md", tmp_path, PORTS_UNCHANGED, Path(sys.executable).parent)
 
 
 @pytest.mark.slow
@@ -60,14 +59,9 @@ def test_examples_print_the_documented_output(tmp_path) -> None:
 def test_install_command_is_enough_for_the_examples(tmp_path, monkeypatch) -> None:
     monkeypatch.setenv("PIP_COMPILE", "false")
     monkeypatch.delenv("PYTHONPATH", raising=False)
-    commands = INSTALLATION.replace("'.[", "'path/to/tenure[").splitlines()
-    install = "".join(f"$ {line}\n" for line in commands if line not in COMMANDS)
+    install = "".join(f"$ {line}\n" for line in INSTALLATION).replace("'.[", "'path/to/tenure[")
     (page := tmp_path / "page.md").write_text(f"```console\n{install}```\n\n{README}")
-    follow_with_free_ports(page, tmp_path, tmp_path / "venv/bin", installer="pip install")
-
-
-def test_readme_actor_fits_in_ten_lines() -> None:
-    assert len([line for line in HELLO.splitlines() if line]) == 10
+    follow(page, tmp_path, PORTS_UNCHANGED, tmp_path / "venv/bin", installer="pip install")
 
 
 @pytest.mark.skipif(shutil.which("make") is None, reason="there is no make")

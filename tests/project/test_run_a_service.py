@@ -1,0 +1,54 @@
+"""The service that the manual offers as a first draft survives what its page promises."""
+
+from __future__ import annotations
+
+import signal
+
+import pytest
+
+from tests._subprocess import ROOT, Child
+from tests.project.tutorial_runner import write_files
+
+OUTSIDE = """
+import itertools
+import time
+
+import trio
+
+numbers = itertools.count(-10)
+refusals = [1, 1]
+
+
+async def receive():
+    await trio.lowlevel.checkpoint()
+    print(number := next(numbers), flush=True)
+    return str(number)
+
+
+def square(request):
+    number = int(request)
+    if number < 0:
+        raise KeyError(number)
+    if number in refusals:
+        refusals.remove(number)
+        raise ConnectionError("connection refused")
+    time.sleep(0.02)
+    return number**2
+"""
+
+
+@pytest.mark.system
+def test_ten_failures_an_outage_and_sigterm_with_a_backlog_lose_nothing(tmp_path) -> None:
+    write_files(ROOT / "docs/howto/run-a-service.md", tmp_path)
+    (tmp_path / "outside.py").write_text(OUTSIDE)
+    with Child("-m", "actors.cli", "run", "squares:serve", cwd=tmp_path) as service:
+        while service.read_line() != "22":  # The worker is retrying request 1, and its mailbox is full.
+            pass
+        service.signal(signal.SIGTERM)
+        status, _, errors = service.finish()
+    assert status == 0, errors
+    assert (errors.count("ERROR squares: Request"), errors.count("Retrying")) == (10, 2)
+    # The last request was received, but the worker may not have accepted it.
+    last = int(service.lines[-1])
+    squares = [str(number**2) for number in range(last + 1)]
+    assert (tmp_path / "squares.txt").read_text().split() in (squares, squares[:-1])
