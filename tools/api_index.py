@@ -15,6 +15,8 @@ from pathlib import Path
 from pkgutil import walk_packages
 from typing import TYPE_CHECKING, Final
 
+from tools.internal_names import INTERNAL_EXPORTS
+
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -47,6 +49,12 @@ def public_modules() -> tuple[str, ...]:
         if "._" not in module.name and not module.name.startswith(PROGRAMS)
     ]
     return (*PACKAGES, *inner)
+
+
+def public_names(package: str) -> list[str]:
+    """Return the names that a package exports, except those that only Tenure itself uses."""
+    names = import_module(package).__all__
+    return [name for name in names if not name.endswith("_") and f"{package}.{name}" not in INTERNAL_EXPORTS]
 
 
 @cache
@@ -115,6 +123,11 @@ def _definition(module: str, name: str) -> tuple[Path, str]:
     return path, ""
 
 
+def defining_file(package: str, name: str) -> Path:
+    """Return the source file of an exported name, relative to the repository."""
+    return _definition(package, name)[0]
+
+
 def _summary(docstring: str) -> str:
     return " ".join(docstring.partition("\n\n")[0].split())
 
@@ -123,7 +136,7 @@ def _section(package: str) -> Iterator[str]:
     module = import_module(package)
     yield f"## {package}\n\n{_summary(module.__doc__ or '')}\n"
     groups: dict[str, list[str]] = {"Everyday names": [], "Names": [], "Errors": [], "Aliases": []}
-    for name in sorted(module.__all__, key=lambda name: (name.casefold(), name)):
+    for name in sorted(public_names(package), key=lambda name: (name.casefold(), name)):
         path, text = _definition(package, name)
         value = getattr(module, name)
         if name in aliases(package):
@@ -139,17 +152,18 @@ def _section(package: str) -> Iterator[str]:
             yield "\n".join([f"| {title} | Summary |", "|---|---|", *rows, ""])
 
 
-def _documented_modules() -> Iterator[str]:
-    """Yield the modules that the reference's pages name, in the order of its table of contents."""
-    folder = ROOT / "docs/reference"
-    contents = (folder / "index.md").read_text(encoding="utf-8").partition("{toctree}")[2]
-    for name in re.findall(r"^[\w.]+$", contents, re.MULTILINE):
-        yield from re.findall(r"\[Names in `([\w.]+)`\]", (folder / f"{name}.md").read_text(encoding="utf-8"))
+def _documented_modules(stem: str = "index") -> Iterator[str]:
+    """Yield the modules that a page of the reference names, and then those of the pages in its table of contents."""
+    text = (ROOT / f"docs/reference/{stem}.md").read_text(encoding="utf-8")
+    yield from re.findall(r"\[Names in `([\w.]+)`\]", text)
+    for entry in re.findall(r"^[\w./]+$", text.partition("{toctree}")[2].partition("```")[0], re.MULTILINE):
+        yield from _documented_modules(entry)
 
 
 def page() -> str:
     """Render API.md."""
-    modules = dict.fromkeys([*_documented_modules(), *sorted(public_modules())])
+    components = _documented_modules("actors.components")  # The manual's front page lists this one.
+    modules = dict.fromkeys([*_documented_modules(), *components, *sorted(public_modules())])
     contents = "".join(f"* [`{name}`](#{name.replace('.', '')})\n" for name in modules)
     return "\n".join([INTRODUCTION, contents, *(part for name in modules for part in _section(name))])
 

@@ -26,7 +26,7 @@ def test_every_name_has_a_summary_and_links_to_its_definition() -> None:
 
 def test_each_reference_page_links_to_its_section() -> None:
     anchors = {name.replace(".", "") for name in public_modules()}
-    for path in (ROOT / "docs/reference").glob("*.md"):
+    for path in (ROOT / "docs/reference").rglob("*.md"):
         linked = set(re.findall(r"API\.md#(\w+)", path.read_text(encoding="utf-8")))
         assert linked <= anchors, path
         if path.stem in public_modules():

@@ -1,9 +1,11 @@
-"""Sphinx extension that generates the API reference from each package's `__all__`.
+"""Generate the pages of the API reference from each package's `__all__`.
 
 In the repository, the reference pages link to API.md. The build replaces each line that has such a link:
 
 * "[Names in `PACKAGE`](...)" expands to the package's public names: the everyday ones, which `reference/index.md`
   lists, the advanced ones, by the folder or module prefix that defines them, and the errors.
+* "[Names in `PACKAGE`](...) from `A` and `B`" expands to the names that those folders or modules of the package
+  define. The package's main page then leaves them out, which is how a large package is split into pages.
 * "[Other modules](...)" expands to all public modules that no page mentions.
 * Any other line is removed.
 """
@@ -16,17 +18,14 @@ import types
 from collections import defaultdict
 from importlib import import_module
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
-from docutils import nodes
-from sphinx.addnodes import pending_xref
-from sphinx.domains.python import PyXRefRole
-from sphinx.ext.napoleon import Config
-from sphinx.ext.napoleon.docstring import GoogleDocstring
 from sphinx.util.logging import getLogger
 
+from actors import Actor
 from lifecycle._util._error_classes import defining_module
-from tools.api_index import EVERYDAY_ROW, aliases, everyday_names, public_modules
+from tools.api_index import EVERYDAY_ROW, aliases, defining_file, everyday_names, public_modules, public_names
+from tools.internal_names import INTERNAL_MEMBERS
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -36,62 +35,47 @@ if TYPE_CHECKING:
 
 _log = getLogger(__name__)
 
-NAME = re.compile(r"[A-Za-z_][\w.]*(\(\))?")
-PLURAL = re.compile(r"(`[^`\n]+`)(\w?)")
-FUNCTION = re.compile(r"<(?:built-in )?(?:function|class|method) '?(?:[\w.]+\.)?(\w+)'?[^>]*>")
-# With `napoleon_use_param`, the text of "a, b: ..." would be repeated for each argument.
-SECTIONS = Config(napoleon_use_ivar=True, napoleon_use_param=False)
-PLACEHOLDER = re.compile(r"^\[Names in `([\w.]+)`\]\(\.\./\.\./API\.md#\w+\)$", re.MULTILINE)
+PLACEHOLDER = re.compile(r"^\[Names in `([\w.]+)`\]\((?:\.\./)+API\.md#\w+\)( from .*)?$", re.MULTILINE)
 ELSEWHERE = "[Other modules](../../API.md)"
 REPOSITORY_ONLY = re.compile(r"^.*\]\(\.\./\.\./API\.md\).*$", re.MULTILINE)
 REPOSITORY_LINK = re.compile(r"\[([^\]]+)\]\((?:\.\./)+(FORMATS\.md|benchmarks/README\.md)[^)]*\)")
 """A link to a page that is not part of the manual."""
-PAGES = Path(__file__).parent / "reference"
+PAGES = Path(__file__).parents[1] / "reference"
 MIN_NAMES_FOR_SECTIONS = 12
-"""Packages with fewer names than this are not split into sections."""
+"""Pages with fewer names than this are not split into sections."""
 MEMBERS = """\
 :members:
 :inherited-members: object, BaseException, Exception, Enum, dict, list, tuple, int, str, Actor, Request"""
 """Autodoc options. Members inherited from the listed classes are omitted."""
+HOOKS = ("started", "stopping", "restarting")
+"""Methods that only the system calls. They are documented once, on `Actor`."""
 
 
-class Code(PyXRefRole):
-    """Default role: renders single backticks as code, and links them if they name an object."""
-
-    def run(self) -> tuple[list[nodes.Node], list[nodes.system_message]]:
-        if NAME.fullmatch(self.text):
-            self.name = "py:obj"
-            return super().run()
-        return [nodes.literal(self.rawtext, self.text, classes=["code"])], []
-
-
-def setup(app: Sphinx) -> dict[str, Any]:
-    for package in public_modules():
-        for released, standard in aliases(package).items():
-            # Otherwise Sphinx would document the class, and show it in signatures, under its released name.
-            value = getattr(import_module(package), released)
-            value.__name__ = value.__qualname__ = standard
-    app.add_role("code-or-name", Code(innernodeclass=nodes.literal))
-    app.connect("autodoc-process-docstring", _read_docstring)
-    app.connect("autodoc-process-signature", _name_defaults)
+def setup(app: Sphinx) -> None:
     app.connect("source-read", _expand_placeholders)
-    app.connect("autodoc-skip-member", _skip)
-    app.connect("doctree-read", _disable_fuzzy_links)
-    app.connect("missing-reference", _find)
     app.connect("env-check-consistency", _check)
-    return {"parallel_read_safe": True, "parallel_write_safe": True}
 
 
 def _expand_placeholders(app: Sphinx, page: str, source: list[str]) -> None:
     source[0] = REPOSITORY_LINK.sub(r"\1 (`\2` in the repository)", source[0])
     if not page.startswith("reference/"):
         return
-    text = PLACEHOLDER.sub(lambda match: "\n".join(_sections(match[1], _level(match))), source[0])
+    text = PLACEHOLDER.sub(lambda match: "\n".join(_sections(match[1], _level(match), _parts(match[2]))), source[0])
     source[0] = text = REPOSITORY_ONLY.sub("", text.replace(ELSEWHERE, "\n".join(_elsewhere())))
-    if page == "reference/index":  # Its source has no roles, so that it is readable without a build.
+    if page == "reference/index":  # The row names the package, so even an ambiguous name can be linked.
         source[0] = EVERYDAY_ROW.sub(
             lambda row: row[1] + re.sub(r"`(\w+)`", rf"{{py:obj}}`~{row[2]}.\1`", row[3]), text
         )
+
+
+def _parts(text: str | None) -> set[str]:
+    """Return the folders and modules that the end of a placeholder lists."""
+    return set(re.findall(r"`(\w+)`", text or ""))
+
+
+def _placeholders() -> list[tuple[str, str]]:
+    """Return the package and the remaining text of every placeholder in the reference."""
+    return [found for page in PAGES.rglob("*.md") for found in PLACEHOLDER.findall(page.read_text(encoding="utf-8"))]
 
 
 def _level(place: re.Match[str]) -> int:
@@ -101,17 +85,34 @@ def _level(place: re.Match[str]) -> int:
 
 def _elsewhere() -> Iterator[str]:
     """Yield sections for the public modules that have no placeholder."""
-    placed = {name for page in PAGES.glob("*.md") for name in PLACEHOLDER.findall(page.read_text())}
+    placed = {package for package, _ in _placeholders()}
     for name in public_modules():
         if name not in placed:
             yield f"## {name}\n"
-            yield from _sections(name, 3)
+            yield from _sections(name, 3, set())
 
 
-def _sections(package: str, level: int = 2) -> Iterator[str]:
-    """Yield the Markdown sections of a package."""
+def _part_of(package: str, name: str) -> str | None:
+    """Return the folder or module of a package that defines a name, or None if the name comes from outside."""
+    file, folder = defining_file(package, name), Path(*package.split("."))
+    return file.with_suffix("").relative_to(folder).parts[0] if file.is_relative_to(folder) else None
+
+
+def _names_on_page(package: str, parts: set[str]) -> list[str]:
+    """Return the names that `parts` of a package define. Without parts, return those that no other page has."""
+    homes = {name: _part_of(package, name) for name in _names(package)}
+    if parts:
+        return [name for name, home in homes.items() if home in parts]
+    moved = {part for other, text in _placeholders() if other == package for part in _parts(text)}
+    return [name for name, home in homes.items() if home not in moved]
+
+
+def _sections(package: str, level: int, parts: set[str]) -> Iterator[str]:
+    """Yield the Markdown sections of a package, or of some of its parts."""
     module = import_module(package)
-    names = [name for name in module.__all__ if _is_documented_here(package, name, getattr(module, name))]
+    names = _names_on_page(package, parts)
+    if parts:
+        yield f"Import these names from `{package}`.\n"
     if len(names) < MIN_NAMES_FOR_SECTIONS:
         yield from _section(package, names, "", level)
         return
@@ -132,11 +133,13 @@ def _sections(package: str, level: int = 2) -> Iterator[str]:
             advanced[noun].append(name)
             homes[noun].add(home)
     yield from _section(package, everyday, "Everyday names", level)
-    if advanced:
+    if len(advanced) == 1:
+        yield from _section(package, advanced.popitem()[1], "Advanced names" if everyday else "Names", level)
+    elif advanced and everyday:
         yield f"{'#' * level} Advanced names\n"
     for noun in sorted(advanced, key=lambda noun: (noun == "types", noun)):
         title = homes[noun].pop() if len(homes[noun]) == 1 else noun
-        yield from _section(package, advanced[noun], title.replace("_", " ").capitalize(), level + 1)
+        yield from _section(package, advanced[noun], title.replace("_", " ").capitalize(), level + bool(everyday))
     yield from _section(package, errors, "Errors", level)
     yield from _section(package, released, "Other names for the same objects", level)
 
@@ -156,10 +159,13 @@ def _section(package: str, names: list[str], title: str, level: int) -> Iterator
     yield "```\n"
 
 
-def _is_documented_here(package: str, name: str, value: object) -> bool:
-    """Return False if the parent package also exports this object, and therefore documents it."""
-    above = package.rpartition(".")[0]
-    return not above or getattr(import_module(above), name, None) is not value
+def _names(package: str) -> list[str]:
+    """Return a package's public names, except the objects that its parent package exports and therefore documents."""
+    module, above = import_module(package), package.rpartition(".")[0]
+    names = public_names(package)
+    return [
+        name for name in names if not above or getattr(import_module(above), name, None) is not getattr(module, name)
+    ]
 
 
 def _section_of(package: str, value: object) -> str:
@@ -182,6 +188,9 @@ def _entry(package: str, name: str, value: object) -> Iterator[str]:
                 base.__module__ = defining_module(base)
         yield f".. {kind}:: {package}.{name}"
         yield from (f"   {line}" for line in MEMBERS.splitlines())
+        hooks = HOOKS if issubclass(value, Actor) and value is not Actor else ()
+        if hidden := (*INTERNAL_MEMBERS.get(f"{package}.{name}", ()), *hooks):
+            yield f"   :exclude-members: {', '.join(hidden)}"
     else:
         yield f".. {'autofunction' if inspect.isroutine(value) else 'autodata'}:: {package}.{name}"
         if not inspect.isroutine(value):
@@ -189,49 +198,10 @@ def _entry(package: str, name: str, value: object) -> Iterator[str]:
     yield ""
 
 
-def _read_docstring(app: Sphinx, what: str, name: str, obj: object, options: object, lines: list[str]) -> None:
-    """Convert Google-style sections to reStructuredText, and escape plurals such as "`Ref`s"."""
-    if what in ("class", "exception", "function", "method"):
-        lines[:] = GoogleDocstring(lines, SECTIONS, app, what, name, obj, options).lines()
-    lines[:] = [PLURAL.sub(lambda match: "\\ ".join(filter(None, match.groups())), line) for line in lines]
-
-
-def _name_defaults(
-    app: Sphinx, what: str, name: str, obj: object, options: object, arguments: str | None, returns: str | None
-) -> tuple[str | None, str | None]:
-    """Replace defaults such as `<function current_time>`, which Sphinx cannot parse, and attrs' `NOTHING`."""
-    return (None if arguments is None else FUNCTION.sub(r"\1", arguments).replace("= NOTHING", "= ...")), returns
-
-
-def _skip(app: Sphinx, what: str, name: str, obj: object, skip: bool, options: object) -> bool | None:
-    """Skip names with a trailing underscore, which are internal to the framework."""
-    return True if name.endswith("_") and not name.startswith("__") else None
-
-
-def _disable_fuzzy_links(app: Sphinx, doctree: nodes.document) -> None:
-    """Drop false `refspecific` flags. Sphinx only tests their presence, and would link `bytes` to an attribute."""
-    for node in doctree.findall(pending_xref):
-        if not node.get("refspecific"):
-            node.attributes.pop("refspecific", None)
-
-
-def _find(app: Sphinx, env: BuildEnvironment, node: pending_xref, content: nodes.Element) -> nodes.Element | None:
-    """Resolve an unqualified name, such as `Budget`, to the package that exports it."""
-    if node.get("refdomain") != "py":
-        return None
-    target = str(node.get("reftarget", "")).partition("[")[0].strip("()")
-    python = env.domains["py"]
-    for place in (f"{module}.{target}" for module in public_modules()):
-        if place in python.objects:
-            return python.resolve_xref(env, node["refdoc"], app.builder, "obj", place, node, content)
-    return None
-
-
 def _check(app: Sphinx, env: BuildEnvironment) -> None:
     """Warn about public names that the reference omits."""
-    documented = env.domains["py"].objects
+    documented = {entry for entry, *_ in env.get_domain("py").get_objects()}
     for package in public_modules():
-        module = import_module(package)
-        for name in module.__all__:
-            if _is_documented_here(package, name, getattr(module, name)) and f"{package}.{name}" not in documented:
+        for name in _names(package):
+            if f"{package}.{name}" not in documented:
                 _log.warning("%s.%s is missing from the API reference", package, name)

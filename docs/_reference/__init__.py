@@ -1,0 +1,16 @@
+"""Sphinx extension that generates the API reference and links the manual's text to it."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from . import _docstrings, _links, _pages
+
+if TYPE_CHECKING:
+    from sphinx.application import Sphinx
+
+
+def setup(app: Sphinx) -> dict[str, Any]:
+    for part in _pages, _docstrings, _links:
+        part.setup(app)
+    return {"parallel_read_safe": True, "parallel_write_safe": True}

@@ -1,0 +1,68 @@
+"""Names that look public but serve only Tenure itself. The reference and API.md leave them out.
+
+They were released without an underscore, so they keep working. Give a new internal name a leading or trailing
+underscore instead of adding it here.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+INTERNAL_EXPORTS: Final = frozenset({"lifecycle.GroupTask", "lifecycle.TaskRecord", "lifecycle.WatchedTask"})
+"""Entries of a package's `__all__`."""
+
+_TRIGGER = "look take_over"
+_MEMBERS = {
+    "actors.DeadLetters": "add",
+    "actors.RestartLimitExceeded": "derive flat",
+    "actors.Strategy": "directive",
+    "actors.Supervisor": (
+        "can_restart child_down child_gone child_ready children may_resume on_child_down on_restart_due "
+        "on_restart_wanted restart_of start_child while_draining"
+    ),
+    "actors.System": "accepted_by call_soon census changes child_failed count_crash failed_unseen note_cut",
+    "actors.mq.ChannelClient": "children figures stores",
+    "actors.mq.ChannelSettings": "check check_ttl meta",
+    "actors.mq.Message": "feed",
+    "actors.mq.MessageCounts": "add",
+    "actors.mq.Outgoing": "traits",
+    "actors.node.Cluster": "admit check fence run",
+    "actors.node.Node": "begin_anew bind gate lose_all run spawn_by",
+    "actors.testing.FaultPlan": "decide",
+    "leases.BlockCache": "keep read",
+    "leases.HubSettings": "refused_delay silence",
+    "leases.Membership": "lease_lost look",
+    "leases.MemoryFaults": "draw some",
+    "lifecycle.Cron": _TRIGGER,
+    "lifecycle.DedicatedThread": "body classify describe request_stop run scoped settled woken",
+    "lifecycle.FixedDelay": _TRIGGER,
+    "lifecycle.FixedRate": _TRIGGER,
+    "lifecycle.IsolatedLane": "pool",
+    "lifecycle.Lanes": "attach",
+    "lifecycle.ProcessLane": "pool",
+    "lifecycle.RuntimeResources": "attach",
+    "lifecycle.ShutdownDeadline": "expire follow freeze",
+    "lifecycle.TaskGroup": "absorb adopt freeze launch open_with poison records scan_components scan_tasks settle",
+    "lifecycle.TaskHandle": "request_stop",
+    "transport.HttpSite": "answer",
+}
+INTERNAL_MEMBERS: Final = {owner: tuple(members.split()) for owner, members in _MEMBERS.items()}
+"""Methods and attributes, by the class under which the reference would show them."""
+
+_CONSTRUCTORS = {
+    "actors": "ActorContext ActorLog DeferredReply Inbox Pool Ref Router System Timer",
+    "actors.app": "AppTopic Job JobCall JobTester",
+    "actors.entities": "Entities EntityRef",
+    "actors.mq": "ChannelClient Consumer ConsumerActor FailedMessage Message Producer ProducerActor",
+    "actors.testing": "CutStates Probe SimulatedHost Simulation",
+    "leases": "HeldClaim Holding Leaders Leadership LeaseHandle LossEvent Members Membership MemoryClient PrefixView",
+    "lifecycle": (
+        "Budget BudgetKey BudgetedItem DedicatedThread DirectoryLock DrainLease Lane LaneSet MetadataReceipt Permit "
+        "Runtime RuntimeHandle ScheduleObserver ServiceContext SpawnedTask StopToken TaskGroup TaskHandle TaskSpawner"
+    ),
+    "transport": "HttpSocket",
+}
+INTERNAL_CONSTRUCTORS: Final = frozenset(
+    f"{package}.{name}" for package, names in _CONSTRUCTORS.items() for name in names.split()
+)
+"""Classes whose instances only Tenure creates. The reference shows them without their constructor's arguments."""
