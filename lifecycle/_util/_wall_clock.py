@@ -2,35 +2,41 @@
 
 from __future__ import annotations
 
-from time import monotonic, time
-from typing import final
+from contextlib import contextmanager
+from time import time
+from typing import TYPE_CHECKING, Final, final
 
 import trio
 
 from lifecycle._util._environment import simulated_environment
 
-RESYNC_INTERVAL = 30.0
-_MAX_DRIFT = 1.0
+if TYPE_CHECKING:
+    from collections.abc import Generator
+
 _CLOCK = trio.lowlevel.RunVar["WallClock | None"]("tenure_wall_clock", default=None)
+_IGNORING: Final[list[None]] = []
+"""Has one item for each active `ignoring_clock_steps`, in any thread."""
 
 
 @final
 class WallClock:
-    """Seconds since the epoch, advanced by Trio's clock so that delays and expiry work in virtual time.
+    """Seconds since the epoch.
 
-    Every 30 seconds it resynchronizes with the system clock, which may have been set or suspended. It skips that if
-    Trio's clock is virtual, which it detects from the clock's rate.
+    It is the system clock, or that of a simulated host, so it follows a step or a suspend at once. In two kinds of
+    test, Trio's clock advances it instead, so that delays and expiry still work: if Trio's clock is virtual, and for as
+    long as the system clock is frozen.
     """
 
-    __slots__ = ("_asked", "_environment", "_offset", "_real", "_ticks", "created_at")
+    __slots__ = ("_environment", "_is_real", "_last_reading", "_offset", "_ticks", "created_at")
 
     def __init__(self) -> None:
-        self._ticks = trio.lowlevel.current_clock().current_time
-        self._asked = self._ticks()
-        self._real = monotonic()
+        clock = trio.lowlevel.current_clock()
+        self._ticks = clock.current_time
         self._environment = simulated_environment()
-        self.created_at: float = time() if self._environment is None else self._environment.time()
-        self._offset = self.created_at - self._asked
+        self._is_real = _is_default(clock)
+        self._last_reading = self._read()
+        self._offset = self._last_reading - self._ticks()
+        self.created_at: float = self._last_reading
 
     @classmethod
     def of_run(cls) -> WallClock:
@@ -44,15 +50,35 @@ class WallClock:
     def now(self) -> float:
         """Return the current time in seconds since the epoch."""
         ticks = self._ticks()
-        if ticks - self._asked > RESYNC_INTERVAL:
-            real = monotonic()
-            if self._environment is not None:
-                self._offset = self._environment.time() - ticks
-            elif abs((real - self._real) - (ticks - self._asked)) < _MAX_DRIFT:
-                self._offset = time() - ticks
-            self._asked, self._real = ticks, real
+        if self._environment is not None or (self._is_real and not _IGNORING):
+            reading = self._read()
+            if reading != self._last_reading:  # Otherwise it is frozen.
+                self._last_reading = reading
+                self._offset = reading - ticks
         return ticks + self._offset
 
     def ticks(self, day: float) -> float:
         """Convert a wall-clock time to Trio's clock."""
         return day - self._offset
+
+    def _read(self) -> float:
+        return time() if self._environment is None else self._environment.time()
+
+
+def _is_default(clock: trio.abc.Clock) -> bool:
+    """Return whether `clock` is Trio's real clock, whose class is private. Its only other one is `MockClock`."""
+    return type(clock).__module__.startswith("trio.") and not hasattr(clock, "autojump_threshold")
+
+
+@contextmanager
+def ignoring_clock_steps() -> Generator[None, None, None]:
+    """During the block, let only Trio's clock advance the wall clocks of this process.
+
+    `App.testing` moves the system clock, and moves it back at its end. An app that a session fixture runs on its real
+    store must not see that, or it would run reminders and cron ticks ahead of their time.
+    """
+    _IGNORING.append(None)
+    try:
+        yield
+    finally:
+        _IGNORING.pop()

@@ -17,7 +17,6 @@ from lifecycle import leaves
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._environment import ENVIRONMENT
 from lifecycle._util._validation import is_number
-from lifecycle._util._wall_clock import RESYNC_INTERVAL
 
 from ._disk import HostDisk
 from ._process import Process
@@ -141,7 +140,7 @@ class SimulatedHost:
             raise InvalidSetting(f"Clock skew must be a finite number of seconds (got {seconds!r})")
         self._world.record(f"clock skew {seconds:+g} s", self._name)
         self._world.skew[self._name] = seconds
-        for delay in (0.0, RESYNC_INTERVAL):
+        for delay in (0.0, 30.0):  # Without the second wakeup, the seeds that users have stored would run differently.
             self._world.clock.call_at(self._world.clock.now + delay, self._world.stores.wake_entity_hosts)
 
     def _start(self) -> Process:

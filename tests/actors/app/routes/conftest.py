@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from contextlib import ExitStack, closing
 from functools import cache
-from math import inf
 
 import pytest
 
@@ -23,10 +22,7 @@ def deployment_on(tmp_path_factory, postgres):
         url = postgres.create_database() if store == "postgresql" else f"sqlite:{tmp_path_factory.mktemp('app')}/app.db"
         return Deployment(stack, WORKERS[store], f"{url}?timeout=60")
 
-    with pytest.MonkeyPatch.context() as patch, ExitStack() as stack:
-        # `app.testing()` moves the clock of this process. A worker that resynchronized with it meanwhile would stay
-        # ahead, and run the reminders of later tests early.
-        patch.setattr("lifecycle._util._wall_clock.RESYNC_INTERVAL", inf)
+    with ExitStack() as stack:
         yield deployment_on
 
 
