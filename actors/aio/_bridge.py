@@ -37,6 +37,10 @@ class LoopBorrower(Protocol):
         """Return the loop that `call_asyncio` uses in place of the run's own, if any."""
         ...
 
+    def note_task(self, task: asyncio.Task[None], /) -> None:
+        """Called on the loop of a task that `call_asyncio` has just created, whichever loop that is."""
+        ...
+
     def wait(self, future: Future[T], /) -> T:
         """Block for the result of a call into the run."""
         ...
@@ -48,9 +52,6 @@ class LoopBorrower(Protocol):
 
 LOOP_BORROWER: Final[RunVar[LoopBorrower | None]] = RunVar("tenure_loop_borrower", default=None)
 """Set by `App.testing`."""
-
-CALL_TASK_NAME: Final = "aio.call_asyncio"
-"""The name of the asyncio tasks that a run starts, by which a borrower finds them."""
 
 
 @final

@@ -7,7 +7,8 @@ import os
 import signal
 import threading
 from contextvars import Context
-from typing import TYPE_CHECKING, final
+from functools import partial
+from typing import TYPE_CHECKING, Final, final
 
 import outcome
 import trio
@@ -18,6 +19,9 @@ from ._exit_guard import unguard
 
 if TYPE_CHECKING:
     from collections.abc import Callable
+
+_POSTPONE_BY: Final = 0.01
+"""Seconds after which a step of the run checks again whether its loop is back in the run's thread."""
 
 
 @final
@@ -68,6 +72,7 @@ class GuestRun:
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self.loop = loop
+        self._thread = threading.get_ident()
         self._users = 0
         self._unused = trio.Event()
         self._exited = Completion(loop)
@@ -79,14 +84,25 @@ class GuestRun:
         on_sigint = signal.getsignal(signal.SIGINT)
         trio.lowlevel.start_guest_run(
             self._unused.wait,
-            run_sync_soon_threadsafe=self.loop.call_soon_threadsafe,
-            run_sync_soon_not_threadsafe=self.loop.call_soon,
+            run_sync_soon_threadsafe=partial(self.loop.call_soon_threadsafe, self._take_step),
+            run_sync_soon_not_threadsafe=partial(self.loop.call_soon, self._take_step),
             done_callback=self._on_exit,
             host_uses_signal_set_wakeup_fd=True,
         )
         register_run()
         if signal.getsignal(signal.SIGINT) is not on_sigint:  # Trio replaces Python's default handler
             signal.signal(signal.SIGINT, on_sigint)
+
+    def _take_step(self, step: Callable[[], object]) -> None:
+        """Take a step of the run, but only in the thread that started it.
+
+        Between a fixture and its test, `App.testing` runs the loop in whichever thread calls the app. Trio keeps its
+        state for each thread, so a step there would end the run, and its users would wait for it forever.
+        """
+        if threading.get_ident() == self._thread:
+            step()
+        else:
+            self.loop.call_later(_POSTPONE_BY, self._take_step, step)
 
     def _on_exit(self, result: outcome.Outcome[None]) -> None:
         _state.run, self._result = None, result

@@ -16,7 +16,7 @@ from lifecycle._util._inherited_run import exit_child
 from lifecycle._util._logs import get_logger
 from lifecycle._util._thread_limit import on_thread_limit
 
-from ._bridge import CALL_TASK_NAME, LOOP_BORROWER
+from ._bridge import LOOP_BORROWER
 from ._exit_guard import ExitGuard
 from ._guest import host_loop
 from ._to_trio import check_awaitable, discard
@@ -82,6 +82,7 @@ class _AsyncioTask(Generic[T]):
         self._loop = loop
         self._awaitable = awaitable
         self._token = trio.lowlevel.current_trio_token()
+        self._borrower = LOOP_BORROWER.get()
         self._done = trio.Event()
         self._result: outcome.Outcome[T] | None = None
         """None until the task has finished, and if it was cancelled."""
@@ -93,8 +94,10 @@ class _AsyncioTask(Generic[T]):
     def _start(self) -> None:
         if self._guard is not None:
             self._guard.activate()
-        self._task = self._loop.create_task(self._main(), name=CALL_TASK_NAME)
+        self._task = self._loop.create_task(self._main(), name="aio.call_asyncio")
         self._task.add_done_callback(self._on_done)
+        if self._borrower is not None:
+            self._borrower.note_task(self._task)
 
     async def _main(self) -> None:
         pid = os.getpid()

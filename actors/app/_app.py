@@ -457,7 +457,7 @@ class App:
         """
         self.route_.disconnect()
 
-    def testing(self, *, eager: bool = False) -> AbstractContextManager[JobTester]:
+    def testing(self, *, eager: bool = False, share_loop: bool = True) -> AbstractContextManager[JobTester]:
         """Give this process an empty in-memory store for a `with` block, and return the `JobTester` that runs its jobs.
 
         Its jobs, entities and clock last for the whole block, however often that opens the app. No job runs by itself,
@@ -468,14 +468,18 @@ class App:
                 returns. It then raises the first exception among them. Delays and retries wait for `JobTester.run`.
                 A follow-up starts inside its enqueue, unless a lock key or `concurrency` forbids that, or ten jobs are
                 nested. A `def` job runs in its caller's thread, or in another one after `await enqueue`.
+            share_loop: Whether asyncio jobs and hooks run on the event loop of the async test or of an open
+                `TestClient`, so that they can share its connection pools. If False, they get a loop that lasts for
+                the whole block, unless the test opens the app itself.
 
         Raises `InvalidSetting`.
         """
         from ._tester import testing
 
-        if type(eager) is not bool:
-            raise InvalidSetting(f"eager must be True or False (got {eager!r})")
-        return testing(self.route_, self.open, eager)
+        for name, value in (("eager", eager), ("share_loop", share_loop)):
+            if type(value) is not bool:
+                raise InvalidSetting(f"{name} must be True or False (got {value!r})")
+        return testing(self.route_, self.open, is_eager=eager, share_loop=share_loop)
 
     # ---------------------------------------------------------------- running
 

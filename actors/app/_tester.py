@@ -9,6 +9,7 @@ from actors._errors import InvalidSetting
 from actors._job_table._manual import ManualStore
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._validation import is_number
+from lifecycle._util._wall_clock import ignoring_clock_steps
 
 from ._retry import MAX_DELAY
 from ._testing._apps import BlockApps
@@ -30,13 +31,14 @@ MAX_ATTEMPTS: Final = 100_000
 
 
 @contextmanager
-def testing(route: Route, open_app: OpenApp, is_eager: bool) -> Generator[JobTester, None, None]:
+def testing(route: Route, open_app: OpenApp, *, is_eager: bool, share_loop: bool) -> Generator[JobTester, None, None]:
     """See `App.testing`."""
     with ExitStack() as stack:
         unfreeze_event_loops(stack)
+        stack.enter_context(ignoring_clock_steps())
         clock = BlockClock(stack.enter_context(ExitStack()))
         table = ManualStore(route.registry.name, clock.now)
-        loops = stack.enter_context(closing(AsyncioLoops(route.registry)))
+        loops = stack.enter_context(closing(AsyncioLoops(route.registry, share_loop)))
         apps = BlockApps(route, open_app, table, clock, loops)
         stack.callback(setattr, route, "override", route.override)
         stack.callback(apps.stop)

@@ -47,8 +47,9 @@ TRIO_NAMES = {
 """Each owner's path below `trio`, and its members. Prefer a public name to adding one."""
 
 OTHER_NAMES = {
-    # Without these, `app.testing()` does not run a job on the loop of an async test that blocks in `run`.
-    "asyncio.tasks": "_enter_task _leave_task",
+    # Without these, `app.testing()` does not run a job on the loop of an async test that blocks in `run`, and
+    # a fixture that cancels all tasks also cancels those of the app.
+    "asyncio.tasks": "_enter_task _leave_task _unregister_task",
     "asyncio.BaseEventLoop": "_ready _run_once",
     "coredis.connection.BaseConnection": "_connect",
     "etcd3.Client": "_get_prefix _raise_for_status _retrieve_version _session _verify_version",

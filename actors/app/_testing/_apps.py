@@ -27,7 +27,7 @@ from actors._errors import SystemStopped
 from actors.aio._bridge import LOOP_BORROWER
 
 from ._asyncio_loops import explain_other_loop
-from ._loop_control import before_close
+from ._loop_closing import before_close
 from ._virtual_clock import call_through, move_on_after_real_time, virtual_stopwatch
 
 if TYPE_CHECKING:

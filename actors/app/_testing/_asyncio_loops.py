@@ -2,12 +2,14 @@
 
 A connection pool is bound to one loop, and jobs often share theirs with the endpoints under test. So the block borrows
 the loop of those endpoints if it can find one: that of an open `TestClient`, or else that of an async test. Otherwise
-it uses a loop of its own.
+it uses a loop of its own. No rule suits a pool that must outlast the borrowed loop, so such a suite passes
+`share_loop=False`.
 
 Invariants:
     - The choice lasts until the borrowed loop is closed, because a pool that only jobs use is bound to it too.
     - Nothing is sent to a borrowed loop that does not respond, because its thread may be waiting for the sender.
     - Hooks are left before their borrowed loop is closed, and before its runner cancels their tasks.
+    - `asyncio.all_tasks` omits the tasks of the block's own run, because fixtures cancel or await all that it lists.
 
 Design: An async test calls `JobTester.run` and leaves the block on the borrowed loop itself. Those calls block, so
 `wait` runs further iterations of the loop inside them. That takes private names of asyncio, which uvloop lacks.
@@ -20,7 +22,6 @@ loop for each request, which would break the pools that only jobs use.
 from __future__ import annotations
 
 import asyncio
-import gc
 import sys
 import threading
 from concurrent import futures
@@ -28,17 +29,18 @@ from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from itertools import pairwise
 from traceback import walk_stack
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar, cast, final
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar, cast, final
 
 import trio
 
-from actors.aio._bridge import CALL_TASK_NAME
 from actors.app._attempt._django_connections import django_connections
 from lifecycle._util._exception_tree import related_errors
 from lifecycle._util._text import error_text
 from lifecycle._util._tracebacks import module_of
 
-from ._loop_control import before_close, call_outside_loop, can_nest, run_nested, runner_of
+from ._loop_closing import before_close
+from ._loop_control import call_outside_loop, can_nest, hide_task, run_nested, runner_of
+from ._test_clients import open_portal
 
 if TYPE_CHECKING:
     from collections.abc import Generator
@@ -63,10 +65,11 @@ class RunningLoop(NamedTuple):
 class AsyncioLoops:
     """Create it in the thread that enters the block. Any thread may use it."""
 
-    def __init__(self, registry: Registry) -> None:
+    def __init__(self, registry: Registry, share_loop: bool) -> None:
         self.threads: futures.Executor = futures.ThreadPoolExecutor(sys.maxsize, "tenure-testing")
         """For awaited calls. They wait for jobs on their own loop, which may need the few threads that it has."""
         self._registry = registry
+        self._share_loop = share_loop
         self._test_thread = threading.get_ident()
         self._of_test = _running_loop()
         self.borrowed: RunningLoop | None = None
@@ -77,6 +80,8 @@ class AsyncioLoops:
         self._is_needed = threading.Event()
         self._watching_close = ExitStack()
         self._closing: RunningLoop | None = None
+        self._calls: set[asyncio.Task[None]] = set()
+        """The unfinished tasks of `call_asyncio` on the borrowed loop. Only that loop changes the set."""
         self._own = asyncio.Runner(loop_factory=asyncio.new_event_loop)  # It is never a thread's default loop.
         self._own_in_use = threading.Lock()
 
@@ -107,24 +112,36 @@ class AsyncioLoops:
         if not self._responds(found):
             return
         self.borrowed = found
-        if self._registry.actors or self._registry.entities:
-            self._watching_close.close()
-            self._watching_close.enter_context(before_close(found.loop, partial(self._finish_calls, found)))
+        self._watching_close.close()
+        self._watching_close.enter_context(before_close(found.loop, partial(self._finish_calls, found)))
+
+    def note_task(self, task: asyncio.Task[None]) -> None:
+        """Hide a task of `call_asyncio` from the test. Its runner then misses it too, so `_finish_calls` ends it."""
+        if self.is_on_borrowed_loop and self.borrowed is not self._closing:
+            hide_task(task)
+            self._calls.add(task)
+            task.add_done_callback(self._calls.discard)
 
     def _finish_calls(self, borrowed: RunningLoop) -> None:
-        """Let the `call_asyncio` of each handler end, because a closing loop would cancel it and so crash the actor."""
+        """End each `call_asyncio` before its loop closes. Wait first, because a cancellation crashes its actor."""
 
         async def finish() -> None:
-            if calls := [task for task in asyncio.all_tasks() if task.get_name() == CALL_TASK_NAME]:
-                await asyncio.wait(calls, timeout=RESPONSE_TIMEOUT)
+            if self._calls:
+                await asyncio.wait(self._calls, timeout=RESPONSE_TIMEOUT)
+            for task in self._calls:
+                task.cancel()
+            await asyncio.gather(*self._calls, return_exceptions=True)
 
         self._closing = borrowed
-        if self._paused_loop() is not None:
+        has_callers = bool(self._calls or self._registry.actors or self._registry.entities)
+        if has_callers and self._paused_loop() is not None:  # The task of a call may not have been created yet.
             self.wait(asyncio.run_coroutine_threadsafe(finish(), borrowed.loop))
 
     def _may_borrow(self) -> bool:
         registry = self._registry
-        if self._has_used_own_loop or django_connections() is not None:  # Its ORM needs the test's thread.
+        if not self._share_loop or self._has_used_own_loop:
+            return False
+        if django_connections() is not None:  # Its ORM needs the test's thread.
             return False
         if registry.hooks.around_run and registry.actors:  # The app restarts when the loop of its hooks closes.
             return False
@@ -222,9 +239,10 @@ def explain_other_loop(error: BaseException) -> None:
     texts = [error_text(each) for each in related_errors(error) if isinstance(each, RuntimeError)]
     if any(sign in text for text in texts for sign in _OTHER_LOOP):
         error.add_note(
-            "This code used an object of another asyncio event loop, such as a pooled connection. Inside the block of "
-            "app.testing(), run all jobs and requests within one `with TestClient(api):` that has the app's lifespan, "
-            "or within `async with app.open():`. Or give the SQLAlchemy engine poolclass=NullPool in tests."
+            "This code used an object of another asyncio event loop, such as a pooled connection. If only jobs use it, "
+            "run all tests in one app.testing(share_loop=False) block, which has one loop for its jobs. If endpoints "
+            "use it too, run all jobs and requests of a block within one `with TestClient(api):` that has the app's "
+            "lifespan, or within `async with app.open():`. Or give the SQLAlchemy engine poolclass=NullPool in tests."
         )
 
 
@@ -240,18 +258,12 @@ def _is_current(loop: asyncio.AbstractEventLoop) -> bool:
 
 
 def _loop_of_test_client() -> RunningLoop | None:
-    """Return the loop of a Starlette `TestClient` that is inside its `with` block. No registry lists those."""
-    client_class: Any = getattr(sys.modules.get("starlette.testclient"), "TestClient", None)
-    if client_class is None or threading.active_count() == 1:
+    if (portal := open_portal()) is None:
         return None
-    instances: list[Any] = gc.get_referrers(client_class, *client_class.__subclasses__())
-    for client in instances:
-        if client_class in type(client).__mro__ and client.portal is not None:
-            try:
-                return cast("RunningLoop | None", client.portal.call(_running_loop))
-            except RuntimeError:  # A portal refuses calls from its own thread.
-                return _running_loop()
-    return None
+    try:
+        return cast("RunningLoop | None", portal.call(_running_loop))
+    except RuntimeError:  # A portal refuses calls from its own thread.
+        return _running_loop()
 
 
 def _is_occupied(thread: int) -> bool:

@@ -1,19 +1,20 @@
-"""Run an asyncio loop that belongs to a test while the test is not running it, and act before it is closed."""
+"""Run an asyncio loop that belongs to a test while the test is not running it."""
 
 from __future__ import annotations
 
 import asyncio
-import gc
 import threading
 from concurrent import futures
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, final
 from weakref import WeakKeyDictionary
 
 import trio
 
+from actors.aio._guest import host_loop
+
 if TYPE_CHECKING:
-    from collections.abc import Callable, Generator
+    from collections.abc import Callable
 
 HANDOVER_AFTER: Final = 2.0
 """Seconds for which a thread keeps running a paused loop for the result of another thread."""
@@ -48,7 +49,11 @@ class PausedLoopRunner:
                 future.add_done_callback(self._notify)
                 self._changed.wait_for(lambda: future.done() and not self._is_ending())
                 return
-        call_outside_loop(lambda: self._run(loop), self._threads)
+        if host_loop() is loop and not _is_in_task_or_callback():
+            # This thread is in a Trio run, but only as the guest of `loop`. That run pauses in any other thread.
+            self._run(loop)
+        else:
+            call_outside_loop(lambda: self._run(loop), self._threads)
 
     def _is_ending(self) -> bool:
         return self.is_running and all(each.done() for each in self._awaited)
@@ -99,10 +104,20 @@ def call_outside_loop(function: Callable[[], object], threads: futures.Executor)
 
 
 def is_on_event_loop() -> bool:
+    return trio.lowlevel.in_trio_run() or _is_in_task_or_callback()
+
+
+def _is_in_task_or_callback() -> bool:
     try:
-        return trio.lowlevel.in_trio_run() or asyncio.get_running_loop().is_running()
+        return trio.lowlevel.in_trio_task() or asyncio.get_running_loop().is_running()
     except RuntimeError:
         return False
+
+
+def hide_task(task: asyncio.Task[None]) -> None:
+    """Remove a task from `asyncio.all_tasks`, if this version of asyncio allows that."""
+    if (unregister := getattr(asyncio, "_unregister_task", None)) is not None:
+        unregister(task)
 
 
 def can_nest(loop: asyncio.AbstractEventLoop) -> bool:
@@ -129,29 +144,3 @@ def run_nested(loop: Any, future: futures.Future[Any]) -> None:
             private._enter_task(loop, task)
         for _ in range(queued):  # The outer iteration has counted its callbacks, and still takes that many.
             wake()
-
-
-@contextmanager
-def before_close(loop: asyncio.AbstractEventLoop, callback: Callable[[], None]) -> Generator[None, None, None]:
-    """During a block, call `callback` before `loop` or its runner is closed, as at the end of `asyncio.run`."""
-    runners = [each for each in gc.get_referrers(asyncio.Runner) if type(each) is asyncio.Runner]
-    owner = next((each for each in runners if loop in vars(each).values()), loop)
-    attributes, close_now, is_active = vars(owner), owner.close, True
-    earlier = attributes.get("close")
-
-    def close() -> None:
-        try:
-            if is_active:
-                callback()
-        finally:
-            close_now()
-
-    attributes["close"] = close
-    try:
-        yield
-    finally:
-        is_active = False
-        if attributes["close"] is close:  # Otherwise the block of another app still calls it.
-            del attributes["close"]
-            if earlier is not None:
-                attributes["close"] = earlier

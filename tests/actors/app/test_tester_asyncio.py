@@ -584,6 +584,6 @@ def test_an_object_of_another_loop_gets_advice():
     async def work() -> None:
         await other.create_future()
 
-    with app.testing(eager=True), pytest.raises(RuntimeError, match="NullPool"):
+    with app.testing(eager=True), pytest.raises(RuntimeError, match=r"share_loop=False.*NullPool"):
         work.enqueue_sync()
     other.close()
