@@ -139,12 +139,12 @@ class ActorStopped(ActorError):
         progress_: Progress = attrs.field(init=False)
         drained_: Callable[[], Any] | None = attrs.field(init=False)
         """A weak reference to the cell that a graceful shutdown has drained, if that is why the actor stopped."""
-        is_temporary_: bool = attrs.field(init=False)
-        """Whether that actor is a temporary child."""
+        is_expected_: bool = attrs.field(init=False)
+        """Whether the refusal is no loss, because that actor is a temporary child or a probe."""
         remedy_: str = attrs.field(init=False)
         """Replaces the usual advice, which nobody can follow in a shutdown."""
     else:
-        origin_, progress_, drained_, is_temporary_, remedy_ = None, "unknown", None, False, ""
+        origin_, progress_, drained_, is_expected_, remedy_ = None, "unknown", None, False, ""
 
     def is_from_(self, cell: object) -> bool:
         """Return whether the error is about this local actor. Its path is not unique across systems."""

@@ -34,7 +34,7 @@ EARLIER_STAGES: Final = (
 
 def has_stopped_too_early(recipient: Cell) -> bool:
     """Return whether a message that the actor refuses is lost because of the order of the shutdown."""
-    return recipient.is_drained_by_shutdown and not recipient.is_temporary
+    return recipient.is_drained_by_shutdown and not (recipient.is_temporary or recipient.is_probe)
 
 
 def refusal_remedy(recipient: Cell, sender: Cell | None = None, task: Task | None = None) -> str:

@@ -173,6 +173,7 @@ class Probe(Generic[M]):
     async def run_(self, inbox: Inbox[Any]) -> None:
         """Run the probe's message loop."""
         self._context = inbox.context
+        inbox.context.cell_.is_probe = True
         try:
             async for msg in inbox:
                 self._receive(inbox, msg)
@@ -247,6 +248,15 @@ async def open_probe(
     """Spawn a probe that accepts the given message classes, as a child of a system or an actor.
 
     The probe refuses other messages, and stops with its parent. This is a checkpoint.
+
+    A message that the probe misses because the system is shutting down, such as one from a `stopping` hook, does not
+    fail the test. To check such a message, stop its sender first.
+
+    Example::
+
+        probe = await open_probe(system, str)
+        probe.ref.tell("ring")  # normally done by the code under test
+        assert await probe.expect(str) == "ring"
     """
     probe: Probe[Any] = Probe(takes)
     body = partial(_probe)

@@ -9,6 +9,7 @@ import trio
 from actors import (
     Actor,
     ActorCrashed,
+    ActorStopped,
     Child,
     Mailbox,
     MessageRefused,
@@ -20,7 +21,7 @@ from actors import (
     handles,
     one_for_one,
 )
-from actors.testing import Probe, Unexpected, open_probe
+from actors.testing import Probe, UncleanSystem, Unexpected, open_probe, open_test_system
 
 
 @attrs.frozen
@@ -245,3 +246,57 @@ async def test_an_error_of_a_probe_is_an_error_in_the_actor_that_asks(actor_syst
         with pytest.raises(ActorCrashed) as caught:
             await shop.ask(Quote("tea"))
     assert isinstance(caught.value.__cause__, KeyError)
+
+
+# ---------------------------------------------------------------- messages after the test
+
+
+class Member(Actor[str]):
+    def __init__(self, room, how):
+        self.room, self.how = room, how
+
+    @handles(str)
+    def say(self, text):
+        self.room.tell(text)
+
+    async def stopping(self, reason):
+        if self.how == "send":
+            await self.room.send("left")
+        else:
+            self.room.tell("left")
+
+
+async def function_member(inbox, room, how):
+    async for text in inbox:
+        room.tell(text)
+    if how == "send":
+        await room.send("left")
+    else:
+        room.tell("left")
+
+
+@pytest.mark.parametrize("body", [Member, function_member])
+@pytest.mark.parametrize("how", ["tell", "send"])
+async def test_a_goodbye_message_to_a_probe_does_not_fail_the_test(autojump_clock, body, how):
+    async with open_test_system() as system:
+        room = await open_probe(system, str)
+        (await system.spawn(body, room.ref, how)).tell("hello")
+        await room.expect("hello")
+    assert system.report.is_healthy()
+
+
+async def test_a_goodbye_message_that_a_real_actor_misses_still_fails_the_test(autojump_clock):
+    async def listener(inbox):
+        async for _ in inbox:
+            pass
+
+    with pytest.raises(UncleanSystem, match="lost 1 message"):
+        async with open_test_system() as system:
+            await system.spawn(Member, await system.spawn(listener), "tell")
+
+
+async def test_a_send_to_a_probe_that_the_test_has_stopped_raises(actor_system):
+    probe = await open_probe(actor_system, str)
+    await probe.ref.stop()
+    with pytest.raises(ActorStopped):
+        await probe.ref.send("late")
