@@ -3,8 +3,8 @@
 Invariants:
 
 - A call waits while its entity has a reminder that was due at `Call.arrived` and has not failed.
-- A chain of reminders holds a call only while their times ascend, and it has been behind for under `MAX_CATCH_UP`.
-  A reminder that the chain sets later holds only the calls that arrive after that, so the wait ends.
+- A chain of reminders holds a call only while their times ascend, and only with the reminders that it sets within
+  `MAX_CATCH_UP` of the call's arrival, so the wait ends.
 
 Design: An activation loads the due times with its state, and follows its own turns. It moves such a reminder to the
 front of its queue. If that is not queued yet, it asks the dispatcher, which delivers this entity's messages ahead of
@@ -14,6 +14,7 @@ overtake the `JobEnded` that would have cancelled it.
 Rejected:
 
 - Returning the request to its source. A reminder whose handler takes longer than its period would starve it.
+- Counting `MAX_CATCH_UP` from when the chain fell behind. The backlog of other entities uses it up before a call comes.
 - Running the reminder without the dispatcher. Its attempts would not be counted, or be counted twice.
 """
 
@@ -38,12 +39,10 @@ MAX_CATCH_UP: Final = 10.0
 class DueTimes:
     """The times from which one entity's reminders hold other calls, by message ID. `first` is the lowest."""
 
-    __slots__ = ("_behind_since", "_times", "changed", "first")
+    __slots__ = ("_times", "changed", "first")
 
     def __init__(self, times: dict[bytes, float]) -> None:
         self._times = times
-        self._behind_since: dict[bytes, float] | None = None
-        """For each reminder that was overdue when another one set it, when their chain fell behind."""
         self.first: float = min(times.values(), default=inf)
         self.changed: Wakeup | None = None
         """Exists while a call waits. It is set when a stored message arrives or a reminder is forgotten."""
@@ -55,23 +54,21 @@ class DueTimes:
         """Apply the changes of a successful turn."""
         handled = None if turn.call is None else turn.call.stored
         previous = -inf if handled is None or handled.reminder is None else scheduled_time(handled)
-        since = (self._behind_since or {}).get(b"" if handled is None else handled.id, now)
         for message in turn.added:
             if message.reminder is None or message.due is None:
                 continue
-            is_behind = previous > -inf and message.due <= now
-            if is_behind:
-                self._behind_since = self._behind_since or {}
-                self._behind_since[message.id] = since
-            holds_earlier_calls = message.due > previous and not (is_behind and now - since >= MAX_CATCH_UP)
-            self._times[message.id] = message.due if holds_earlier_calls else nextafter(now, inf)
+            if previous == -inf:  # It begins a chain.
+                holds_from = message.due
+            elif message.due > previous:  # It holds no call that has waited for `MAX_CATCH_UP` already.
+                holds_from = max(message.due, now - MAX_CATCH_UP)
+            else:  # The chain makes no progress, so it holds only the calls that are still to come.
+                holds_from = nextafter(now, inf)
+            self._times[message.id] = holds_from
         self.forget(turn.consumed)
 
     def forget(self, message_ids: Iterable[bytes]) -> None:
         for message_id in message_ids:
             self._times.pop(message_id, None)
-            if self._behind_since:
-                self._behind_since.pop(message_id, None)
         self.first = min(self._times.values(), default=inf)
         if self.changed is not None:
             self.changed.set()

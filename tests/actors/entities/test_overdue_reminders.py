@@ -157,6 +157,18 @@ async def test_a_chain_of_missed_deadlines_catches_up_first(autojump_clock, serv
         assert await entities.ref(Ticker, "a").ask(Count()) == 3
 
 
+@pytest.mark.parametrize("arrives_after", [0, 5, 15, 25])
+async def test_a_chain_holds_a_request_for_its_full_time_whenever_that_arrives(autojump_clock, serve, arrives_after):
+    links = arrives_after + 8  # Each takes a second, so eight are left when the request arrives.
+    async with serve(Ticker) as entities:
+        times = tuple(datetime.now(UTC).timestamp() + 100 + number for number in range(1, links))
+        await entities.ref(Ticker, "a").ask(Start(after=100, takes=1, next_at=times))
+    await trio.sleep(1000)
+    async with serve(Ticker) as entities:
+        await trio.sleep(arrives_after)
+        assert await entities.ref(Ticker, "a").ask(Count()) == links
+
+
 @pytest.mark.parametrize("is_restarted", [False, True])
 async def test_a_chain_that_falls_behind_delays_a_request_by_a_bounded_time(autojump_clock, serve, is_restarted):
     async with serve(Ticker) as entities:
