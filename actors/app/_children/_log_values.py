@@ -1,9 +1,18 @@
 """Copy the values of a child process's log record for the worker. Logging must not change the job.
 
+The standard `QueueHandler` is not enough. It replaces a record's arguments and exception with text, which the worker's
+filters and structured handlers cannot use, and it pickles the `extra` fields with whatever hooks they have.
+
 Invariants:
-- No pickling hook or finalizer of the application or its libraries runs, in either process. Pickling a streamed
-  response reads it, a query set fetches its rows, and the finalizer of a copy can remove a file.
+- No pickling hook or finalizer of the application or its libraries runs, in either process, unless it is known only to
+  read. Pickling a streamed response reads it, a query set fetches its rows, and the finalizer of a copy can remove a
+  file.
 - The work for a large value ends at a limit. Such a value, like one with a hook, travels as text.
+
+Design: Plain data, and objects that consist of it such as data classes and models, travel as copies. An object that
+contains one with a hook or finalizer travels as text, and so does one whose pickle exceeds `MAX_OBJECT_BYTES`. Beyond
+`MAX_RECORD_DATA`, a placeholder takes a value's place. The worker also falls back to the text if it has not imported
+the value's module, or if the copy prints differently. Exceptions have rules of their own, in `_log_exceptions`.
 """
 
 from __future__ import annotations
@@ -20,6 +29,8 @@ from types import SimpleNamespace
 from typing import Any, Final, final
 
 from lifecycle._util._text import try_format
+
+from ._log_exceptions import reduce_error, with_text
 
 MAX_DEPTH: Final = 10
 MAX_OBJECT_BYTES: Final = 1_000_000
@@ -141,23 +152,8 @@ class _DataPickler(pickle.Pickler):
             raise pickle.PicklingError
 
     def reducer_override(self, obj: Any) -> Any:
-        """Keep the class of an exception, which filters check, without running its hooks or its constructor."""
-        if not isinstance(obj, BaseException):
-            return NotImplemented
-        base = _builtin_base(type(obj))
-        return _rebuild_error, (type(obj), self._copier.copy(base.__reduce__(obj)[1]), self._copier.copy(vars(obj)))
-
-
-def _builtin_base(kind: type) -> Any:
-    return next(each for each in kind.__mro__ if each.__module__ == "builtins" and issubclass(each, BaseException))
-
-
-def _rebuild_error(kind: type, args: tuple[object, ...], attributes: dict[str, object]) -> object:
-    base = _builtin_base(kind)
-    error: object = base.__new__(kind, *args)
-    base.__init__(error, *args)
-    error.__dict__.update(attributes)
-    return error
+        """Keep the class and the data of an exception, which filters read."""
+        return reduce_error(obj, self._copier.copy) if isinstance(obj, BaseException) else NotImplemented
 
 
 @lru_cache(maxsize=1024)
@@ -183,7 +179,7 @@ def _package_of(function: object, owner: type) -> str:
 
 @final
 class _Packed:
-    """A pickled value of a log record. The worker unpickles it, and uses its text instead if that fails."""
+    """A value that is pickled separately from its record, so that the worker can fall back to its text."""
 
     def __init__(self, data: bytes, text: str, representation: str) -> None:
         self._arguments = data, text, representation
@@ -195,8 +191,13 @@ class _Packed:
 def unpack(data: bytes, text: str, representation: str) -> object:
     """Return a value of a record, or its text if it cannot be loaded or would be shown differently."""
     with suppress(Exception):
-        if str(value := _Unpickler(io.BytesIO(data)).load()) == text or " at 0x" in text or isinstance(value, set):
+        value: object = _Unpickler(io.BytesIO(data)).load()
+        shown_now = try_format(str, value)
+        may_differ = " at 0x" in text or isinstance(value, set)  # by an address, or by the order of its items
+        if shown_now == text or (may_differ and shown_now is not None):
             return value  # pyright: ignore[reportUnknownVariableType]
+        if isinstance(value, BaseException):
+            return with_text(value, text)
     vars(shown := _Text(text))["representation"] = representation
     return shown
 

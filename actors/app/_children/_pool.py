@@ -307,7 +307,9 @@ class ChildPool:
             try:
                 result = await child.call(_child.load, self._setup._replace(logs=child.new_log_settings()), *fds)
             except trio.BrokenResourceError as error:
-                problem, cause = describe_exit(await child.worker.kill_and_wait()), error.__cause__  # noqa: ASYNC120
+                status, cause = await child.worker.kill_and_wait(), error.__cause__  # noqa: ASYNC120
+                # With a cause, the child was alive until this pool killed it, so its status says nothing.
+                problem = describe_exit(status) if cause is None else _describe_failed_call(cause)
             else:
                 if not isinstance(result, ErrorReport):
                     child.contents, self._first = result, self._first or result
@@ -336,3 +338,11 @@ class ChildPool:
         finally:
             await child.worker.kill_and_wait()  # noqa: ASYNC102 (shielded)
             child.ended.set()
+
+
+def _describe_failed_call(cause: BaseException) -> str:
+    """Return the predicate of a sentence about a child whose reply was an error, or could not be read."""
+    if isinstance(cause, RemoteTraceback):
+        last_line = str(cause).strip().rpartition("\n")[2]
+        return f"raised {last_line[:1000]}"
+    return f"could not report its result ({describe_error(cause, 1000)})"

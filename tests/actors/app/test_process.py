@@ -234,6 +234,14 @@ async def test_a_job_that_a_child_cannot_import_fails_the_start():
 
 
 @pytest.mark.system
+async def test_a_child_that_cannot_import_tenure_reports_that_error(monkeypatch):
+    monkeypatch.setattr("actors.app._children._child.load.__module__", "removed_by_a_deploy")
+    with pytest.raises(Exception, match="raised ModuleNotFoundError: No module named 'removed_by_a_deploy'"):
+        async with app.open(store=URL):
+            pass
+
+
+@pytest.mark.system
 async def test_a_hook_that_a_child_would_skip_fails_the_start(monkeypatch):
     monkeypatch.setattr(app.registry_.hooks, "around_attempt", [])
 

@@ -1,0 +1,113 @@
+"""Take a logged exception apart in a child process, and rebuild it in the worker with its class and its data.
+
+Design: The parts are the exception's arguments, attributes and slots. The worker puts them into a new instance without
+calling its constructor, which may have other parameters. Only a compiled class, such as Pydantic's `ValidationError`,
+has data that none of those show. Its own `__reduce__` is used instead.
+
+Rejected: Calling every `__reduce__`. That of an application can read a stream, and those of many libraries drop data.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from functools import lru_cache
+from types import MemberDescriptorType, MethodDescriptorType
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+
+def reduce_error(error: BaseException, copy: Callable[[Any], Any]) -> tuple[Any, ...]:
+    """Return a value for `reducer_override`, whose parts have gone through `copy`. The exception stays unchanged."""
+    kind = type(error)
+    hook: Any = kind.__reduce__
+    if isinstance(hook, MethodDescriptorType) and hook.__objclass__.__module__ != "builtins":
+        with suppress(TypeError):  # Cython generates a hook that refuses.
+            return _reduce_compiled(error, copy)
+    # The arguments of an `OSError` lack its file names, which this hook adds.
+    args = _builtin_base(kind).__reduce__(error)[1]
+    return _rebuild, (kind, copy(args), copy(_attributes_of(error)), copy(_slots_of(error)))
+
+
+def _reduce_compiled(error: BaseException, copy: Callable[[Any], Any]) -> tuple[Any, ...]:
+    function, args, *rest = error.__reduce__()
+    state: Any = rest[0] if rest else vars(error)  # Pydantic's hook omits the attributes, and so the notes.
+    if type(error).__module__.startswith("psycopg2"):  # Its hook omits `pgcode` once the attributes have been read.
+        state = state | _slots_of(error)
+    return function, copy(args), copy(state)
+
+
+def _attributes_of(error: BaseException) -> dict[str, object]:
+    """Return the attributes. Psycopg 3 keeps its diagnostics in a result of libpq, which its hook turns into data."""
+    kind, attributes = type(error), vars(error)
+    if attributes and getattr(kind.__reduce__, "__module__", None) == "psycopg.errors":
+        duplicate = _rebuild(kind, error.args, attributes, {})  # The hook changes its exception.
+        duplicate.__reduce__()
+        return vars(duplicate)
+    return attributes
+
+
+def _slots_of(error: BaseException) -> dict[str, object]:
+    """Return the values of `__slots__`, and of built-in fields such as `errno`."""
+    values: dict[str, object] = {}
+    for name, slot in _slot_descriptors(type(error)).items():
+        with suppress(AttributeError):  # It has not been set.
+            value = slot.__get__(error)
+            is_unset_builtin = value is None and slot.__objclass__.__module__ == "builtins"
+            if not is_unset_builtin:  # An `OSError` would show a `filename` of None.
+                values[name] = value
+    return values
+
+
+@lru_cache(maxsize=1024)
+def _slot_descriptors(kind: type) -> dict[str, MemberDescriptorType]:
+    # The members of a group are among its arguments, and the `obj` of an `AttributeError` can be anything.
+    skipped = (BaseException, BaseExceptionGroup, AttributeError)
+    return {
+        name: member
+        for base in reversed(kind.__mro__)
+        for name, member in vars(base).items()
+        if isinstance(member, MemberDescriptorType) and base not in skipped and name != "__weakref__"
+    }
+
+
+def _rebuild(
+    kind: type, args: tuple[object, ...], attributes: dict[str, object], slots: dict[str, object]
+) -> BaseException:
+    base = _builtin_base(kind)
+    has_own_arguments = issubclass(base, OSError) and "errno" not in slots
+    given = () if has_own_arguments else args  # `OSError` would take the first of several for an errno.
+    error: BaseException = base.__new__(kind, *given)
+    base.__init__(error, *given)
+    if has_own_arguments:
+        BaseException.__setattr__(error, "args", args)
+    vars(error).update(attributes)
+    descriptors = _slot_descriptors(kind)
+    for name, value in slots.items():
+        with suppress(AttributeError, KeyError):  # It is read-only, or a deploy has removed it.
+            descriptors[name].__set__(error, value)
+    return error
+
+
+def _builtin_base(kind: type) -> Any:
+    return next(each for each in kind.__mro__ if each.__module__ == "builtins" and issubclass(each, BaseException))
+
+
+def with_text(error: BaseException, text: str) -> BaseException:
+    """Make a copy show the text of its original. Its own `__str__` may need a value that has arrived only as text.
+
+    Its class becomes a subclass with the same name. Raises `TypeError` if the class does not allow that.
+    """
+    object.__setattr__(error, "__class__", _subclass_with_text(type(error)))
+    vars(error)["text_"] = text
+    return error
+
+
+@lru_cache(maxsize=1024)
+def _subclass_with_text(kind: type) -> type:
+    def show(error: BaseException) -> str:
+        return str(vars(error)["text_"])
+
+    names = {"__module__": kind.__module__, "__qualname__": kind.__qualname__}
+    return type(kind.__name__, (kind,), {**names, "__slots__": (), "__str__": show})
