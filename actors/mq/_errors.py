@@ -64,7 +64,10 @@ class SettingRefused(ChannelError, ValueError):
 
 @attrs.define(eq=False)
 class ChannelDiffers(ChannelError):
-    """An existing channel has the value `found` for `setting`, not the value `asked`. Nothing was changed."""
+    """An existing channel has the value `found` for `setting`, not the value `asked`. Nothing was changed.
+
+    For a limit that the channel does not have, `found` is None.
+    """
 
     channel: str
     setting: str
@@ -79,9 +82,10 @@ class ChannelDiffers(ChannelError):
         )
         if self.setting in ("kind", "scope"):
             remedy = "use another channel, because this setting cannot change"
+        existing = f"no {self.setting}" if self.found is None else f"{self.setting}={self.found!r}"
         return (
-            f"Channel {self.channel} exists with {self.setting}={self.found!r}, but {self.asked!r} was requested. Omit "
-            f"the option, or {remedy}."
+            f"Channel {self.channel} exists with {existing}, but {self.asked!r} was requested. Omit the option, or "
+            f"{remedy}."
         )
 
 

@@ -76,6 +76,7 @@ class EntryPoint(NamedTuple):
     """The default graceful shutdown timeout, in seconds."""
     tracer: Tracer | None = None
     admin: AdminApp | None = None
+    is_app: bool = False
 
 
 def load_entry_point(target: str, jobs: str | None = None, *, has_log_level: bool = False) -> EntryPoint:
@@ -89,7 +90,13 @@ def load_entry_point(target: str, jobs: str | None = None, *, has_log_level: boo
     if _is_app(function):
         main = _serving(target, function, jobs, has_log_level)
         return EntryPoint(
-            function.name, main, False, function.shutdown_within_, function.tracer_(), function.given_admin_
+            function.name,
+            main,
+            False,
+            function.shutdown_within_,
+            function.tracer_(),
+            function.given_admin_,
+            is_app=True,
         )
     if not wraps_async(function, guess=True) and not is_lambda(function):
         raise InvalidEntryPoint(target, f"{name} is not an App or an async function; {_hint(module_name)}")

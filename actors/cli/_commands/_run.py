@@ -168,7 +168,8 @@ def _run(
                 from ._run_dashboard import start_dashboard
                 from ._run_readiness import run_topology
 
-                await run_topology(topology.function, system, await start_dashboard(system, dashboard, topology.admin))
+                service = await start_dashboard(system, dashboard, topology.admin)
+                await run_topology(topology.function, system, service, is_app=topology.is_app)
 
     async def observed(context: ServiceContext) -> None:
         try:

@@ -42,13 +42,27 @@ class _Readiness:
             self._service.mark_ready()
 
 
-async def run_topology(function: Callable[..., Awaitable[object]], system: System, service: ServiceLifecycle) -> None:
-    """Run `function(system)` and mark `service` ready when it has finished starting."""
+async def run_topology(
+    function: Callable[..., Awaitable[object]], system: System, service: ServiceLifecycle, *, is_app: bool = False
+) -> None:
+    """Run `function(system)` and mark `service` ready when it has finished starting.
+
+    With `is_app`, the function is Tenure's own, so no warning tells the user to change it.
+    """
     readiness = _Readiness(service)
 
     async def warn_if_unready() -> None:
         await trio.sleep(SLOW_START)
-        if service.state == "starting":
+        if service.state != "starting":
+            return
+        if is_app:
+            _log.warning(
+                "/readyz is not ready after %g s, because app %r has not finished starting. Check that its store is "
+                "reachable, that its around_run hooks yield, and that its actors finish starting.",
+                SLOW_START,
+                system.name,
+            )
+        else:
             _log.warning(
                 "/readyz is not ready after %g s, because %s has not finished starting. When it has, it must await "
                 "system.wait_stopped() directly, or take a task_status parameter and call task_status.started().",

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import argparse
+
 from actors.cli._help import STORE
 from actors.cli._parser import Parser, duration, integer, size, whole_seconds
 from actors.tubes import run_command_
@@ -17,7 +19,7 @@ The single-letter options are the same as beanstalkd's."""
 
 EPILOG = """\
 SIGTERM or Ctrl-C flushes acknowledged changes and stops the server. SIGUSR1 enters drain mode, which rejects new jobs.
-Socket activation is supported through LISTEN_FDS.
+Socket activation is supported through LISTEN_FDS, which overrides -l and -p.
 
 Exit status: 0 clean shutdown; 1 failure; 2 invalid arguments or data directory; 70 shutdown timeout; 111 cannot listen
 on the address."""
@@ -29,6 +31,16 @@ OFFLINE = {
     "import": "Create a data directory from an export or a beanstalkd binlog.",
 }
 """Subcommands that need no running server."""
+
+
+class _AddressOption(argparse.Action):
+    """Store a value, and record that the option was given, because an inherited socket overrides it."""
+
+    def __call__(
+        self, parser: object, namespace: argparse.Namespace, values: object, option_string: str | None = None
+    ) -> None:
+        setattr(namespace, self.dest, values)
+        namespace.address_options = [*namespace.address_options, f"{option_string} {values}"]
 
 
 def run(arguments: list[str]) -> int:
@@ -56,10 +68,12 @@ def parser() -> Parser:
     """Build the argument parser."""
     parser = Parser("tubes", DESCRIPTION, EPILOG, OFFLINE)
     parser.allow_abbrev = True
+    parser.set_defaults(address_options=[])
     add: Any = parser.add_argument
     add(
         "-l",
         dest="host",
+        action=_AddressOption,
         default="0.0.0.0",
         metavar="ADDR",
         help="Listen on this address, or on unix:PATH (default: %(default)s).",
@@ -67,6 +81,7 @@ def parser() -> Parser:
     add(
         "-p",
         dest="port",
+        action=_AddressOption,
         type=integer(0, 65535),
         default=11300,
         metavar="PORT",

@@ -125,7 +125,8 @@ class ChannelSettings:
             # A program may spell out the former default, beside another that creates the channel without it.
             is_former_default = (setting.name, asked, found) == ("max_dead_letters", FORMER_DEAD_LETTERS, UNLIMITED)
             if asked is not None and asked != found and setting.name != "retention" and not is_former_default:
-                raise ChannelDiffers(channel, setting.name, asked, found)
+                is_unlimited = (setting.name, found) == ("max_dead_letters", UNLIMITED)
+                raise ChannelDiffers(channel, setting.name, asked, None if is_unlimited else found)
 
     def meta(self, name: str | None, shared_lease: int, payload_lease: int, payload_store: str, least_ttl: int) -> Meta:
         """Return the record of a new channel, with defaults filled in."""

@@ -38,7 +38,12 @@ def run(options: argparse.Namespace) -> int:
             return status
     try:
         backlog = BACKLOG if options.claim_in is None else None  # a standby must not accept connections
-        listeners = inherited() or [listen(options.host, options.port, backlog=backlog)]
+        listeners = inherited()
+        if not listeners:
+            listeners = [listen(options.host, options.port, backlog=backlog)]
+        elif options.address_options:
+            ignored = " ".join(options.address_options)
+            sys.stderr.write(f"tenure tubes: ignoring {ignored}, because it has inherited its socket (LISTEN_FDS)\n")
     except OSError as error:
         problem = error.strerror or error
         return fail("tubes", f"cannot listen on {options.host} port {options.port}: {problem}", CANNOT_LISTEN)

@@ -74,6 +74,14 @@ async def test_start_that_never_ends_is_logged_once(autojump_clock, caplog, topo
     )
 
 
+async def test_slow_start_of_an_app_names_the_app(autojump_clock, caplog):
+    async with open_system(name="shop") as system:
+        with trio.move_on_after(200):
+            await run_topology(never_reports, system, ServiceLifecycle(), is_app=True)
+    assert "because app 'shop' has not finished starting" in caplog.text
+    assert "wait_stopped" not in caplog.text
+
+
 def test_readyz_is_false_during_startup_and_the_drain_delay():
     options = ("--page", "0", "--drain-delay", "100", "--within", "200")
     process = start("-m", "actors.cli", "run", "tests.actors.cli._shop:slow_start", *options)

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import sqlite3
+from contextlib import closing
+
 import attrs
+import psycopg
 import pytest
 import trio
 
 from actors import Request, handles
-from actors.app import App
+from actors.app import App, JobEnded
 from actors.entities import Entity
 from actors.entities._admin._inspect import list_entities
 from actors.entities._admin._session import Selection
@@ -91,3 +95,57 @@ async def test_rolling_deploy_is_reported_when_the_last_old_process_has_gone(url
         assert "No process serves" not in caplog.text
         stop.set()
         await eventually(lambda: "stored entity type Wallet" in caplog.text, within=30)
+
+
+async def test_the_sql_in_the_warning_deletes_only_that_type(url, caplog):
+    async with (app := app_of(url, Wallet, Account)).open():
+        for kind in Wallet, Account:
+            await app.ref(kind, "a").ask(Deposit(5, reminds=True))
+    async with app_of(url, Account).open():
+        await eventually(lambda: "No process serves" in caplog.text, within=30)
+    script = caplog.messages[-1].partition("ends the warning: ")[2]
+    if url.startswith("sqlite:"):
+        with closing(sqlite3.connect(url.removeprefix("sqlite:"))) as connection:
+            connection.executescript(script)
+    else:
+        with psycopg.connect(url) as connection:
+            connection.execute(script)
+    left = await trio.to_thread.run_sync(lambda: list(list_entities(url, Selection(), limit=None)))
+    assert [(each["type"], each["reminders"]) for each in left] == [("Account", 1)]
+    assert await trio.to_thread.run_sync(failing, url) == []
+
+
+@pytest.mark.system
+async def test_renamed_class_without_state_is_reported_when_its_job_ends(url, caplog, monkeypatch):
+    monkeypatch.setattr("actors.entities._hosts._unserved.RECHECK_INTERVAL", 0.1)
+    may_finish = trio.Event()
+
+    def release(name):
+        app = App("bank", store=url)
+
+        @app.job(name="audit")
+        async def audit() -> None:
+            await may_finish.wait()
+
+        @app.entity
+        class Transfer(Entity[Deposit | JobEnded, int]):
+            stored_name = name
+
+            @handles(Deposit)
+            def start(self, msg):
+                self.enqueue(audit)
+                return 0
+
+            @handles(JobEnded)
+            def ended(self, msg): ...
+
+        return app, Transfer
+
+    old, kind = release("Transfer")
+    async with old.open(jobs="none"):
+        await old.ref(kind, "a").ask(Deposit(1))
+    async with release("Payment")[0].open():
+        await trio.sleep(1)
+        assert "No process serves" not in caplog.text
+        may_finish.set()
+        await eventually(lambda: "stored entity type Transfer" in caplog.text, within=30)

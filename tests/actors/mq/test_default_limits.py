@@ -31,7 +31,8 @@ async def test_former_default_opens_both_kinds_of_channel(autojump_clock, create
     async with open_channels("embedded:") as client, client.producer("mails", max_dead_letters=created_with):
         for limit in None, 10_000:
             await (await client.open_consumer("mails", max_dead_letters=limit)).aclose()
-        with pytest.raises(ChannelDiffers):
+        existing = "no max_dead_letters" if created_with is None else "max_dead_letters=10000"
+        with pytest.raises(ChannelDiffers, match=f"exists with {existing}, but 5"):
             await client.open_consumer("mails", max_dead_letters=5)
 
 

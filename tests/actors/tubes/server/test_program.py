@@ -84,6 +84,17 @@ async def test_socket_activation() -> None:
             assert await program.end() == (0, "")
 
 
+async def test_socket_activation_warns_that_it_ignores_the_address_options() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        port = listener.getsockname()[1]
+        client = await TubeClient.connect(f"127.0.0.1:{port}")
+        async with running("-l", "127.0.0.1", "-p", port, descriptor=listener.fileno()) as program, client:
+            assert await client.put(b"") == 1
+            status, errors = await program.end()
+    assert status == 0
+    assert f"ignoring -l 127.0.0.1 -p {port}, because it has inherited its socket" in errors
+
+
 @pytest.mark.row("tubes:H12")
 async def test_sigusr1_enters_drain_mode() -> None:
     async with running("-z", 10) as program, await program.connect() as client:
