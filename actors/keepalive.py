@@ -62,8 +62,8 @@ class LeaseKeepalive(Actor[GetSnapshot]):
 
     When stopped in any mode, it keeps renewing while handles are held and other actors are stopping. It then closes the
     manager for all users, and the remaining leases are lost with the reason *unkept*. A later start fails with
-    `ManagerClosed`; that includes a restart from above its supervisor. A restart with its siblings (`one_for_all`)
-    keeps all leases. If the manager is already running, the start fails with `ManagerAlreadyRunning`.
+    `ManagerClosed`; that includes the restart of a parent actor that is not a supervisor. A restart with its siblings
+    (`one_for_all`) keeps all leases. If the manager is already running, the start fails with `ManagerAlreadyRunning`.
     """
 
     is_internal_: ClassVar[bool] = True

@@ -22,6 +22,7 @@ import yaml
 
 from actors import Backoff, DoNotRetry
 from actors.app import App
+from tests._missing import skip_or_fail
 from tests._ports import free_port
 from tests._subprocess import TIMEOUT, environment
 from tests.examples.programs import is_listening, until
@@ -59,6 +60,9 @@ def test_the_pod_answers_its_probes_and_stops_on_sigterm(tmp_path):
     pod = yaml.safe_load(block.replace("0.0.0.0", "127.0.0.1").replace("9100", str(port)))
     (container,) = pod["containers"]
     command = container["command"]
+    assert command[:2] == ["tini", "--"]
+    if shutil.which("tini") is None:
+        skip_or_fail("there is no tini: apt install tini")
     assert pod["terminationGracePeriodSeconds"] > float(command[command.index("--within") + 1])
     write_files(ROOT / "docs/howto/add-probes.md", tmp_path)
     with running(command, tmp_path) as process:

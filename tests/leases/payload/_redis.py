@@ -149,6 +149,11 @@ class RedisServer:
         self._processes[0].kill()
         self._processes[0].wait(10)
 
+    def terminate(self) -> None:
+        """Send SIGTERM, for a clean shutdown, and wait for exit."""
+        self._processes[0].terminate()
+        self._processes[0].wait(READY)
+
     def pause(self) -> None:
         """Send SIGSTOP. Connections stay open."""
         process = self._processes[0]

@@ -15,6 +15,7 @@ from trio.testing import wait_all_tasks_blocked
 from actors.testing import eventually
 from leases import LeaseNotFound, PermissionRefused, RecordDamaged, RedisPayloads, StoreFull, StoreUnavailable
 from lifecycle._util._background import running
+from tests.project.tutorial_runner import marked_blocks
 
 from ._redis import RedisServer, key
 
@@ -161,10 +162,30 @@ async def test_a_value_is_stored_as_it_was_when_it_was_put(own_server: RedisServ
         assert await payloads.get(lease_id, ["a"]) == {"a": (b"o" * len(frame),)}
 
 
+def documented_settings() -> list[str]:
+    (block,) = marked_blocks("test_documented_settings_keep_values_through_a_restart")
+    return block.splitlines()
+
+
+async def test_documented_settings_keep_values_through_a_restart(tmp_path: Path) -> None:
+    (password := tmp_path / "password").write_text("PASSWORD")
+    stored = {"small": (b"1",), **values(b"n")}
+    with RedisServer(*(word for line in documented_settings() for word in f"--{line}".split())) as server:
+        url = f"redis://tenure@{server.endpoint}?password-file={password}"
+        async with RedisPayloads(url) as payloads:
+            lease_id = (await payloads.grant(600)).id
+            await payloads.put(lease_id, {"small": (b"1",)})
+            await payloads.put(lease_id, values(b"n"))
+        server.terminate()
+        server.start()
+        assert server.ask("DBSIZE").startswith(b"-NOAUTH")
+        await eventually(lambda: "Ready to accept" in server.log.rpartition("Server initialized")[2], within=30)
+        async with RedisPayloads(f"redis://tenure@{server.endpoint}?password-file={password}") as payloads:
+            assert await payloads.get(lease_id, list(stored)) == stored
+
+
 async def test_documented_acl_is_sufficient(own_server: RedisServer, tmp_path: Path) -> None:
-    documented = (Path(__file__).parents[3] / "docs/concepts/payloads.md").read_text()
-    _, _, sentence = documented.partition("and the commands `")
-    commands = sentence.partition("`")[0].split()
+    commands = [word[1:] for word in documented_settings()[-1].split() if word.startswith("+")]
     assert {"eval", "multi", "exec"} < set(commands)
     password = tmp_path / "password"
     password.write_text("a secret")
