@@ -1,6 +1,9 @@
 """JSON serialization of shutdown reports.
 
 Nodes form a flat list with parent indexes, so depth is not limited by recursion.
+
+The fields are listed by hand in both directions, because each has its own validation, and a field that earlier releases
+did not write must be optional. `tests/lifecycle/test_report_fields.py` fails if either list lacks one.
 """
 
 from __future__ import annotations

@@ -182,16 +182,8 @@ class ShutdownReport:
         return hash((self._own(), self._totals))
 
     def _own(self) -> tuple[object, ...]:
-        return (
-            self.name,
-            self.reason,
-            self.outcome,
-            self.elapsed,
-            self.outcomes,
-            self.children_omitted,
-            self.remaining,
-            self.remaining_omitted,
-            self.blocking,
-            self.blocking_omitted,
-            self.annotations,
-        )
+        return tuple(getattr(self, name) for name in _OWN_FIELDS)
+
+
+_OWN_FIELDS = tuple(field.name for field in attrs.fields(ShutdownReport) if field.init and field.name != "children")
+"""The fields that describe one node. Comparing `children` with them would recurse, and fail for a deep tree."""
