@@ -72,29 +72,32 @@ def build_codec(
 def _build_codec(
     name: str, kind: Kind, hooks: Hooks, copying: Callable[[], Hooks], for_storage: bool, like_json: bool
 ) -> TypeCodec:
-    packs, unpacks = hooks.packs(kind), hooks.decoding.is_simple(kind)
-    checker, remover = ValueChecker(kind, like_json=like_json), TagRemover()
+    packs_directly = hooks.packs(kind)
+    unpacks_directly = hooks.decoding.is_simple(kind)
+    checker = ValueChecker(kind, like_json=like_json)
+    remover = TagRemover()
     lossless, check, needs_trial = checker.lossless, checker.check, not is_plain(kind)
-    fields = field_kinds(kind) if class_of(kind) and not for_storage else {}
-    bodies = [field for field, of in fields.items() if unwrap(of) is bytes]
+
+    bodies = [] if for_storage else _bytes_fields(kind)
     is_body = unwrap(kind) is bytes and not for_storage
+    if bodies or is_body:  # msgspec alone would keep the bytes among the fields.
+        packs_directly = unpacks_directly = False
 
-    def functions(hooks: Hooks) -> tuple[Write, Read]:
-        if is_body:
-            return _write_body, _read_body
-        return _with_body(unwrap(kind), bodies, hooks) if bodies else _without_body(kind, hooks)
-
+    functions = partial(_unchecked_functions, kind, bodies, is_body)
     write_unchecked, read = functions(hooks)
-    copying_functions = cache(lambda: functions(copying()))
-    packs = packs and not (bodies or is_body)
+    copying_functions = cache(lambda: functions(copying()))  # Built on first use, since only irregular values need it.
+    write_with_trial = _trial_writer(
+        write_unchecked, read, copying_functions, hooks, needs_trial=needs_trial, for_storage=for_storage
+    )
 
     def write(value: Any) -> tuple[bytes, bytes]:
+        # The check reports what it has found by advancing these counters.
         conversions, irregular, doubtful = checker.conversions, checker.irregular, checker.doubtful
         if type(value) not in lossless:
             check(value)
         try:
             if checker.conversions == conversions and not needs_trial:
-                return (pack(value), b"") if packs else write_unchecked(value)
+                return (pack(value), b"") if packs_directly else write_unchecked(value)
             return write_with_trial(value, checker.irregular != irregular, checker.doubtful != doubtful)
         except InvalidValue:
             raise
@@ -103,6 +106,40 @@ def _build_codec(
         except Exception as error:
             cause = find_cause(value, kind, partial(_attempt, copying(), {}))
             raise cause or InvalidValue(explain(error)) from error
+
+    def untag(data: bytes) -> bytes:
+        return pack(remover.remove(msgspec.msgpack.decode(data), kind))
+
+    unpack = msgspec.msgpack.Decoder(kind).decode if unpacks_directly else None
+    return TypeCodec(name, write, read, checker, untag, unpack, hooks.encoding.has_references)
+
+
+def _bytes_fields(kind: Kind) -> list[str]:
+    """Return the names of the fields of a class that may travel as the body."""
+    if not class_of(kind):
+        return []
+    return [name for name, field in field_kinds(kind).items() if unwrap(field) is bytes]
+
+
+def _unchecked_functions(kind: Kind, bodies: list[str], is_body: bool, hooks: Hooks) -> tuple[Write, Read]:
+    """Build the writer and the reader for a type that is the body, has it as a field, or has none."""
+    if is_body:
+        return _write_body, _read_body
+    if bodies:
+        return _with_body(unwrap(kind), bodies, hooks)
+    return _without_body(kind, hooks)
+
+
+def _trial_writer(
+    write_unchecked: Write,
+    read: Read,
+    copying_functions: Callable[[], tuple[Write, Read]],
+    hooks: Hooks,
+    *,
+    needs_trial: bool,
+    for_storage: bool,
+) -> Callable[[Any, bool, bool], tuple[bytes, bytes]]:
+    """Build the writer for checked values that may change when they are loaded. `ValueChecker` explains its flags."""
 
     def write_with_trial(value: Any, is_irregular: bool, is_doubtful: bool) -> tuple[bytes, bytes]:
         write = copying_functions()[0] if is_irregular else write_unchecked
@@ -117,11 +154,7 @@ def _build_codec(
             check_unchanged(value, decoded)
         return rewritten if for_storage else written
 
-    def untag(data: bytes) -> bytes:
-        return pack(remover.remove(msgspec.msgpack.decode(data), kind))
-
-    unpack = msgspec.msgpack.Decoder(kind).decode if unpacks and not (bodies or is_body) else None
-    return TypeCodec(name, write, read, checker, untag, unpack, hooks.encoding.has_references)
+    return write_with_trial
 
 
 def _call_deeper(frames: int, function: Callable[..., Any], *args: object) -> Any:

@@ -80,21 +80,27 @@ class Adapter:
 
         Raises `ValueError` if the decoder would take it for another class or enum member.
         """
+        # The cases that recurse stay here, because a method for each would add a stack frame per level of nesting.
         cls = data.__class__
-        if (written.tagged or declared.tagged) and is_tagged(data):
+
+        # A registered type has a tag only in a union, which it may have left or joined.
+        may_have_tag = written.tagged or declared.tagged
+        if may_have_tag and is_tagged(data):
             return data[VALUE_KEY] if data[TYPE_KEY] == declared.custom else data
         if self._is_exact and written.custom in declared.tagged and cls is not NoneType:
             return {TYPE_KEY: written.custom, VALUE_KEY: data}
-        if declared.records and (instance := self._as_instance(data, written, declared)):
-            return self._adapt_instance(*instance, written, declared, path)
+
         if declared.records:
+            if instance := self._as_instance(data, written, declared):
+                return self._adapt_instance(*instance, written, declared, path)
             self.non_instances.append(path)
         elif cls is dict and written.records and self._is_exact:  # A class has become plain data.
-            fields = {name: one for index in written.records for name, one in self._written[index].fields.items()}
+            fields = self._written_fields(written)
             if ROOT in data:
                 return self.adapt(data[ROOT], fields.get(ROOT, UNKNOWN), declared, path)
             data = {name: value for name, value in data.items() if name != UNSET}
             written = Shape(keys=written.keys, values=written.values, fields=fields)
+
         if cls is dict:
             keys = written.keys or UNKNOWN, declared.keys or UNKNOWN
             return {
@@ -106,10 +112,12 @@ class Adapter:
         if cls is list:
             return [self.adapt(item, written.item(at), declared.item(at), path) for at, item in enumerate(data)]
         if cls in (int, str) and self._is_exact and written.enum != declared.enum:
-            old, new = ({name for name, value in one.enum.items() if value == data} for one in (written, declared))
-            if old and new and not old & new and (old & declared.enum.keys() or new & written.enum.keys()):
-                raise _changed(path, f"the enum member {min(old)} would be loaded as {min(new)}")
+            _check_enum_member(data, written.enum, declared.enum, path)
         return data
+
+    def _written_fields(self, written: Shape) -> dict[str, Shape]:
+        """Return the fields of all the classes that the writer declared at one place."""
+        return {name: field for index in written.records for name, field in self._written[index].fields.items()}
 
     def _as_instance(self, data: Any, written: Shape, declared: Shape) -> tuple[dict[Any, Any], str | None] | None:
         """Return the fields and the class name, if known, of a stored class instance, or None for any other value."""
@@ -149,35 +157,77 @@ class Adapter:
 
     def _plan(self, data: dict[Any, Any], tag: str | None, written: Shape, declared: Shape, path: str) -> _Plan:
         """Identify the class that wrote an instance and the one that will load it."""
-        sources = [self._written[index] for index in written.records]
-        targets = [self._declared[index] for index in declared.records]
-        if tag is not None:
-            sources = [one for one in sources if one.name == tag]
-        elif len(sources) > 1 or not self._is_exact:
-            sources = _matching(sources, data) or (sources if self._is_exact else [])
+        sources = self._possible_writers(data, tag, written)
         names = frozenset([one.name for one in sources] if tag is None else [tag])
-        is_union = tag is not None or len(targets) > 1 or (self._is_exact and len(written.records) > 1)
+        targets = [self._declared[index] for index in declared.records]
+
+        # A single class may be renamed. In a union, only its name tells it from the other members.
+        was_union = tag is not None or (self._is_exact and len(written.records) > 1)
+        is_union = was_union or len(targets) > 1
         candidates = [one for one in targets if one.name in names] if is_union else targets
-        if not candidates and (self._is_exact or tag is not None):
-            expected = " | ".join(one.name for one in targets)
-            raise _changed(path, f"the stored {' | '.join(sorted(names)) or 'dict'} is not in the union {expected}")
+        is_writer_known = self._is_exact or tag is not None
+        if is_writer_known and not candidates:
+            raise _not_in_union(path, names, targets)
+
         # Without a stored name, the decoder applies the rule of links: an untagged value is the first class.
         needs_tag = len(candidates) == 1 and len(targets) > 1 and not targets[0].is_in_model
         if len(candidates) != 1:
             candidates = _matching(candidates or targets, data)
-        target = candidates[0] if len(candidates) == 1 else None
-        plan = _Plan(names if is_union and self._is_exact else frozenset(), target, needs_tag, {}, {})
-        if target is not None:
-            self.generates_values |= not target.generated <= data.keys()
-            known = data.keys() | {name for one in sources for name in one.fields}
-            missing = [shape for name, shape in target.fields.items() if name not in known]
-            for name in data:
-                shapes = [one.fields.get(name, UNKNOWN) for one in sources] or [UNKNOWN]
-                if name in target.fields:
-                    plan.kept[name] = shapes[0] if shapes.count(shapes[0]) == len(shapes) else UNKNOWN
-                else:
-                    plan.defaults[name] = {shape.default for shape in (*shapes, *missing)}
-        return plan
+        allowed_names = names if is_union and self._is_exact else frozenset[str]()
+        if len(candidates) != 1:
+            return _Plan(allowed_names, None, needs_tag, {}, {})  # The decoder chooses the class.
+
+        target = candidates[0]
+        self.generates_values |= not target.generated <= data.keys()
+        kept, defaults = _plan_fields(data, sources, target)
+        return _Plan(allowed_names, target, needs_tag, kept, defaults)
+
+    def _possible_writers(self, data: dict[Any, Any], tag: str | None, written: Shape) -> list[Record]:
+        """Return the classes of the stored schema that may have written an instance."""
+        sources = [self._written[index] for index in written.records]
+        if tag is not None:
+            return [one for one in sources if one.name == tag]
+        if not self._is_exact:  # An upgrade function may have replaced the instance, so only its fields are evidence.
+            return _matching(sources, data)
+        if len(sources) > 1:
+            return _matching(sources, data) or sources
+        return sources
+
+
+def _plan_fields(
+    data: dict[Any, Any], sources: list[Record], target: Record
+) -> tuple[dict[str, Shape], dict[str, set[bytes | None]]]:
+    """Return `_Plan.kept` and `_Plan.defaults` for an instance that one of `sources` wrote."""
+    known = data.keys() | {name for one in sources for name in one.fields}
+    added = [shape for name, shape in target.fields.items() if name not in known]
+    kept: dict[str, Shape] = {}
+    defaults: dict[str, set[bytes | None]] = {}
+    for name in data:
+        shapes = [one.fields.get(name, UNKNOWN) for one in sources] or [UNKNOWN]
+        if name in target.fields:
+            sources_agree = shapes.count(shapes[0]) == len(shapes)
+            kept[name] = shapes[0] if sources_agree else UNKNOWN
+        else:
+            defaults[name] = {shape.default for shape in (*shapes, *added)}
+    return kept, defaults
+
+
+def _not_in_union(path: str, names: frozenset[str], union: list[Record]) -> ValueError:
+    expected = " | ".join(one.name for one in union)
+    return _changed(path, f"the stored {' | '.join(sorted(names)) or 'dict'} is not in the union {expected}")
+
+
+def _check_enum_member(
+    stored: int | str, written: dict[str, int | str], declared: dict[str, int | str], path: str
+) -> None:
+    """Raise `ValueError` if a stored value now belongs to another member of its enum."""
+    old = {name for name, value in written.items() if value == stored}
+    new = {name for name, value in declared.items() if value == stored}
+    has_other_name = old and new and old.isdisjoint(new)
+    # If either name is in both versions, it has changed its value. Otherwise, the member was only renamed.
+    is_renumbered = old & declared.keys() or new & written.keys()
+    if has_other_name and is_renumbered:
+        raise _changed(path, f"the enum member {min(old)} would be loaded as {min(new)}")
 
 
 def _matching(records: list[Record], data: dict[Any, Any]) -> list[Record]:
@@ -207,41 +257,82 @@ def check_values_kept(stored: Any, rewritten: Any, loaded: Any, path: str = "") 
 
     `loaded` is None where a custom serializer hides which object a part of `rewritten` came from.
     """
-    cls, kind = stored.__class__, loaded.__class__
+    # The loops stay here, because a function for each would double the stack frames per level of nesting.
+    cls = stored.__class__
+    kind = loaded.__class__
     if cls is rewritten.__class__ and cls is not dict and cls is not list and stored == rewritten:
         return None
-    fields = stored[1] if cls is list and len(stored) == 2 and stored[0] == kind.__name__ else stored  # After a tag.
-    if is_root_model(kind) and not (issubclass(fields.__class__, dict) and ROOT in fields):
+    if is_root_model(kind) and not _has_root_field(stored, kind):
         return check_values_kept(stored, rewritten, loaded.root, path)
-    if cls is _Instance and stored.names and kind is not NoneType and kind.__name__ not in stored.names:
-        raise _changed(path, f"the stored {' | '.join(sorted(stored.names))} would be loaded as {kind.__name__}")
+    if cls is _Instance:
+        _check_union_member(stored, kind, path)
+
     if issubclass(cls, dict) and rewritten.__class__ is dict:
         is_dict = issubclass(kind, dict)
+        # The keys of `loaded` need not be plain data, so its values are matched by position.
         items: dict[Any, Any] = dict(zip(rewritten, loaded.values(), strict=False)) if is_dict else {}
-        keys = [key for key in stored if key != UNSET]
-        if unknown := [_join(path, key) for key in keys if key not in rewritten]:
-            raise UnknownFields(unknown)
-        is_same = cls is _Instance or not is_dict or len(stored) == len(rewritten)
-        for key in keys:
-            child = items.get(key) if is_dict else getattr(loaded, "root" if key == ROOT else str(key), None)
+        for key in _kept_keys(stored, rewritten, path):
+            child = items.get(key) if is_dict else _field_of(loaded, key)
             check_values_kept(stored[key], rewritten[key], child, _join(path, key))
+        may_gain_keys = cls is _Instance or not is_dict
+        is_same = may_gain_keys or len(stored) == len(rewritten)
     elif cls is list and rewritten.__class__ is list:
-        is_same = len(stored) == len(rewritten) or (len(stored) < len(rewritten) and hasattr(loaded, "_fields"))
-        if issubclass(kind, set | frozenset):
+        is_same = _has_same_length(stored, rewritten, loaded)
+        if issubclass(kind, set | frozenset):  # Its order may differ.
             is_same = is_same and not Counter(_leaves(stored, "")) - Counter(_leaves(rewritten, ""))
         elif is_same:
-            # A class instance that is stored as an array comes after its tag.
-            items = dict(enumerate(list[Any](loaded))) if issubclass(kind, list | tuple | deque) else {1: loaded}
+            items = _items_by_position(loaded)
             for at, item in enumerate(stored):
                 check_values_kept(item, rewritten[at], items.get(at), path)
-    elif kind is Decimal and cls in (int, float):
+    elif kind is Decimal and cls in (int, float):  # A `Decimal` is rewritten as a string.
         is_same = loaded == Decimal(str(stored))
     else:
         is_same = _comparable(stored) == _comparable(rewritten)
+
     if not is_same:  # The values stay out of the message, which is logged.
         name = "dict" if cls is _Instance else cls.__name__
         raise _changed(path, f"loading the stored {name} as {kind.__name__} would change its value")
     return None
+
+
+def _has_root_field(stored: Any, model: type[Any]) -> bool:
+    """Return whether a root model is stored as an instance with one field, instead of as its bare value."""
+    has_tag = stored.__class__ is list and len(stored) == 2 and stored[0] == model.__name__
+    fields = stored[1] if has_tag else stored
+    return issubclass(fields.__class__, dict) and ROOT in fields
+
+
+def _check_union_member(stored: _Instance, loaded_as: type[Any], path: str) -> None:
+    """Raise `ValueError` if the decoder has taken an instance for another member of its union."""
+    are_both_known = stored.names and loaded_as is not NoneType
+    if are_both_known and loaded_as.__name__ not in stored.names:
+        raise _changed(path, f"the stored {' | '.join(sorted(stored.names))} would be loaded as {loaded_as.__name__}")
+
+
+def _kept_keys(stored: dict[Any, Any], rewritten: dict[Any, Any], path: str) -> list[Any]:
+    """Return the keys of the data in `stored`. Raises `UnknownFields` if `rewritten` lacks any."""
+    keys = [key for key in stored if key != UNSET]
+    if unknown := [_join(path, key) for key in keys if key not in rewritten]:
+        raise UnknownFields(unknown)
+    return keys
+
+
+def _field_of(instance: Any, key: Any) -> Any:
+    return getattr(instance, "root" if key == ROOT else str(key), None)
+
+
+def _has_same_length(stored: list[Any], rewritten: list[Any], loaded: Any) -> bool:
+    """Return whether two arrays have the same length, apart from the added fields of a named tuple."""
+    if len(stored) < len(rewritten):
+        return hasattr(loaded, "_fields")
+    return len(stored) == len(rewritten)
+
+
+def _items_by_position(loaded: Any) -> dict[int, Any]:
+    """Return the objects that the items of the plain form of `loaded`, an array, came from."""
+    if issubclass(loaded.__class__, list | tuple | deque):
+        return dict(enumerate(list[Any](loaded)))
+    return {1: loaded}  # A class instance that is stored as an array comes after its tag.
 
 
 def _leaves(data: Any, path: str) -> Iterator[tuple[Any, ...]]:

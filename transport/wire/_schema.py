@@ -164,19 +164,31 @@ class Schema:
         return cls is list and any(self.attach(data[at], shape.item(at)) for at in reversed(range(len(data))))
 
     def _shape(self, declared: list[Kind], in_model: bool, enclosing: tuple[Kind, ...] = ()) -> Shape:
-        """Describe the union of `declared`. A Pydantic field can have any type; unknown ones are left out."""
-        shape, items, keys, values = Shape(), list[Kind](), list[Kind](), list[Kind]()
-        if in_model and not all(_members(kind, in_model) for kind in declared):  # A recursive alias is not described.
+        """Describe the union of `declared`. A Pydantic field can have any type; unknown ones are left out.
+
+        The loop has one case for each kind of type. The cases that recurse stay here, because a method for each would
+        add a stack frame per level of nesting. The order of the additions to `_types` is part of the stored checksum.
+        """
+        shape = Shape()
+        has_recursive_alias = in_model and not all(_members(kind, in_model) for kind in declared)
+        if has_recursive_alias:  # It is not described, so a secret in it can be masked only with the whole value.
             shape.secret = any(map(has_secrets, declared))
+
+        # The containers of a union share one shape for their items, one for their keys and one for their values.
+        items: list[Kind] = []
+        keys: list[Kind] = []
+        values: list[Kind] = []
         kinds = [one for kind in declared for one in _members(kind, in_model)]
-        for kind in kinds:  # The list grows during the loop.
+        for kind in kinds:  # A root model extends the list during the loop.
             cls: Any = origin_of(kind) or kind
             arguments = arguments_of(kind)
+            is_class = issubclass(type(cls), type)
             self._types.append(getattr(cls, "__name__", ""))
-            shape.secret |= issubclass(type(cls), type) and is_secret(cls)
-            if origin_of(kind) is Literal and in_model and len(kinds) == len(arguments) == 1:
+            shape.secret |= is_class and is_secret(cls)
+            allows_one_value = origin_of(kind) is Literal and len(kinds) == len(arguments) == 1
+            if in_model and allows_one_value:
                 shape.literal = fingerprint(pack(arguments[0]))
-            elif not issubclass(type(cls), type):
+            elif not is_class:
                 continue
             elif not in_model and (custom := custom_of(kind)):  # Pydantic has its own formats.
                 self._types.append(label_of(custom.as_type))
@@ -195,24 +207,26 @@ class Schema:
                 else:
                     fields = field_kinds(kind).items()
                     shape.fields = {name: self._shape([one], False, (*enclosing, kind)) for name, one in fields}
-            elif class_of(kind) or hasattr(cls, "_field_defaults") or hasattr(cls, "__required_keys__"):
+            elif _has_named_fields(kind):
                 shape.records.append(self._record(kind, in_model))
                 shape.secret |= is_model(cls) and has_secrets(extra_kind(cls))
             elif Enum in cls.__mro__:
                 self._types.append(repr([member.value for member in cls]))
-                types = (int, str) if len(cls) <= _MAX_TEXT_MEMBERS else (int,)
-                shape.enum |= {name: one.value for name, one in cls.__members__.items() if type(one.value) in types}
+                shape.enum |= _stored_members(cls)
             elif origin_of(kind) is tuple and Ellipsis not in arguments:
                 shape.positions = [self._shape([one], in_model, enclosing) for one in arguments]
-                # Pydantic allows further arrays in the union, whose items these positions would hide.
-                shape.secret |= sum(one is not NoneType for one in kinds) > 1 and any(map(has_secrets, kinds))
+                shape.secret |= _positions_may_hide_secret(kinds)
             elif issubclass(cls, Mapping):
-                keys, values = [*keys, *arguments[:1]], [*values, *(arguments[1:] or [Any])]
+                keys += arguments[:1]
+                values += arguments[1:] or [Any]
             elif issubclass(cls, Collection):
                 items += arguments[:1]
-        shape.items = self._shape(items, in_model, enclosing) if items else None
+
+        if items:
+            shape.items = self._shape(items, in_model, enclosing)
         if values:
-            shape.keys, shape.values = self._shape(keys, in_model, enclosing), self._shape(values, in_model, enclosing)
+            shape.keys = self._shape(keys, in_model, enclosing)
+            shape.values = self._shape(values, in_model, enclosing)
         elif Any in kinds and shape.records:  # A map here need not be one of the classes.
             shape.values = Shape()
         self._types.append(";")
@@ -287,6 +301,27 @@ def _members(kind: Kind, in_model: bool) -> list[Kind]:
         return written_members(kind) if in_model else members(kind)
     except UnsupportedType:  # Pydantic supports recursive aliases.
         return []
+
+
+def _has_named_fields(kind: Kind) -> bool:
+    """Return whether this is a class with fields, a named tuple or a `TypedDict`."""
+    cls = origin_of(kind) or kind
+    return bool(class_of(kind)) or hasattr(cls, "_field_defaults") or hasattr(cls, "__required_keys__")
+
+
+def _stored_members(enum: Any) -> dict[str, int | str]:
+    """Return the members of an enum that its schema lists, by name."""
+    types = (int, str) if len(enum) <= _MAX_TEXT_MEMBERS else (int,)
+    return {name: member.value for name, member in enum.__members__.items() if type(member.value) in types}
+
+
+def _positions_may_hide_secret(union: list[Kind]) -> bool:
+    """Return whether a union that contains a tuple of fixed length must be masked as a whole.
+
+    Pydantic allows further arrays in the union, whose items the positions of the tuple would hide.
+    """
+    has_other_members = sum(one is not NoneType for one in union) > 1
+    return has_other_members and any(map(has_secrets, union))
 
 
 def _field_kinds(kind: Kind) -> dict[str, Kind]:
@@ -370,35 +405,60 @@ def _is_pure(used: Any, names: set[str], seen: set[int]) -> bool:
     """
     used = origin_of(used) or getattr(used, "__func__", used)
     cls = used.__class__
-    parts: list[Any] = []
     if cls is partial:
         parts = [used.func, *used.args, *used.keywords.values()]
-    elif cls is FunctionType:
+    elif cls is FunctionType or cls is ModuleType or issubclass(cls, type):
         if id(used) in seen:
-            return True
+            return True  # It refers to itself, and an enclosing call is checking its other parts.
         seen = seen | {id(used)}
-        names, scope = _names_in(used.__code__), {**used.__builtins__, **used.__globals__}
-        parts = [scope[name] for name in names if name in scope]
-        parts += [*(used.__defaults__ or ()), *(cell.cell_contents for cell in used.__closure__ or ())]
-    elif cls is ModuleType or issubclass(cls, type):
-        if id(used) in seen:
-            return True
-        seen = seen | {id(used)}
-        if class_of(used):
-            if not is_model(used) and has_own_init(used):
-                return False
-            validators = used.__pydantic_decorators__.model_validators.values() if is_model(used) else ()
-            parts = [*_declared_defaults(used)[1].values(), *(validator.func for validator in validators)]
-            parts += [getattr(used, hook, None) for hook in _INIT_HOOKS]
-        elif cls is not ModuleType and used.__module__ not in _VALUE_MODULES and Enum not in used.__mro__:
+        if cls is FunctionType:
+            names = _names_in(used.__code__)
+            parts = _parts_of_function(used, names)
+        elif _has_unknown_constructor(used):
             return False
-        if getattr(used, "__module__", None) != "builtins":
-            parts += [one for name in names if not inspect.isdatadescriptor(one := getattr(used, name, None))]
+        else:
+            parts = [*_construction_hooks(used), *_attributes_among(used, names)]
     elif callable(used):
         return used in _PURE_BUILTINS
     else:
         return cls.__module__ in _VALUE_MODULES or isinstance(used, Enum) or class_of(cls) is not None
     return all(_is_pure(part, names, seen) for part in parts)
+
+
+def _parts_of_function(function: Any, names: set[str]) -> list[Any]:
+    """Return a function's globals and builtins among `names`, its positional defaults and its closure's values."""
+    scope = {**function.__builtins__, **function.__globals__}
+    parts = [scope[name] for name in names if name in scope]
+    parts += function.__defaults__ or ()
+    parts += [cell.cell_contents for cell in function.__closure__ or ()]
+    return parts
+
+
+def _has_unknown_constructor(class_or_module: Any) -> bool:
+    """Return whether calling it may run code that `_construction_hooks` does not find."""
+    if class_of(class_or_module):
+        return not is_model(class_or_module) and has_own_init(class_or_module)
+    if class_or_module.__class__ is ModuleType:
+        return False
+    return class_or_module.__module__ not in _VALUE_MODULES and Enum not in class_or_module.__mro__
+
+
+def _construction_hooks(cls: Any) -> list[Any]:
+    """Return the default factories, model validators and post-init methods of a class with fields."""
+    if not class_of(cls):
+        return []
+    validators = cls.__pydantic_decorators__.model_validators.values() if is_model(cls) else ()
+    _, factories = _declared_defaults(cls)
+    hooks = [*factories.values(), *(validator.func for validator in validators)]
+    return hooks + [getattr(cls, name, None) for name in _INIT_HOOKS]
+
+
+def _attributes_among(class_or_module: Any, names: set[str]) -> list[Any]:
+    """Return the attributes that a function which uses `names` may read, such as `today` of `date`."""
+    if getattr(class_or_module, "__module__", None) == "builtins":
+        return []
+    attributes = [getattr(class_or_module, name, None) for name in names]
+    return [one for one in attributes if not inspect.isdatadescriptor(one)]
 
 
 def _names_in(code: CodeType) -> set[str]:

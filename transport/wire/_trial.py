@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator, Mapping
 from datetime import datetime
 from enum import Enum
 from functools import lru_cache
-from typing import Annotated, Any, Final
+from typing import Annotated, Any, Final, TypeAlias
 
 import attrs
 import msgspec
@@ -39,6 +39,9 @@ from ._type_check import (
 from ._value_check import LOSSLESS, list_keys
 
 _HOOKS: Final = ("__new__", "__getattribute__", "__post_init__", "__attrs_pre_init__", "__attrs_post_init__")
+
+_Pair: TypeAlias = tuple[str | Key, Any, Any]
+"""The position of a field, key or item, its sent value, and its decoded value."""
 
 
 def is_plain(kind: Kind) -> bool:
@@ -96,39 +99,68 @@ def _is_plain_class(kind: Kind) -> bool:
 
 def check_unchanged(sent: Any, decoded: Any) -> None:
     """Raise `InvalidValue` if a trial decode changed `sent`, apart from converting it to the declared types."""
-    cls = sent.__class__
-    pairs: list[tuple[str | Key, Any, Any]] = []
-    names = _field_names(cls) if decoded.__class__ is cls else None
-    if names is not None:
-        if not names and is_model(cls):
-            return
-        pairs += [(name, getattr(sent, name), getattr(decoded, name)) for name in names]
-        check_attributes_kept(sent, decoded)
-    if names is None and (custom := nearest(cls)) and isinstance(decoded, custom.cls) and not has_own_format(cls):
-        is_same = custom.is_same(sent, decoded)
-    elif issubclass(type_of(decoded), dict) and issubclass(cls, Mapping):
-        items = builtin_dict(decoded)
-        ours = builtin_dict(sent, of_lists={key for key, one in items.items() if isinstance(one, SEQUENCES)})
-        is_same = len(ours) == len(items)
-        for (key, one), (other_key, other) in zip(ours.items(), items.items(), strict=False):
-            pairs += [(Key(key), key, other_key), (Key(key), one, other)]
-    elif issubclass(cls, SEQUENCES) and issubclass(type_of(decoded), SEQUENCES):
-        is_same = len(sent) == len(decoded)
-        if issubclass(cls, set | frozenset) or decoded.__class__ in (set, frozenset):
-            # Items that compare by identity, or contain NaN, are left over and are paired by their contents.
-            sent, decoded = set(sent) - set(decoded), set(decoded) - set(sent)
-            sent, decoded = sorted(sent, key=_sort_key), sorted(decoded, key=_sort_key)
-        pairs += [(Key(index), *pair) for index, pair in enumerate(zip(sent, decoded, strict=False))]
-    else:
-        is_same = names is not None or sent == decoded or _sort_key(sent) == _sort_key(decoded)
-    if not is_same:
-        raise InvalidValue("it would change when it is loaded; make each converter and initializer idempotent")
-    for key, one, other in pairs:
-        if type(one) not in LOSSLESS or type(one) is not type(other) or one != other:
+    for key, one, other in _compare_outer_level(sent, decoded):
+        # Only scalars can be skipped: other values may be equal although their contents have changed.
+        is_same_scalar = type(one) in LOSSLESS and type(one) is type(other) and one == other
+        if not is_same_scalar:
             try:
                 check_unchanged(one, other)
             except InvalidValue as error:
                 raise error.within(key) from error.__cause__
+
+
+def _compare_outer_level(sent: Any, decoded: Any) -> list[_Pair]:
+    """Raise `InvalidValue` if two values differ apart from their contents, and return the contents in pairs.
+
+    The caller recurses, so that a level of nesting takes only one stack frame.
+    """
+    cls = sent.__class__
+    pairs: list[_Pair] = []
+    names = _field_names(cls) if decoded.__class__ is cls else None
+    if names is not None:
+        if not names and is_model(cls):
+            return []
+        pairs += [(name, getattr(sent, name), getattr(decoded, name)) for name in names]
+        check_attributes_kept(sent, decoded)
+
+    # A class with fields may also be a mapping or a sequence, so it goes through these cases too.
+    if names is None and (custom := nearest(cls)) and isinstance(decoded, custom.cls) and not has_own_format(cls):
+        is_same = custom.is_same(sent, decoded)
+    elif issubclass(type_of(decoded), dict) and issubclass(cls, Mapping):
+        decoded_items = builtin_dict(decoded)
+        of_lists = {key for key, one in decoded_items.items() if isinstance(one, SEQUENCES)}
+        sent_items = builtin_dict(sent, of_lists=of_lists)
+        is_same = len(sent_items) == len(decoded_items)
+        pairs += _pair_entries(sent_items, decoded_items)
+    elif issubclass(cls, SEQUENCES) and issubclass(type_of(decoded), SEQUENCES):
+        is_same = len(sent) == len(decoded)
+        pairs += _pair_items(sent, decoded)
+    elif names is not None:
+        is_same = True
+    else:
+        is_same = sent == decoded or _sort_key(sent) == _sort_key(decoded)  # NaN is not equal to itself.
+    if not is_same:
+        raise InvalidValue("it would change when it is loaded; make each converter and initializer idempotent")
+    return pairs
+
+
+def _pair_entries(sent: dict[Any, Any], decoded: dict[Any, Any]) -> list[_Pair]:
+    """Pair the keys and the values of two dictionaries by position, because a key may have been converted too."""
+    pairs: list[_Pair] = []
+    for (key, one), (other_key, other) in zip(sent.items(), decoded.items(), strict=False):
+        pairs += [(Key(key), key, other_key), (Key(key), one, other)]
+    return pairs
+
+
+def _pair_items(sent: Any, decoded: Any) -> list[_Pair]:
+    """Pair the items of two sequences. If either is a set, leave out the items that both have."""
+    if issubclass(sent.__class__, set | frozenset) or decoded.__class__ in (set, frozenset):
+        # Items that compare by identity, or contain NaN, are left over and are paired by their contents.
+        only_sent = set(sent) - set(decoded)
+        only_decoded = set(decoded) - set(sent)
+        sent = sorted(only_sent, key=_sort_key)
+        decoded = sorted(only_decoded, key=_sort_key)
+    return [(Key(index), *pair) for index, pair in enumerate(zip(sent, decoded, strict=False))]
 
 
 @lru_cache(maxsize=1024)

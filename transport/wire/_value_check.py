@@ -115,6 +115,7 @@ class ValueChecker:
         self.conversions += 1
 
     def _rule(self, kind: Kind) -> _Rule:
+        """Build the check for a type. It recurses through `_record` and `_container`."""
         kinds = members(kind)
         if kinds == [Any]:
             return _Rule(PLAIN_SCALARS, self._check_plain_data)
@@ -129,15 +130,23 @@ class ValueChecker:
             for one in kinds
             if is_map(one) or origin_of(one) in SEQUENCES
         ]
-        exact = {
-            cls: check for accepted, check in containers for cls in (_DICTS if accepted is Mapping else SEQUENCES)
-        } | records
-        scalars = [one for one in kinds if not class_of(one) and not is_map(one) and origin_of(one) not in SEQUENCES]
-        lossless = frozenset(one for one in scalars if one in LOSSLESS or isinstance(one, type(Enum)))
-        literals = {value for one in scalars if origin_of(one) is Literal for value in arguments_of(one)}
-        decode = msgspec.msgpack.Decoder(Union[tuple(scalars)]).decode if scalars else None  # noqa: UP007
-        expected = " | ".join(one.__name__ if isinstance(one, type) else str(one) for one in kinds)
+        return self._union_rule(kinds, records, containers)
 
+    def _union_rule(
+        self,
+        kinds: list[Kind],
+        records: dict[Any, Callable[[Any], None]],
+        containers: list[tuple[Any, Callable[[Any], None]]],
+    ) -> _Rule:
+        """Combine the checks of a union's classes and containers with those of its scalars. It may have one member."""
+        exact = _by_builtin_class(containers) | records
+        scalars = [one for one in kinds if _is_scalar(one)]
+        lossless = frozenset(one for one in scalars if one in LOSSLESS or isinstance(one, type(Enum)))
+        literals = _literal_values(scalars)
+        decode = msgspec.msgpack.Decoder(Union[tuple(scalars)]).decode if scalars else None  # noqa: UP007
+        expected = " | ".join(map(_name_of, kinds))
+
+        # This stays one function, because it runs at each level of a nested value. The cheapest cases come first.
         def check(value: Any) -> None:
             cls = type_of(value)
             if cls in exact:
@@ -145,7 +154,8 @@ class ValueChecker:
             if cls in lossless or (cls is str and value in literals):
                 return None
             if decode is not None and _round_trips(value, decode):
-                self.conversions += cls not in scalars and not (cls is int and value in literals)
+                is_declared = cls in scalars or (cls is int and value in literals)
+                self.conversions += not is_declared
                 return None
             if value.__class__ in records:  # A lazy proxy.
                 self._count_irregular()
@@ -341,6 +351,27 @@ class ValueChecker:
 
 
 _TEXT: Final = frozenset({str})
+
+
+def _is_scalar(kind: Kind) -> bool:
+    return not class_of(kind) and not is_map(kind) and origin_of(kind) not in SEQUENCES
+
+
+def _literal_values(kinds: list[Kind]) -> set[Any]:
+    return {value for one in kinds if origin_of(one) is Literal for value in arguments_of(one)}
+
+
+def _name_of(kind: Kind) -> str:
+    return kind.__name__ if isinstance(kind, type) else str(kind)
+
+
+def _by_builtin_class(containers: list[tuple[Any, Callable[[Any], None]]]) -> dict[Any, Callable[[Any], None]]:
+    """Index the checks of containers by the classes that msgspec can write without a copy."""
+    checks: dict[Any, Callable[[Any], None]] = {}
+    for accepted, check in containers:
+        classes = _DICTS if accepted is Mapping else SEQUENCES
+        checks.update(dict.fromkeys(classes, check))
+    return checks
 
 
 def _wrong_class(record: object, cls: type[object]) -> InvalidValue:
