@@ -9,7 +9,7 @@ import sys
 from collections.abc import Callable, Sequence
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from actors.cli._help import STORE, STORE_HELP, fail
 from actors.cli._parser import Parser, duration, integer, size, whole_seconds
@@ -104,104 +104,148 @@ def parser() -> Parser:
     return parser
 
 
+class _Options(NamedTuple):
+    """The parsed arguments."""
+
+    url: str
+    channel: str | None
+    payload: str | None
+    cluster: str | None
+    copy_to: str | None
+    copy_payload_to: str | None
+    as_json: bool
+    dead_letters: bool
+    limit: int | None
+    letter_ids: list[str] | None
+    settings: list[tuple[str, Any]] | None
+    retention: float | None
+    redrive: bool
+    purge: bool
+    purge_dead_letters: bool
+    delete: bool
+
+    @property
+    def actions(self) -> list[str]:
+        """The names of the given options that change a channel."""
+        flags = {
+            "set": self.settings is not None,
+            "retention": self.retention is not None,
+            "redrive": self.redrive,
+            "purge": self.purge,
+            "purge-dead-letters": self.purge_dead_letters,
+            "delete": self.delete,
+        }
+        return [action for action, is_given in flags.items() if is_given]
+
+
 def run(arguments: list[str]) -> int:
     """Run `tenure channels` and return its exit status."""
-    return _execute(**vars(parser().parse(arguments)))
+    options = _Options(**vars(parser().parse(arguments)))
+    if problem := _invalid_combination(options):
+        return fail("channels", problem, 2)
 
-
-def _execute(
-    *,
-    url: str,
-    channel: str | None,
-    payload: str | None,
-    cluster: str | None,
-    copy_to: str | None,
-    copy_payload_to: str | None,
-    as_json: bool,
-    dead_letters: bool,
-    limit: int | None,
-    letter_ids: list[str] | None,
-    settings: list[tuple[str, Any]] | None,
-    retention: float | None,
-    redrive: bool,
-    purge: bool,
-    purge_dead_letters: bool,
-    delete: bool,
-) -> int:
-    flags = {
-        "set": settings is not None,
-        "retention": retention is not None,
-        "redrive": redrive,
-        "purge": purge,
-        "purge-dead-letters": purge_dead_letters,
-        "delete": delete,
-    }
-    actions = [action for action, is_given in flags.items() if is_given]
-    given = [*actions, *(["dead-letters"] if dead_letters else [])]
-    if actions and len(given) + as_json > 1:
-        return fail("channels", f"--{given[0]} cannot be combined with --{[*given, 'json'][1]}", 2)
-    if given and copy_to is not None:
-        return fail("channels", f"--{given[0]} cannot be combined with --copy-to", 2)
-    if copy_payload_to is not None and copy_to is None:
-        return fail("channels", "--copy-payload-to needs --copy-to", 2)
-    if given and channel is None:
-        return fail("channels", f"--{given[0]} needs the name or id of a channel", 2)
-    if letter_ids is not None and not (redrive or purge_dead_letters):
-        return fail("channels", "--id needs --redrive or --purge-dead-letters", 2)
-    if limit is not None and not dead_letters:
-        return fail("channels", "--limit needs --dead-letters", 2)
-    store = StoreArgument(url)
-    url, cluster = store.url, store.cluster if cluster is None else cluster
-    payload, copy_to, copy_payload_to = map(store_url, (payload, copy_to, copy_payload_to))
-    if backend_of(url) == "memory":
+    store = StoreArgument(options.url)
+    options = options._replace(
+        url=store.url,
+        cluster=store.cluster if options.cluster is None else options.cluster,
+        payload=store_url(options.payload),
+        copy_to=store_url(options.copy_to),
+        copy_payload_to=store_url(options.copy_payload_to),
+    )
+    if backend_of(options.url) == "memory":
         return fail("channels", EMBEDDED, 2)
-    if any(backend_of(one or "") == "memory" for one in (copy_to, copy_payload_to)):
+    if any(backend_of(one or "") == "memory" for one in (options.copy_to, options.copy_payload_to)):
         return fail("channels", "an embedded store ends with this command; copy to a store that lasts", 2)
 
-    import trio
-
-    from actors._existing_store import missing_store
     from actors.mq import ChannelError, ChannelNotFound, NoMessage, SettingRefused
     from leases import LeaseContractViolation, LeasesError
-
-    from ._channels_copy import copy
-    from ._channels_text import channel_details, table
 
     # Errors are printed below; do not log them as well.
     logging.getLogger("tenure").setLevel(logging.CRITICAL)
     try:
-        if problem := trio.run(missing_store, url) or trio.run(missing_store, payload):
-            return fail("channels", problem, 2)
-        if copy_to is not None and channel is None:
-            return copy((url, payload), (copy_to, copy_payload_to), cluster, None, as_json)
-        cluster = "default" if cluster is None else cluster
-        found = trio.run(_read_channels, url, channel, payload, cluster)
-        if copy_to is not None:
-            return copy((url, payload), (copy_to, copy_payload_to), cluster, found[0].id, as_json)
-        if dead_letters:
-            return trio.run(_list_dead_letters, url, found[0].id, payload, cluster, limit, as_json)
-        if actions:
-            logging.getLogger("tenure.mq").setLevel(logging.WARNING)
-            changes = {"retention": retention} if settings is None else dict(settings)
-            ids: list[str | None] = [*dict.fromkeys(letter_ids or ())] or [None]
-            change = partial(_change, url, found[0].id, payload, cluster, action=actions[0], settings=changes)
-            return max(trio.run(partial(change, letter_id=id)) for id in ids)
-    except ChannelNotFound as error:
-        return fail("channels", str(error), 2)
-    except (NoMessage, SettingRefused, LeaseContractViolation) as error:
+        return _execute(options, is_app=bool(store.app))
+    except (ChannelNotFound, NoMessage, SettingRefused, LeaseContractViolation) as error:
         return fail("channels", str(error), 2)
     except (ChannelError, LeasesError) as error:
         return fail("channels", str(error), 1)
-    if as_json:
+
+
+def _invalid_combination(options: _Options) -> str | None:
+    """Return the error message for options that exclude each other or lack another one, or None."""
+    channel_options = options.actions
+    if options.dead_letters:
+        channel_options = [*channel_options, "dead-letters"]
+    # An action stands alone, and has no JSON output.
+    exclusive = [*channel_options, "json"] if options.as_json else channel_options
+    if options.actions and len(exclusive) > 1:
+        return f"--{exclusive[0]} cannot be combined with --{exclusive[1]}"
+    if channel_options and options.copy_to is not None:
+        return f"--{channel_options[0]} cannot be combined with --copy-to"
+    if options.copy_payload_to is not None and options.copy_to is None:
+        return "--copy-payload-to needs --copy-to"
+    if channel_options and options.channel is None:
+        return f"--{channel_options[0]} needs the name or id of a channel"
+    changes_dead_letters = options.redrive or options.purge_dead_letters
+    if options.letter_ids is not None and not changes_dead_letters:
+        return "--id needs --redrive or --purge-dead-letters"
+    if options.limit is not None and not options.dead_letters:
+        return "--limit needs --dead-letters"
+    return None
+
+
+def _execute(options: _Options, *, is_app: bool) -> int:
+    """Copy, change or list channels, and return the exit status. The stores in `options` must be URLs."""
+    import trio
+
+    from actors._existing_store import missing_store
+
+    from ._channels_copy import copy
+
+    url = options.url
+    payload = options.payload
+    # Opening a store that does not exist would create it.
+    if problem := trio.run(missing_store, url) or trio.run(missing_store, payload):
+        return fail("channels", problem, 2)
+
+    if options.copy_to is not None and options.channel is None:  # A cluster of None means all of them here.
+        return copy((url, payload), (options.copy_to, options.copy_payload_to), options.cluster, None, options.as_json)
+    cluster = "default" if options.cluster is None else options.cluster
+    found = trio.run(_read_channels, url, options.channel, payload, cluster)
+    if options.copy_to is not None:
+        return copy((url, payload), (options.copy_to, options.copy_payload_to), cluster, found[0].id, options.as_json)
+    if options.dead_letters:
+        return trio.run(_list_dead_letters, url, found[0].id, payload, cluster, options.limit, options.as_json)
+    if options.actions:
+        return _run_action(options, found[0].id, cluster)
+    _print_channels(options, found, cluster, is_app=is_app)
+    return 1 if any(one.damaged for one in found) else 0
+
+
+def _run_action(options: _Options, channel: int, cluster: str) -> int:
+    """Apply the action to a channel, or to each dead letter that `--id` names. Return the worst exit status."""
+    import trio
+
+    logging.getLogger("tenure.mq").setLevel(logging.WARNING)
+    settings = {"retention": options.retention} if options.settings is None else dict(options.settings)
+    change = partial(_change, options.url, channel, options.payload, cluster, options.actions[0], settings)
+    if not options.letter_ids:
+        return trio.run(change, None)
+    distinct_ids = dict.fromkeys(options.letter_ids)
+    return max(trio.run(change, letter_id) for letter_id in distinct_ids)
+
+
+def _print_channels(options: _Options, found: Sequence[ChannelSnapshot], cluster: str, *, is_app: bool) -> None:
+    from ._channels_text import channel_details, table
+
+    if options.as_json:
         print(_to_json(found))
-    elif channel is None:
+    elif options.channel is None:
         print(table(found))
         if not found:
-            advice = "" if store.app else " For an app's jobs, pass MODULE:APP, or add --cluster APP_NAME."
+            advice = "" if is_app else " For an app's jobs, pass MODULE:APP, or add --cluster APP_NAME."
             print(f"Searched cluster {cluster!r}.{advice}", file=sys.stderr)
     else:
         print("\n\n".join(map(channel_details, found)))
-    return 1 if any(one.damaged for one in found) else 0
 
 
 async def _read_channels(url: str, name: str | None, payload: str | None, cluster: str) -> Sequence[ChannelSnapshot]:

@@ -5,12 +5,18 @@ from __future__ import annotations
 import json
 import logging
 import sys
+from contextlib import closing, contextmanager
+from typing import TYPE_CHECKING
 
 from actors.cli._help import STORE, fail
 from actors.cli._parser import Parser, integer
 from lifecycle._util._parse import backend_of
 
 from ._store_argument import StoreArgument
+
+if TYPE_CHECKING:
+    from argparse import Namespace
+    from collections.abc import Generator
 
 DESCRIPTION = """\
 Covers the tables for jobs, leases, clusters, channels and entities, and is safe to repeat. It also creates missing
@@ -40,67 +46,88 @@ def parser() -> Parser:
 
 def run(arguments: list[str]) -> int:
     """Run `tenure migrate` and return its exit status."""
-    command = parser()
-    options = command.parse(arguments)
-    if options.jobs_to_channels and (options.url is None or options.sql or options.partitions):
-        command.error("--jobs-to-channels needs a URL or MODULE:APP, and takes neither --sql nor --partitions")
-    if options.cluster is not None and not options.jobs_to_channels:
-        command.error("--cluster is only for --jobs-to-channels")
-    url: str | None = None
-    if options.url is not None:
-        store = StoreArgument(options.url)
-        url, options.partitions = store.url, options.partitions or store.partitions
-        options.cluster = options.cluster or store.cluster
-    if url is None and not options.sql:
-        command.error("give a URL, MODULE:APP or --sql")
-    if url is not None and backend_of(url) != "postgres":
-        if options.sql:
-            command.error("--sql is only for postgresql:// stores")
-        if backend_of(url) != "sqlite":
-            command.error("URL must start with postgresql:// or sqlite:, because other stores have no tables")
-    if options.jobs_to_channels and url is not None:
+    options = _parse(arguments)
+    if options.jobs_to_channels:
         from ._migrate_jobs import move_jobs_to_channels
 
-        return move_jobs_to_channels(url, options.cluster, as_json=options.as_json)
-
-    import trio
+        return move_jobs_to_channels(options.url, options.cluster, as_json=options.as_json)
 
     from actors._errors import InvalidSetting
     from actors.entities._admin._transfer import postgres_script
-    from leases import LeaseContractViolation, LeasesError, NotAStore
+    from leases import LeaseContractViolation, LeasesError
 
-    # The stores log what they repair.
-    log, output = (
-        logging.getLogger("tenure.leases"),
-        logging.StreamHandler(sys.stderr if options.as_json else sys.stdout),
-    )
-    level = log.level
-    log.setLevel(logging.INFO)
-    log.addHandler(output)
     try:
-        if options.sql or url is None:
-            script = _script(postgres_script(options.partitions))
-            print(json.dumps({"sql": script}) if options.as_json else script)
-            return 0
-        try:
-            entities, uid = _migrate(url, options.partitions)
-        except NotAStore:
-            if backend_of(url) != "postgres":
-                raise
-            trio.run(_refill_truncated, url, options.partitions)
-            entities, uid = _migrate(url, options.partitions)
+        with _printing_repairs(options.as_json):
+            if options.sql:
+                script = _script(postgres_script(options.partitions))
+                print(json.dumps({"sql": script}) if options.as_json else script)
+                return 0
+            entities, uid = _migrate_or_refill(options.url, options.partitions)
     except (InvalidSetting, LeaseContractViolation) as error:
         return fail("migrate", str(error), 2)
     except LeasesError as error:
         return fail("migrate", str(error), 1)
-    finally:
-        log.removeHandler(output)
-        log.setLevel(level)
     if options.as_json:
         print(json.dumps({"store": uid, "entities": entities}))
     else:
         print(f"The tables of {uid} are up to date. Entities have {entities['partitions']} partitions.")
     return 0
+
+
+def _parse(arguments: list[str]) -> Namespace:
+    """Return the options with MODULE:APP resolved, or exit with a usage error. Only `--sql` may lack a URL."""
+    command = parser()
+    options = command.parse(arguments)
+    has_table_options = options.sql or options.partitions
+    if options.jobs_to_channels and (options.url is None or has_table_options):
+        command.error("--jobs-to-channels needs a URL or MODULE:APP, and takes neither --sql nor --partitions")
+    if options.cluster is not None and not options.jobs_to_channels:
+        command.error("--cluster is only for --jobs-to-channels")
+    if options.url is None:
+        if not options.sql:
+            command.error("give a URL, MODULE:APP or --sql")
+        return options
+
+    store = StoreArgument(options.url)
+    options.url = store.url
+    options.partitions = options.partitions or store.partitions
+    options.cluster = options.cluster or store.cluster
+    backend = backend_of(store.url)
+    if options.sql and backend != "postgres":
+        command.error("--sql is only for postgresql:// stores")
+    if backend not in ("postgres", "sqlite"):
+        command.error("URL must start with postgresql:// or sqlite:, because other stores have no tables")
+    return options
+
+
+@contextmanager
+def _printing_repairs(as_json: bool) -> Generator[None]:
+    """Print the log in which the stores say what they repair. It goes to stderr if stdout must be valid JSON."""
+    log = logging.getLogger("tenure.leases")
+    output = logging.StreamHandler(sys.stderr if as_json else sys.stdout)
+    level = log.level
+    log.setLevel(logging.INFO)
+    log.addHandler(output)
+    try:
+        yield
+    finally:
+        log.removeHandler(output)
+        log.setLevel(level)
+
+
+def _migrate_or_refill(url: str, partitions: int | None) -> tuple[dict[str, int], str]:
+    """Migrate a store. If PostgreSQL's tables are not a store, as after TRUNCATE, refill them and try once more."""
+    import trio
+
+    from leases import NotAStore
+
+    try:
+        return _migrate(url, partitions)
+    except NotAStore:
+        if backend_of(url) != "postgres":
+            raise
+        trio.run(_refill_truncated, url, partitions)
+        return _migrate(url, partitions)
 
 
 def _migrate(url: str, partitions: int | None) -> tuple[dict[str, int], str]:
@@ -113,8 +140,6 @@ def _migrate(url: str, partitions: int | None) -> tuple[dict[str, int], str]:
 
 
 async def _refill_truncated(url: str, partitions: int | None) -> None:
-    from contextlib import closing
-
     from actors._job_table._postgres._schema import REPAIR as JOB_REPAIR
     from actors.entities._admin._transfer import postgres_truncation_script
     from leases.postgres._pool import ConnectionPool
