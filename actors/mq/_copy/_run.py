@@ -30,6 +30,8 @@ if TYPE_CHECKING:
 
     from leases import CoordinationStore, KeyValue
 
+    from ._source import SourceChannel
+
 _CLEANUP_TIMEOUT: Final = 10.0
 
 _MAX_ATTEMPTS: Final = 32
@@ -53,6 +55,21 @@ class Copied(NamedTuple):
     schedules: list[str]
 
 
+class _Contents(NamedTuple):
+    """What the source held when the copy began."""
+
+    cluster: str | None
+    """The cluster to copy, or None for all."""
+    name: str | None
+    """The name of the channel or queue to copy, which is empty if it has none, or None for all."""
+    listed: list[tuple[str, int]]
+    """The cluster and the id of each listed channel, including those that are not copied."""
+    channels: list[SourceChannel]
+    queues: list[SourceQueue]
+    counters: dict[str, int]
+    schedules: dict[str, bytes]
+
+
 async def copy_channels(
     source: Stores,
     opening_target: AbstractAsyncContextManager[Stores],
@@ -67,42 +84,15 @@ async def copy_channels(
 
     Raises CopyFailed and store errors.
     """
-    counters, listed = await read_counters(source.control), await list_channels(source.control, cluster)
-    name = None
-    if channel is not None:
-        directory = ChannelDirectory(source.control, cluster or "default", WallClock.of_run().now)
-        name = (await directory.channel(channel)).name or ""
-        if (same_name := await directory.queue(channel)) is not None and same_name.channel is not None:
-            channel = same_name.channel
-    found = [await read_channel(source, *one) for one in listed if channel in (None, one[1])]
-    channels, queues = [one for one in found if one is not None], await list_queues(source.control, cluster, name)
-    await check_stopped(source.control, channels, report)
-    await read_queues(queues, report)
-    schedules = await read_schedules(source.control, cluster, name)
-    wanted = dict(counters) if cluster is None else {}
-    for one in channels:
-        key = counter_key(ids_name(one.cluster))
-        wanted[key] = max(wanted.get(key, 0), counters.get(key, 0), one.snapshot.id)
-
-    async def check_source() -> None:
-        for one in channels:
-            await check_unchanged(source, one)
-        for queue in queues:
-            queue.check_unchanged(await queue.read())
-        if (
-            (channel is None and not set(await list_channels(source.control, cluster)) <= set(listed))
-            or (cluster is None and await read_counters(source.control) != counters)
-            or _workers(await list_queues(source.control, cluster, name)) - _workers(queues)
-            or await read_schedules(source.control, cluster, name) != schedules
-        ):
-            raise CopyFailed("the source changed during the copy; stop the application and run the command again")
-
+    contents = await _read_source(source, cluster, channel, report)
+    counters = _counters_to_raise(contents)
     async with opening_target as target:
-        copies = [ChannelCopy(one, target) for one in channels]
-        queue_copies = await plan_queues(queues, target.control)
+        copies = [ChannelCopy(one, target) for one in contents.channels]
+        queue_copies = await plan_queues(contents.queues, target.control)
         await _check_target(target.control, copies, queue_copies)
-        for key, last in wanted.items():
+        for key, last in counters.items():
             await raise_counter(target.control, key, last)
+
         new = [copy for copy in copies if not copy.existed]
         new_queues = [copy for copy in queue_copies if not copy.existed]
         staged: list[ChannelCopy | QueueCopy] = [*new, *new_queues]
@@ -113,14 +103,70 @@ async def copy_channels(
                 await copy.verify()
             for queue_copy in new_queues:
                 await queue_copy.fill()
-            await check_source()
-            await write_schedules(target.control, schedules, {copy.name for copy in staged})
+
+            await _check_source(source, contents)
+
+            await write_schedules(target.control, contents.schedules, {copy.name for copy in staged})
             for copy in new:
                 await copy.renew()
                 await copy.publish()
             for queue_copy in queue_copies:
                 await queue_copy.publish()
-    return Copied(copies, queue_copies, list(wanted), list(schedules))
+    return Copied(copies, queue_copies, list(counters), list(contents.schedules))
+
+
+async def _read_source(
+    source: Stores, cluster: str | None, channel: int | None, report: Callable[[str], None]
+) -> _Contents:
+    """Read what is to be copied. Raises CopyFailed if it is in use."""
+    counters = await read_counters(source.control)
+    listed = await list_channels(source.control, cluster)
+    name = None
+    if channel is not None:
+        directory = ChannelDirectory(source.control, cluster or "default", WallClock.of_run().now)
+        name = (await directory.channel(channel)).name or ""
+        # The id may be that of a job queue. A channel of the same name is then copied with it.
+        if (same_name := await directory.queue(channel)) is not None and same_name.channel is not None:
+            channel = same_name.channel
+    found = [await read_channel(source, *one) for one in listed if channel in (None, one[1])]
+    channels = [one for one in found if one is not None]
+    queues = await list_queues(source.control, cluster, name)
+    await check_stopped(source.control, channels, report)
+    await read_queues(queues, report)
+    schedules = await read_schedules(source.control, cluster, name)
+    return _Contents(cluster, name, listed, channels, queues, counters, schedules)
+
+
+def _counters_to_raise(contents: _Contents) -> dict[str, int]:
+    """Return the least value that each counter must have in the target, by key."""
+    wanted = dict(contents.counters) if contents.cluster is None else {}
+    for one in contents.channels:
+        key = counter_key(ids_name(one.cluster))
+        wanted[key] = max(wanted.get(key, 0), contents.counters.get(key, 0), one.snapshot.id)
+    return wanted
+
+
+async def _check_source(source: Stores, contents: _Contents) -> None:
+    """Raise CopyFailed if the source has changed since `contents` was read, because the copy would lack the change."""
+    for one in contents.channels:
+        await check_unchanged(source, one)
+    for queue in contents.queues:
+        queue.check_unchanged(await queue.read())
+    if await _has_other_changes(source.control, contents):
+        raise CopyFailed("the source changed during the copy; stop the application and run the command again")
+
+
+async def _has_other_changes(store: CoordinationStore, contents: _Contents) -> bool:
+    """Return whether there is a new channel, queue or worker heartbeat, or a changed counter or cron record."""
+    copies_all_channels = contents.name is None
+    if copies_all_channels and set(await list_channels(store, contents.cluster)) - set(contents.listed):
+        return True
+    copies_all_counters = contents.cluster is None
+    if copies_all_counters and await read_counters(store) != contents.counters:
+        return True
+    if _workers(await list_queues(store, contents.cluster, contents.name)) - _workers(contents.queues):
+        return True
+    return await read_schedules(store, contents.cluster, contents.name) != contents.schedules
 
 
 async def _check_target(store: CoordinationStore, copies: Sequence[ChannelCopy], queues: Sequence[QueueCopy]) -> None:
