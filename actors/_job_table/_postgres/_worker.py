@@ -6,7 +6,7 @@ import json
 from collections import Counter
 from math import inf
 from struct import Struct
-from typing import TYPE_CHECKING, Final, final
+from typing import TYPE_CHECKING, Final, NamedTuple, final
 
 import trio
 
@@ -58,6 +58,15 @@ _HOLDER: Final = Struct("!hd")  # state, at
 _CLAIM: Final = Struct("!hddiii?ii")  # rank, at, scheduled_at, runs, failures, crashes, holds, two sizes
 
 _log = get_logger("tenure.app")
+
+
+class _Scan(NamedTuple):
+    """A request for up to `room` jobs of one queue and state, from these ranges of its index."""
+
+    queue: str
+    state: State
+    room: int
+    ranges: Sequence[Range]
 
 
 @final
@@ -124,55 +133,81 @@ class PostgresWorker:
     async def exchange(
         self, epoch: int, settlements: Sequence[Settlement], wanted: Sequence[tuple[str, int]], suspect: str | None
     ) -> list[ClaimedJob] | None:
-        successes = [one for one in settlements if one.outcome == "succeeded" and one.keep is None]
-        has_results = any(one.result for one in successes)
-        others = [one for one in settlements if one.outcome != "succeeded" or one.keep is not None]
+        successes, others = _split_plain_successes(settlements)
         waiting = [one for one in others if one.outcome in ("waiting", "crashed")]
-        if has_returned := any(not (one.delay > 0 or _failure(one)) for one in waiting):
+        has_returned = any(map(_returns_to_old_place, waiting))
+        if has_returned:  # Its place may be below a floor, where no claim would find it.
             self._discard_floors()
-        floors = self._floors
+        floors = self._floors  # A survey or a hint may replace them during the call.
         if self._old_places:
             self._lower_floors([queue for queue, _ in wanted])
-        claims = [
-            (queue, State.READY, room, WHOLE_QUEUE if floors is None else floors.ranges(queue))
-            for queue, room in wanted
-            if room > 0
-        ]
-        if suspect is not None:
-            claims.append((suspect, State.SUSPECT, 1, WHOLE_QUEUE))
-        queues = [queue for queue, _, _, ranges in claims for _ in ranges]
-        settled = (
-            *_claims(successes),
-            text_array([success_json(one.result) for one in successes]) if has_results else None,
-            *_other_settlements(others),
+        scans = _plan_scans(wanted, suspect, floors)
+
+        reply = await self._write(
+            "exchange",
+            _worker_routines.EXCHANGE,
+            self._id,
+            bigint(epoch),
+            *_success_arguments(successes),
+            *_other_arguments(others),
+            *self._scan_arguments(scans),
         )
-        requested = (
-            texts(queues),
-            bigint_array([state for _, state, _, ranges in claims for _ in ranges]),
-            bigint_array([0 if i else room for _, _, room, ranges in claims for i in range(len(ranges))]),
-            bigint_array([self._worker.limits.get(queue) or 0 for queue in queues]) if self._has_limits else None,
-            *_range_columns([one for _, _, _, ranges in claims for one in ranges]),
-        )
-        reply = await self._write("exchange", _worker_routines.EXCHANGE, self._id, bigint(epoch), *settled, *requested)
-        if not reply:
+        if not reply:  # This worker is fenced.
             return None
+
         is_cut_short = len(reply) >= _worker_routines.MAX_CLAIM_BYTES
-        [now], jobs = reply.fields(_TIME), list[ClaimedJob]()
-        limited = self._limited
-        freed = [limited.pop(one.id) for one in settlements if one.id in limited] if limited else []
-        for queue, state, _, ranges in claims:
-            found, has_room, has_limit = _read_claims(reply, queue, len(ranges))
-            jobs += [job for _, _, job in found]
-            if has_limit:
-                limited.update((job.id, queue) for _, _, job in found)
-            if floors is not None and state == State.READY and (found or has_room) and not is_cut_short:
-                floors.advance(queue, None if has_room else found[-1][:2], now)
+        freed = self._free_places(settlements)
+        # A reply that is cut short leaves jobs behind although a scan has room, so no floor may move past them.
+        jobs = self._read_jobs(reply, scans, None if is_cut_short else floors)
+        has_new_holders = bool(reply)  # The rest of the reply lists the jobs that have got a lock key.
         if is_cut_short:
             self._hint(None)
         if has_returned:
             await self._jobs.announce_rescan()
-        elif waiting or freed or reply:
+        elif waiting or freed or has_new_holders:
             await self._jobs.announce(self._words(reply, jobs, freed, needs_survey=bool(waiting)))
+        return jobs
+
+    def _scan_arguments(self, scans: Sequence[_Scan]) -> Sequence[bytes | None]:
+        """Encode the last seven arguments of `EXCHANGE`, which have one element for each range."""
+        queues: list[str] = []
+        states: list[int] = []
+        rooms: list[int] = []
+        ranges: list[Range] = []
+        for scan in scans:
+            for index, one in enumerate(scan.ranges):
+                queues.append(scan.queue)
+                states.append(scan.state)
+                rooms.append(scan.room if index == 0 else 0)  # With 0, a range uses the room that the last has left.
+                ranges.append(one)
+        limits = None
+        if self._has_limits:
+            limits = bigint_array([self._worker.limits.get(queue) or 0 for queue in queues])
+        lows, highs, floors = _range_columns(ranges)
+        return texts(queues), bigint_array(states), bigint_array(rooms), limits, lows, highs, floors
+
+    def _free_places(self, settlements: Sequence[Settlement]) -> list[str]:
+        """Forget the settled claims that counted toward a limit, and return the queue of each."""
+        if not self._limited:
+            return []
+        return [self._limited.pop(one.id) for one in settlements if one.id in self._limited]
+
+    def _read_jobs(self, reply: Reader, scans: Sequence[_Scan], floors: Floors | None) -> list[ClaimedJob]:
+        """Read the time and the claimed jobs of an exchange, and advance `floors` as far as each scan has come."""
+        [now] = reply.fields(_TIME)
+        jobs: list[ClaimedJob] = []
+        for scan in scans:
+            found, has_room, has_limit = _read_claims(reply, scan.queue, len(scan.ranges))
+            jobs += [job for _, _, job in found]
+            if has_limit:
+                self._limited.update((job.id, scan.queue) for _, _, job in found)
+            if floors is None or scan.state != State.READY:
+                continue
+            if has_room:  # The scan has reached the end of the queue.
+                floors.advance(scan.queue, None, now)
+            elif found:  # A queue that is paused or at its limit has neither room nor jobs, and was not scanned.
+                rank, at, _ = found[-1]
+                floors.advance(scan.queue, (rank, at), now)
         return jobs
 
     def _words(
@@ -322,23 +357,61 @@ class PostgresWorker:
             await self._jobs.announce_rescan()
 
 
-def _claims(settlements: Sequence[Settlement]) -> Sequence[bytes | None]:
-    if not settlements:
-        return None, None
-    return texts([one.id for one in settlements]), bigint_array([one.runs for one in settlements])
+def _split_plain_successes(settlements: Sequence[Settlement]) -> tuple[list[Settlement], list[Settlement]]:
+    """Return the successes whose rows are not kept, which `EXCHANGE` settles together, and all other settlements."""
+    successes: list[Settlement] = []
+    others: list[Settlement] = []
+    for one in settlements:
+        if one.outcome == "succeeded" and one.keep is None:
+            successes.append(one)
+        else:
+            others.append(one)
+    return successes, others
 
 
-def _other_settlements(settlements: Sequence[Settlement]) -> Sequence[bytes | None]:
-    if not settlements:
+def _returns_to_old_place(waiting: Settlement) -> bool:
+    """Return whether a job that waits again keeps its due time. This must agree with `is_returned` in `EXCHANGE`."""
+    return not (waiting.delay > 0 or _failure(waiting))
+
+
+def _plan_scans(wanted: Sequence[tuple[str, int]], suspect: str | None, floors: Floors | None) -> list[_Scan]:
+    scans: list[_Scan] = []
+    for queue, room in wanted:
+        if room > 0:  # To the routine, a room of 0 would continue the scan before.
+            ranges = WHOLE_QUEUE if floors is None else floors.ranges(queue)
+            scans.append(_Scan(queue, State.READY, room, ranges))
+    if suspect is not None:
+        scans.append(_Scan(suspect, State.SUSPECT, 1, WHOLE_QUEUE))
+    return scans
+
+
+def _success_arguments(successes: Sequence[Settlement]) -> Sequence[bytes | None]:
+    """Encode the arguments `ids`, `tokens` and `successes` of `EXCHANGE`."""
+    if not successes:
+        return None, None, None
+    ids, tokens = _ids_and_tokens(successes)
+    results = None
+    if any(one.result for one in successes):
+        results = text_array([success_json(one.result) for one in successes])
+    return ids, tokens, results
+
+
+def _other_arguments(others: Sequence[Settlement]) -> Sequence[bytes | None]:
+    """Encode the seven arguments `other_*` of `EXCHANGE`."""
+    if not others:
         return (None,) * 7
-    return (
-        *_claims(settlements),
-        double_array([None if one.outcome in ("failed", "succeeded") else max(one.delay, 0.0) for one in settlements]),
-        text_array([_failure(one) for one in settlements]),
-        bytea_array([one.result or None for one in settlements]),
-        double_array([one.keep for one in settlements]),
-        optional_texts([one.unique_key for one in settlements]),
-    )
+    ids, tokens = _ids_and_tokens(others)
+    delays = double_array([None if one.outcome in ("failed", "succeeded") else max(one.delay, 0.0) for one in others])
+    failures = text_array([_failure(one) for one in others])
+    results = bytea_array([one.result or None for one in others])
+    keeps = double_array([one.keep for one in others])
+    keys = optional_texts([one.unique_key for one in others])
+    return ids, tokens, delays, failures, results, keeps, keys
+
+
+def _ids_and_tokens(settlements: Sequence[Settlement]) -> tuple[bytes, bytes]:
+    """Encode what identifies each claim. Its token is `runs`, which every claim of the job raises."""
+    return texts([one.id for one in settlements]), bigint_array([one.runs for one in settlements])
 
 
 def _failure(settlement: Settlement) -> str:
