@@ -37,15 +37,16 @@ from ._queues import JobQueues, needs_table
 from ._singleton import KEEP_RESTARTING, Singleton
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
+    from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Mapping, Sequence
 
-    from actors import System
+    from actors import Supervision, System
     from actors._job_table._protocol import JobStore
     from actors.entities import Entities
     from actors.mq import ChannelClient
     from actors.node import Cluster
     from actors.page._job_source import JobMonitor as ShownMonitor
 
+    from ._children._pool import ChildPool
     from ._client._route import Route
     from ._registry._definition import JobDefinition, Registry
     from ._settings import AppSettings
@@ -75,31 +76,22 @@ async def serve(
         if registry.served_jobs(served):
             stack.enter_context(noting_stop_signals())
         # The hooks are left last, so that a slow one cannot keep the results of jobs from being written.
-        hooks, test = registry.hooks, settings.test_block
-        hooks.start()
-        around_run = hooks.around_run if test is None or test.enters_hooks() else []
-        entries = [await stack.enter_async_context(holding(system, hook, hooks.loop)) for hook in around_run]
+        hook_entries = await _hold_hooks(stack, system, registry, settings)
+
+        # Open the store, and find out what this process serves.
         client = await stack.enter_async_context(open_channels(url, cluster=registry.name, system=system))
         leases = Leases(client.stores.control, client.stores.manager, client.stores.hub)
+        test = settings.test_block
         jobs = await _open_table(client, registry) if test is None else test.jobs
         in_children = [job for job in registry.served_jobs(served) if job.process and not _has_virtual_time()]
-        requests: list[JobDefinition] = []
-        has_other_processes = in_children or not isinstance(client.stores.control, InstantStore)
-        if registry.entities and jobs is not None and has_other_processes:
-            from ._entities._request_jobs import request_jobs
-
-            requests = request_jobs(registry, client.stores, lambda: app)
+        requests = _entity_requests(registry, client, jobs, in_children, lambda: app)
         queues, worker_of, engine = await _start_engine(
             stack, system, client, jobs, registry, [*requests, *registry.served_jobs(served)], settings.threads
         )
         app = RunningApp(registry, url, system, queues, jobs)
-        pool, runners = None, dict[str, Runner]()
-        if in_children:
-            from ._children._handler import child_runner
-            from ._children._pool import ChildPool
+        pool, runners = _child_pool(app, settings, in_children)
 
-            pool = ChildPool(app, settings.imports, settings.recycle_after)
-            runners = {job.name: child_runner(pool) for job in in_children}
+        # Take calls from here on.
         on_open()
         stack.enter_context(route.using(app))
         channels = ChannelJobs(client)
@@ -107,28 +99,12 @@ async def serve(
         shown: ShownMonitor = monitor
         stack.enter_context(system.showing_("jobs", shown))
         stack.enter_context(observed("jobs", shown))
-
-        def worker(job: JobDefinition) -> Any:
-            body = worker_of(job, runners.get(job.name) or Runner(prepare, job_handler))
-            body.durations_ = monitor.durations[job.name]
-            if hasattr(body, "stack_of"):  # Only the job table lists running jobs.
-                monitor.stacks[job.name] = body.stack_of
-            return body
-
-        for enter in entries:
+        for enter in hook_entries:
             await enter()
-        cluster = None
-        if settings.address:
-            cluster = _cluster(registry.name, settings.address, settings, leases)
-            children = cluster.member_children_()  # The channel client renews the leases and follows the watches.
-            membership = await system.supervise(one_for_one(), *children, name=f"{registry.name} cluster")
-            stack.push_async_callback(_end, membership.ref.stop)
-        if app.declared.entities:
-            host = partial(_hosting_entities, app, registry, settings, cluster, engine)
-            if test is None:
-                app.entities = await stack.enter_async_context(host())
-            else:
-                await stack.enter_async_context(test.hosting(app, host))
+
+        # Start the cluster, the entities and the actors.
+        cluster = await _join_cluster(stack, system, registry.name, settings, leases)
+        await _start_entities(stack, app, registry, settings, cluster, engine)
         if app.declared.topics:
             from ._entities._topic_feed import TopicFeed
 
@@ -136,16 +112,10 @@ async def serve(
         supervision = await system.supervise(KEEP_RESTARTING, name="app")
         stack.push_async_callback(_end, supervision.ref.kill)  # After an error, before the stores close.
         try:
-            if pool is not None:
-                await supervision.start(Child(pool, name="child processes", shutdown=system.within_))
-                await pool.check(in_children)
-            for name, feed in app.feeds.items():
-                await supervision.start(Child(feed, name=f"{name} topic"))
-            for name, actor in app.declared.actors.items():
-                if not actor.is_singleton:
-                    app.actors[name] = BridgedRef(await supervision.start(actor.child), app.bridge)
+            await _start_shared_actors(supervision, app, pool, in_children)
             # They stop in reverse order, so a long job does not delay a singleton's handover. Each may take the whole
             # shutdown timeout, and not only its share, before the actors that it uses stop.
+            worker = partial(_monitored_worker, worker_of, runners, monitor)
             importer = None if engine is None else engine.importer
             scheduler = partial(Scheduler, queues, leases, channels, jobs, importer)
             for name, body in _background_actors(app.declared, served, requests, worker, scheduler, leases):
@@ -154,6 +124,106 @@ async def serve(
             if not system.stopping.is_set():  # After a signal, the jobs that have started must be able to finish.
                 raise
         yield
+
+
+async def _hold_hooks(
+    stack: AsyncExitStack, system: System, registry: Registry, settings: AppSettings
+) -> list[Callable[[], Awaitable[None]]]:
+    """Put the exits of the `around_run` hooks on `stack`, and return the functions that enter them."""
+    hooks = registry.hooks
+    hooks.start()
+    test = settings.test_block
+    if test is not None and not test.enters_hooks():
+        return []
+    return [await stack.enter_async_context(holding(system, hook, hooks.loop)) for hook in hooks.around_run]
+
+
+def _entity_requests(
+    registry: Registry,
+    client: ChannelClient,
+    jobs: JobStore | None,
+    in_children: Sequence[JobDefinition],
+    get_app: Callable[[], RunningApp],
+) -> list[JobDefinition]:
+    """Return the internal jobs that carry requests to entities from other processes, if there can be any."""
+    has_other_processes = in_children or not isinstance(client.stores.control, InstantStore)
+    if registry.entities and jobs is not None and has_other_processes:
+        from ._entities._request_jobs import request_jobs
+
+        return request_jobs(registry, client.stores, get_app)
+    return []
+
+
+def _child_pool(
+    app: RunningApp, settings: AppSettings, in_children: Sequence[JobDefinition]
+) -> tuple[ChildPool | None, dict[str, Runner]]:
+    """Return the pool for the jobs that run in child processes, and their runners by name. Nothing starts yet."""
+    if not in_children:
+        return None, {}
+    from ._children._handler import child_runner
+    from ._children._pool import ChildPool
+
+    pool = ChildPool(app, settings.imports, settings.recycle_after)
+    return pool, {job.name: child_runner(pool) for job in in_children}
+
+
+async def _join_cluster(
+    stack: AsyncExitStack, system: System, name: str, settings: AppSettings, leases: Leases
+) -> Cluster | None:
+    """Be a member of the app's cluster until `stack` closes. Return None if the process has no address."""
+    if not settings.address:
+        return None
+    cluster = _cluster(name, settings.address, settings, leases)
+    children = cluster.member_children_()  # The channel client renews the leases and follows the watches.
+    membership = await system.supervise(one_for_one(), *children, name=f"{name} cluster")
+    stack.push_async_callback(_end, membership.ref.stop)
+    return cluster
+
+
+async def _start_entities(
+    stack: AsyncExitStack,
+    app: RunningApp,
+    registry: Registry,
+    settings: AppSettings,
+    cluster: Cluster | None,
+    engine: Engine | None,
+) -> None:
+    """Host the app's entities, if it has any, until `stack` closes."""
+    if not app.declared.entities:
+        return
+    host = partial(_hosting_entities, app, registry, settings, cluster, engine)
+    if settings.test_block is None:
+        app.entities = await stack.enter_async_context(host())
+    else:
+        await stack.enter_async_context(settings.test_block.hosting(app, host))
+
+
+async def _start_shared_actors(
+    supervision: Supervision, app: RunningApp, pool: ChildPool | None, in_children: Sequence[JobDefinition]
+) -> None:
+    """Start what jobs, schedules and singletons may use: child processes, topic feeds and the app's other actors."""
+    if pool is not None:
+        await supervision.start(Child(pool, name="child processes", shutdown=app.system.within_))
+        await pool.check(in_children)
+    for name, feed in app.feeds.items():
+        await supervision.start(Child(feed, name=f"{name} topic"))
+    for name, actor in app.declared.actors.items():
+        if not actor.is_singleton:
+            app.actors[name] = BridgedRef(await supervision.start(actor.child), app.bridge)
+
+
+def _monitored_worker(
+    worker_of: Callable[[JobDefinition, Runner], Any],
+    runners: Mapping[str, Runner],
+    monitor: JobMonitor,
+    job: JobDefinition,
+) -> Any:
+    """Return the body of a job's worker, which reports its durations and stacks to `monitor`."""
+    body = worker_of(job, runners.get(job.name) or Runner(prepare, job_handler))
+    body.durations_ = monitor.durations[job.name]
+    if hasattr(body, "stack_of"):  # Only the job table lists running jobs.
+        monitor.stacks[job.name] = body.stack_of
+    return body
 
 
 async def _open_table(client: ChannelClient, registry: Registry) -> JobStore | None:

@@ -20,7 +20,7 @@ accepted bytes. A turn writes its state only if the bytes have changed.
 
 The actor provides supervision, cancellation and a place in the tree, but costs a task switch per turn. So if the actor
 is idle and a synchronous handler needs no wait, the caller's task runs the turn itself.
-`_can_run_inline` must exclude every case in which `run_turn` would wait.
+`_can_run_inline` must exclude every case in which `_wait_to_start` or the handler would wait.
 
 Rejected:
 
@@ -275,29 +275,9 @@ class Activation:
 
         The call stays in `queued` if this is cancelled, or if it must wait for a reminder.
         """
-        committer, partitions = self._table.committer, self._table.partitions
         turn = Turn(call, self.partition, self, self._turn_ended)
         try:
-            if not call.is_abandoned and (not self._is_loaded or call.request_id is not None):
-                await self._load(call)
-            if (backpressure := self._table.context.backpressure).holds(call):
-                await backpressure.wait()
-            is_held = self._due is not None and self._due.first <= call.arrived and not self._would_deadlock()
-            if call.blame and not is_held:
-                await self._isolate(call)
-            while committer.is_full:
-                await committer.wait_for_commit()
-            if (now := trio.current_time()) >= partitions.valid_until and not partitions.failures:
-                await partitions.wait_for_renewal()
-                now = trio.current_time()
-            if call.is_abandoned or now >= call.deadline:
-                self._give_back()
-                return
-            # Another host may have taken over, and already be running this turn.
-            if now >= partitions.valid_until or self.is_closed or not partitions.admits(self.partition, call):
-                self.give_back_all()
-                return
-            if is_held:
+            if not await self._wait_to_start(call):
                 return
             call.has_started = True
             if not self._is_handled(call, turn):
@@ -322,6 +302,37 @@ class Activation:
                 raise failure from None  # a cancellation, and what the handler raised meanwhile
             self._fail(call, turn, failure)
         self._commit(turn)
+
+    async def _wait_to_start(self, call: Call) -> bool:
+        """Wait for all that the turn needs. Return False if the call was given back, or must wait for a reminder."""
+        committer = self._table.committer
+        partitions = self._table.partitions
+        backpressure = self._table.context.backpressure
+
+        needs_lookup = not self._is_loaded or call.request_id is not None
+        if needs_lookup and not call.is_abandoned:
+            await self._load(call)
+        if backpressure.holds(call):
+            await backpressure.wait()
+        is_behind_reminder = self._due is not None and self._due.first <= call.arrived and not self._would_deadlock()
+        if call.blame and not is_behind_reminder:
+            await self._isolate(call)
+        while committer.is_full:
+            await committer.wait_for_commit()
+        now = trio.current_time()
+        if now >= partitions.valid_until and not partitions.failures:
+            await partitions.wait_for_renewal()
+            now = trio.current_time()
+
+        # These checks come last, because any wait can change their result. No checkpoint may follow before the handler.
+        if call.is_abandoned or now >= call.deadline:
+            self._give_back()
+            return False
+        # Another host may have taken over, and already be running this turn.
+        if now >= partitions.valid_until or self.is_closed or not partitions.admits(self.partition, call):
+            self.give_back_all()
+            return False
+        return not is_behind_reminder
 
     def _would_deadlock(self) -> bool:
         """Return whether the reminder may have to wait for an isolated message, whose handler may be asking."""

@@ -253,53 +253,70 @@ def request_arrays(requests: Collection[RequestKey]) -> tuple[bytes, bytes, byte
 
 def batch_arrays(batch: WriteBatch) -> list[bytes | None]:
     """Encode the arguments of `tenure_entity_commit_batch` for the writes. NULL arguments skip their statement."""
-    arrays: list[bytes | None] = []
-    if states := {entity: state for entity, state in batch.states.items() if state is not None}:
-        arrays += entity_arrays(states)
-        arrays += bigint_array([s.version for s in states.values()]), bytea_array([s.data for s in states.values()])
-    else:
-        arrays += (None,) * 4
-    if len(states) < len(batch.states):
-        arrays += entity_arrays([entity for entity in batch.states if entity not in states])
-    else:
-        arrays += (None,) * 2
-    if replies := batch.replies.values():
-        arrays += (
-            *request_arrays(batch.replies),
-            text_array([r.message_type for r in replies]),
-            double_array([r.keep_for for r in replies]),
-            bytea_array([r.data for r in replies]),
-        )
-    else:
-        arrays += (None,) * 6
-    arrays.append(bytea_array(batch.consumed) if batch.consumed else None)
-    if updated := batch.updated.values():
-        arrays += (
-            bytea_array(batch.updated),
-            double_array([m.due for m in updated]),
-            bigint_array([m.attempts for m in updated]),
-            text_array([m.error for m in updated]),
-            bigint_array([m.unfinished for m in updated]),
-            double_array([m.scheduled for m in updated]),
-        )
-    else:
-        arrays += (None,) * 6
-    if added := batch.added.values():
-        arrays += (
-            bytea_array(batch.added),
-            text_array([m.partition for m in added]),
-            text_array([m.kind for m in added]),
-            bytea_array([m.key for m in added]),
-            text_array([m.message_type for m in added]),
-            bytea_array([m.data for m in added]),
-            double_array([m.due for m in added]),
-            bytea_array([m.reminder for m in added]),
-            double_array([m.every for m in added]),
-            bigint_array([m.attempts for m in added]),
-            text_array([m.error for m in added]),
-            bigint_array([m.unfinished for m in added]),
-            double_array([m.scheduled for m in added]),
-        )
-    else:
-        arrays += (None,) * 13
-    return arrays
+    written = {entity: state for entity, state in batch.states.items() if state is not None}
+    deleted = [entity for entity in batch.states if entity not in written]
+    return [
+        *_written_state_arrays(written),
+        *(entity_arrays(deleted) if deleted else (None, None)),
+        *_reply_arrays(batch.replies),
+        bytea_array(batch.consumed) if batch.consumed else None,
+        *_updated_message_arrays(batch.updated),
+        *_added_message_arrays(batch.added),
+    ]
+
+
+def _written_state_arrays(states: Mapping[EntityId, StoredState]) -> Sequence[bytes | None]:
+    if not states:
+        return (None,) * 4
+    return (
+        *entity_arrays(states),
+        bigint_array([s.version for s in states.values()]),
+        bytea_array([s.data for s in states.values()]),
+    )
+
+
+def _reply_arrays(by_request: Mapping[RequestKey, StoredReply]) -> Sequence[bytes | None]:
+    if not by_request:
+        return (None,) * 6
+    replies = by_request.values()
+    return (
+        *request_arrays(by_request),
+        text_array([r.message_type for r in replies]),
+        double_array([r.keep_for for r in replies]),
+        bytea_array([r.data for r in replies]),
+    )
+
+
+def _updated_message_arrays(by_id: Mapping[bytes, StoredMessage]) -> Sequence[bytes | None]:
+    if not by_id:
+        return (None,) * 6
+    messages = by_id.values()
+    return (
+        bytea_array(by_id),
+        double_array([m.due for m in messages]),
+        bigint_array([m.attempts for m in messages]),
+        text_array([m.error for m in messages]),
+        bigint_array([m.unfinished for m in messages]),
+        double_array([m.scheduled for m in messages]),
+    )
+
+
+def _added_message_arrays(by_id: Mapping[bytes, StoredMessage]) -> Sequence[bytes | None]:
+    if not by_id:
+        return (None,) * 13
+    messages = by_id.values()
+    return (
+        bytea_array(by_id),
+        text_array([m.partition for m in messages]),
+        text_array([m.kind for m in messages]),
+        bytea_array([m.key for m in messages]),
+        text_array([m.message_type for m in messages]),
+        bytea_array([m.data for m in messages]),
+        double_array([m.due for m in messages]),
+        bytea_array([m.reminder for m in messages]),
+        double_array([m.every for m in messages]),
+        bigint_array([m.attempts for m in messages]),
+        text_array([m.error for m in messages]),
+        bigint_array([m.unfinished for m in messages]),
+        double_array([m.scheduled for m in messages]),
+    )
