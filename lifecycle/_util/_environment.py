@@ -102,6 +102,10 @@ class Environment(SeededProcess, Protocol):
         """Return the host's wall-clock time in seconds since the epoch."""
         ...
 
+    def clock_steps(self) -> int:
+        """Return how often the test has set the host's wall clock."""
+        ...
+
     def refuse(self, feature: str) -> NoReturn:
         """Fail the run because it uses `feature`, which cannot be simulated, and raise `RuntimeError`."""
         ...

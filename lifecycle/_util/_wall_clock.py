@@ -13,6 +13,12 @@ from lifecycle._util._environment import simulated_environment
 if TYPE_CHECKING:
     from collections.abc import Generator
 
+    from lifecycle._util._environment import Environment
+
+RANDOM_SKEW_LAG: Final = 30.0
+"""Seconds within which a clock notices the skew of a simulation's random fault. The replays that users have stored
+depend on this value."""
+
 _CLOCK = trio.lowlevel.RunVar["WallClock | None"]("tenure_wall_clock", default=None)
 _IGNORING: Final[list[None]] = []
 """Has one item for each active `ignoring_clock_steps`, in any thread."""
@@ -22,20 +28,26 @@ _IGNORING: Final[list[None]] = []
 class WallClock:
     """Seconds since the epoch.
 
-    It is the system clock, or that of a simulated host, so it follows a step or a suspend at once. In two kinds of
-    test, Trio's clock advances it instead, so that delays and expiry still work: if Trio's clock is virtual, and for as
-    long as the system clock is frozen.
+    It is the system clock, so it follows a step or a suspend at once. In two kinds of test, Trio's clock advances it
+    instead, so that delays and expiry still work: if Trio's clock is virtual, and for as long as the system clock is
+    frozen. In a simulation, it is the clock of its host.
     """
 
-    __slots__ = ("_environment", "_is_real", "_last_reading", "_offset", "_ticks", "created_at")
+    __slots__ = (
+        "_checked_at", "_environment", "_is_real", "_known_steps", "_last_reading", "_offset", "_ticks", "_was_frozen",
+        "created_at",
+    )  # fmt: skip
 
     def __init__(self) -> None:
         clock = trio.lowlevel.current_clock()
         self._ticks = clock.current_time
-        self._environment = simulated_environment()
         self._is_real = _is_default(clock)
-        self._last_reading = self._read()
-        self._offset = self._last_reading - self._ticks()
+        self._environment = environment = simulated_environment()
+        self._checked_at = self._ticks()
+        self._known_steps = 0 if environment is None else environment.clock_steps()
+        self._last_reading = time() if environment is None else environment.time()
+        self._was_frozen = False
+        self._offset = self._last_reading - self._checked_at
         self.created_at: float = self._last_reading
 
     @classmethod
@@ -50,19 +62,31 @@ class WallClock:
     def now(self) -> float:
         """Return the current time in seconds since the epoch."""
         ticks = self._ticks()
-        if self._environment is not None or (self._is_real and not _IGNORING):
-            reading = self._read()
-            if reading != self._last_reading:  # Otherwise it is frozen.
-                self._last_reading = reading
-                self._offset = reading - ticks
+        if self._environment is not None:
+            self._follow_simulated_host(self._environment, ticks)
+        elif self._is_real and not _IGNORING:
+            self._follow_system(ticks)
         return ticks + self._offset
 
     def ticks(self, day: float) -> float:
         """Convert a wall-clock time to Trio's clock."""
         return day - self._offset
 
-    def _read(self) -> float:
-        return time() if self._environment is None else self._environment.time()
+    def _follow_system(self, ticks: float) -> None:
+        reading = time()
+        is_frozen = reading == self._last_reading
+        # This clock has run ahead of a frozen one. A test that moves that forward a little must not set it back.
+        is_catching_up = self._was_frozen and self._last_reading < reading < ticks + self._offset
+        if not (is_frozen or is_catching_up):
+            self._offset = reading - ticks
+        self._last_reading = reading
+        self._was_frozen = is_frozen
+
+    def _follow_simulated_host(self, host: Environment, ticks: float) -> None:
+        if host.clock_steps() != self._known_steps or ticks - self._checked_at > RANDOM_SKEW_LAG:
+            self._known_steps = host.clock_steps()
+            self._checked_at = ticks
+            self._offset = host.time() - ticks
 
 
 def _is_default(clock: trio.abc.Clock) -> bool:

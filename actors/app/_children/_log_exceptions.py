@@ -97,7 +97,8 @@ def _builtin_base(kind: type) -> Any:
 def with_text(error: BaseException, text: str) -> BaseException:
     """Make a copy show the text of its original. Its own `__str__` may need a value that has arrived only as text.
 
-    Its class becomes a subclass with the same name. Raises `TypeError` if the class does not allow that.
+    Its class becomes a subclass with the same name. Raises `TypeError` if the class does not allow that, or would
+    notice it: the application may keep a registry of subclasses.
     """
     object.__setattr__(error, "__class__", _subclass_with_text(type(error)))
     vars(error)["text_"] = text
@@ -109,5 +110,10 @@ def _subclass_with_text(kind: type) -> type:
     def show(error: BaseException) -> str:
         return str(vars(error)["text_"])
 
+    def reduce(error: BaseException) -> tuple[Any, ...]:  # A handler may pickle it, but cannot import this class.
+        return str, (show(error),)
+
+    if type(kind) is not type or any("__init_subclass__" in vars(base) for base in kind.__mro__[:-1]):
+        raise TypeError(f"Subclassing {kind.__qualname__} would run code of the application")
     names = {"__module__": kind.__module__, "__qualname__": kind.__qualname__}
-    return type(kind.__name__, (kind,), {**names, "__slots__": (), "__str__": show})
+    return type(kind.__name__, (kind,), {**names, "__slots__": (), "__str__": show, "__reduce__": reduce})

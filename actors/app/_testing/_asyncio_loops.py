@@ -123,7 +123,11 @@ class AsyncioLoops:
             task.add_done_callback(self._calls.discard)
 
     def _finish_calls(self, borrowed: RunningLoop) -> None:
-        """End each `call_asyncio` before its loop closes. Wait first, because a cancellation crashes its actor."""
+        """End each `call_asyncio` before its loop closes. Wait first, because a cancellation crashes its actor.
+
+        An async test may return while an actor is still handling its last message
+        (`test_a_handler_finishes_its_asyncio_call_before_the_loop_of_a_test_closes`).
+        """
 
         async def finish() -> None:
             if self._calls:
@@ -240,8 +244,8 @@ def explain_other_loop(error: BaseException) -> None:
     if any(sign in text for text in texts for sign in _OTHER_LOOP):
         error.add_note(
             "This code used an object of another asyncio event loop, such as a pooled connection. If only jobs use it, "
-            "run all tests in one app.testing(share_loop=False) block, which has one loop for its jobs. If endpoints "
-            "use it too, run all jobs and requests of a block within one `with TestClient(api):` that has the app's "
+            "and the tests do not run the app's lifespan, put them all in one app.testing(share_loop=False) block. "
+            "Otherwise, run all jobs and requests of a block within one `with TestClient(api):` that has the app's "
             "lifespan, or within `async with app.open():`. Or give the SQLAlchemy engine poolclass=NullPool in tests."
         )
 
@@ -267,7 +271,11 @@ def _loop_of_test_client() -> RunningLoop | None:
 
 
 def _is_occupied(thread: int) -> bool:
-    """Return whether a thread cannot run its loop now, because it is the caller or is inside a `TestClient` call."""
+    """Return whether a thread cannot run its loop now, because it is the caller or is inside a `TestClient` call.
+
+    An async test that uses the synchronous client blocks its own loop (`test_a_blocked_loop_is_not_given_a_job`).
+    Reading that thread's stack saves waiting `RESPONSE_TIMEOUT` to find out.
+    """
     if thread == threading.get_ident():
         return True
     top = sys._current_frames().get(thread)  # pyright: ignore[reportPrivateUsage]

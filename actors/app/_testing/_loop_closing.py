@@ -1,8 +1,9 @@
 """Call a function before the asyncio loop of a test is closed.
 
 `asyncio.run`, pytest-asyncio and AnyIO end a loop with `asyncio.Runner.close`. That cancels the loop's tasks before it
-calls `loop.close`, which is too late for a hook to clean up. A loop does not know its runner, so the method is wrapped
-on the class. The wrappers stay, and do nothing without a callback, because the blocks of two apps can end in any order.
+calls `loop.close`, which is too late for a hook to clean up
+(`test_a_hook_with_a_task_is_left_before_its_loop_ends`). A loop does not know its runner, so the method is wrapped on
+the class. The wrappers stay, and do nothing without a callback, because the blocks of two apps can end in any order.
 
 Rejected: Finding the runner through the garbage collector. In a large application, that takes longer than most tests.
 """

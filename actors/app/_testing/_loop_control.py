@@ -24,8 +24,12 @@ HANDOVER_AFTER: Final = 2.0
 class PausedLoopRunner:
     """Runs a loop that is neither running nor closed, for any number of threads that wait for results.
 
-    The first of them runs it for the others too, because a query of SQLAlchemy must end in the thread where it began.
-    Another one's result may depend on what that thread does next, though, so a helper thread takes over in the end.
+    A loop is paused after an async fixture has returned, and a synchronous test then calls the app
+    (`test_jobs_keep_their_engine_after_an_async_fixture_has_returned`).
+
+    The first thread runs it for the others too, because a query of SQLAlchemy must end in the thread where it began.
+    Another one's result may depend on what that thread does next, though, so a helper thread takes over in the end
+    (`test_a_job_of_another_thread_can_wait_for_the_test_after_an_async_fixture`).
     """
 
     def __init__(self) -> None:
@@ -50,7 +54,9 @@ class PausedLoopRunner:
                 self._changed.wait_for(lambda: future.done() and not self._is_ending())
                 return
         if host_loop() is loop and not _is_in_task_or_callback():
-            # This thread is in a Trio run, but only as the guest of `loop`. That run pauses in any other thread.
+            # This thread is in a Trio run, but only as the guest of `loop`. That run pauses in any other thread. A
+            # session fixture that holds the app's lifespan needs this
+            # (`test_a_lifespan_ends_after_its_paused_loop_has_run_a_job`).
             self._run(loop)
         else:
             call_outside_loop(lambda: self._run(loop), self._threads)
@@ -115,17 +121,25 @@ def _is_in_task_or_callback() -> bool:
 
 
 def hide_task(task: asyncio.Task[None]) -> None:
-    """Remove a task from `asyncio.all_tasks`, if this version of asyncio allows that."""
+    """Remove a task from `asyncio.all_tasks`, if this version of asyncio allows that.
+
+    A fixture that cancels leftover tasks needs this (`test_a_fixture_that_ends_all_tasks_does_not_see_a_hook`).
+    """
     if (unregister := getattr(asyncio, "_unregister_task", None)) is not None:
         unregister(task)
 
 
 def can_nest(loop: asyncio.AbstractEventLoop) -> bool:
+    """Return whether `run_nested` works on this loop. It does not on uvloop."""
     return hasattr(loop, "_run_once") and hasattr(loop, "_ready") and hasattr(asyncio, "_leave_task")
 
 
 def run_nested(loop: Any, future: futures.Future[Any]) -> None:
-    """Run iterations of `loop` from one of its callbacks, until `future` is done."""
+    """Run iterations of `loop` from one of its callbacks, until `future` is done.
+
+    An async test calls the blocking `JobTester.run`, whose job needs that same loop (`test_an_async_test`). asyncio
+    refuses to run a task while another one is current, so the test's task is taken off the loop meanwhile.
+    """
     private: Any = asyncio
     task, queued = asyncio.current_task(), len(loop._ready)
 

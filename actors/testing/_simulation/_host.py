@@ -17,6 +17,7 @@ from lifecycle import leaves
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._environment import ENVIRONMENT
 from lifecycle._util._validation import is_number
+from lifecycle._util._wall_clock import RANDOM_SKEW_LAG
 
 from ._disk import HostDisk
 from ._process import Process
@@ -138,9 +139,14 @@ class SimulatedHost:
         seconds = to_seconds(seconds)
         if not is_number(seconds):
             raise InvalidSetting(f"Clock skew must be a finite number of seconds (got {seconds!r})")
+        self._world.clock_steps[self._name] = self._world.clock_steps.get(self._name, 0) + 1
+        self.skew_clock_(seconds)
+
+    def skew_clock_(self, seconds: float) -> None:
+        """Set the skew of a random fault, which Tenure's own clocks notice within `RANDOM_SKEW_LAG`."""
         self._world.record(f"clock skew {seconds:+g} s", self._name)
         self._world.skew[self._name] = seconds
-        for delay in (0.0, 30.0):  # Without the second wakeup, the seeds that users have stored would run differently.
+        for delay in (0.0, RANDOM_SKEW_LAG):
             self._world.clock.call_at(self._world.clock.now + delay, self._world.stores.wake_entity_hosts)
 
     def _start(self) -> Process:

@@ -96,6 +96,9 @@ class Process:
     def time(self) -> float:
         return EPOCH + self.elapsed() + self.world.skew.get(self.host, 0.0)
 
+    def clock_steps(self) -> int:
+        return self.world.clock_steps.get(self.host, 0)
+
     def sleep(self, seconds: float) -> None:
         """Block the calling thread or event loop.
 

@@ -146,8 +146,8 @@ class FaultInjector:
                 repair = host.resume
                 host.pause()
             case "clock_skew":
-                repair = partial(host.set_clock_skew, world.skew.get(host.name, 0.0))
-                host.set_clock_skew(round(600 * fault.severity - 300))
+                repair = partial(host.skew_clock_, world.skew.get(host.name, 0.0))
+                host.skew_clock_(round(600 * fault.severity - 300))
             case "store_outage":
                 repair = simulation.start_store if world.stores.available else None
                 simulation.stop_store()

@@ -103,6 +103,16 @@ async def test_delays_pass_in_real_time_while_a_test_has_frozen_the_clock(app):
             assert not await app.ref(Seat, "a").ask(IsReserved())
 
 
+async def test_a_small_shift_of_a_frozen_clock_does_not_set_it_back(app):
+    with time_machine.travel(datetime(2024, 1, 1, tzinfo=UTC), tick=False) as clock:
+        async with app.open():
+            await trio.sleep(0.3)
+            await app.ref(Seat, "a").ask(Reserve(after=0.05))
+            clock.shift(0.001)
+            await trio.sleep(0.1)
+            assert not await app.ref(Seat, "a").ask(IsReserved())
+
+
 async def test_a_running_app_ignores_the_time_that_a_testing_block_lets_pass(app):
     other = App("other", "embedded:")
     async with app.open():

@@ -148,3 +148,18 @@ def test_an_exception_whose_text_needs_a_value_that_cannot_be_copied():
     copy = logged(LockError(threading.Lock(), 3))
     assert copy.code == 3
     assert type(copy).__qualname__ == "LockError"
+    assert pickle.loads(pickle.dumps(copy)) == "locked: False"  # as in a `SocketHandler`
+
+
+class RegisteredError(LockError):
+    def __init_subclass__(cls):
+        SUBCLASSES.append(cls)
+
+
+SUBCLASSES = []
+
+
+def test_a_class_that_registers_its_subclasses_arrives_as_text():
+    fields = portable_fields({"msg": "failed", "args": (), "error": RegisteredError(threading.Lock(), 3)}, "failed")
+    assert pickle.loads(pickle.dumps(fields))["error"] == "locked: False"
+    assert SUBCLASSES == []

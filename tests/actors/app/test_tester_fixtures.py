@@ -124,7 +124,11 @@ def test_an_endless_call_of_an_actor_is_hidden_and_cancelled_before_its_loop_clo
         assert events == ["cancelled"]
 
 
-def test_later_blocks_do_not_search_the_heap(monkeypatch):
+class UnhashableClient(TestClient):
+    __hash__ = None
+
+
+def test_later_blocks_find_the_latest_client_without_searching_the_heap(monkeypatch):
     def use(client):
         loops = Loops()
 
@@ -140,10 +144,11 @@ def test_later_blocks_do_not_search_the_heap(monkeypatch):
         use(client)
     monkeypatch.delattr(gc, "get_referrers")
     monkeypatch.delattr(gc, "get_objects")
-    with TestClient(Loops().api) as older:
-        use(older)
-        with TestClient(Loops().api) as newer:
-            use(newer)
+    opened_last = UnhashableClient(Loops().api)
+    with TestClient(Loops().api) as opened_first:
+        use(opened_first)
+        with opened_last:
+            use(opened_last)
 
 
 def test_blocks_that_end_in_any_order_leave_no_wrappers_behind():
