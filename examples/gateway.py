@@ -86,6 +86,8 @@ class Member:
 class Hub(Actor[HubMessage]):
     """Knows all connections, and never waits for a client."""
 
+    cancel_abandoned = False  # Finish a broadcast even if the connection that asked for it ends.
+
     def __init__(self, members: dict[AnyRef, Member]) -> None:
         self.members = members  # An argument, so that a restart of the hub does not forget them.
 

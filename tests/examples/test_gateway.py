@@ -12,7 +12,7 @@ import pytest
 import trio
 import trio.testing
 
-from actors import Child, one_for_one
+from actors import Child, Mailbox, one_for_one
 from actors.testing import open_test_system
 from examples.gateway import MAX_LINE, MAX_UNSENT, Broadcast, Connection, Hub
 from tests import _subprocess
@@ -164,6 +164,21 @@ async def test_shutdown_delivers_the_backlog_of_the_hub(autojump_clock):
             hub.tell(Broadcast(b"%d" % number))
     for _, theirs in streams:
         assert b"".join([data async for data in theirs]).split()[2:] == [b"%d" % number for number in range(900)]
+
+
+async def test_broadcast_reaches_the_others_when_it_disconnects_its_sender(autojump_clock):
+    ours, stalled = trio.testing.lockstep_stream_pair()
+    ours_too, reader = trio.testing.memory_stream_pair()
+    async with open_test_system(shutdown_within=30) as system:
+        server = await system.supervise(one_for_one())
+        hub = await server.start(Child(Hub, {}))
+        sender = await server.start(Child(Connection, ours, hub, restart="temporary", mailbox=Mailbox(1)))
+        await server.start(Child(Connection, ours_too, hub, restart="temporary"))
+        await trio.testing.wait_all_tasks_blocked()
+        sender.tell(b"fills the mailbox")
+        await stalled.send_all(b"hello\n")
+        assert (await sender.wait_stopped()).kind == "killed"
+    assert b"".join([data async for data in reader]) == b"* connected\nhello\n"
 
 
 async def test_slow_reader_is_disconnected_in_time_for_a_healthy_shutdown(autojump_clock):
