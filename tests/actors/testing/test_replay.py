@@ -15,7 +15,7 @@ import time_machine
 import trio
 import trio.testing
 
-from actors import handles
+from actors import Actor, handles
 from actors.app import App, current_job
 from actors.entities import Entity, MemoryEntityStore, open_entities
 from actors.mq import open_channels
@@ -106,6 +106,34 @@ def test_a_replay_that_release_0_4_0_reported_still_fails(test, seed, inline, mo
     explore(test, seed=seed, inline=inline, replay=[])
     with pytest.raises(AssertionError, match="assert"):
         explore(test, seed=seed, inline=inline, replay=[move])
+
+
+class Adder(Actor[int]):
+    def __init__(self, total):
+        self.total = total
+
+    @handles(int)
+    async def add(self, amount):
+        before = self.total[0]
+        await trio.lowlevel.checkpoint()
+        self.total[0] = before + amount
+
+
+async def update_during_the_first_message(system):
+    total = [0]
+    adder = await system.spawn(Adder, total)
+    adder.tell(1)
+    for _ in range(4):
+        await trio.lowlevel.checkpoint()
+    total[0] += 1
+    await adder.drain()
+    assert total == [2]
+
+
+def test_a_replay_of_release_0_4_0_that_counts_the_steps_of_a_start_still_fails():
+    """Outside `explore`, a new actor reaches its first async handler in fewer steps, and the update is not lost."""
+    with pytest.raises(AssertionError, match=r"assert \[1\] == \[2\]"):
+        explore(update_during_the_first_message, seed=0, inline=True, patience=1, replay=[])
 
 
 def test_requests_of_two_runs_with_one_seed_are_not_duplicates_in_a_shared_store():
