@@ -68,7 +68,7 @@ class BlockingCall:
         """Take over `call`, which is still running although its task has been cancelled. Shielded."""
         cell = self._cell
         if self._is_cancelled_by_tenure():
-            await self.wait(call, briefly=True)
+            await self.wait(call, awaits_background=False)
         if cell.exit is None and not call.released:
             calls = cell.system.abandoned_calls_
             calls[cell] = [*(each for each in calls.get(cell, ()) if not each[0].released), (call, self)]
@@ -81,8 +81,11 @@ class BlockingCall:
             return cell.scope is not None and cell.scope.cancel_called
         return cell.child_group is not None and cell.child_group.stop_requested
 
-    async def wait(self, call: LaneCall, *, briefly: bool) -> None:
-        """Wait until `call` returns or times out. `briefly` shortens the wait for a task's call. Shielded."""
+    async def wait(self, call: LaneCall, *, awaits_background: bool) -> None:
+        """Wait until `call` returns or times out. Shielded.
+
+        The call of a background task gets only `BRIEF_WAIT`, unless `awaits_background` is true.
+        """
         cell, now = self._cell, self._cell.system.now()
         if not self.blocks_messages and self._brief_wait_ends > -inf:
             seconds = min(BRIEF_WAIT, policy_of(cell, now).stall_timeout)
@@ -96,7 +99,7 @@ class BlockingCall:
                     " lanes.start_thread(fn, name=..., wake=...)."
                 )
                 cell.system.log_(cell, logging.WARNING, text, call.name)
-        if self.blocks_messages or not briefly:
+        if self.blocks_messages or awaits_background:
             await self._wait_until(call, call.times_out_at)
 
     async def _wait_until(self, call: LaneCall, until: float) -> None:
@@ -130,13 +133,13 @@ async def wait_before_message(cell: Cell) -> None:
     abandoned = cell.system.abandoned_calls_
     for call, owner in abandoned.get(cell, ()):
         if owner.blocks_messages:
-            await owner.wait(call, briefly=False)
+            await owner.wait(call, awaits_background=True)
     abandoned[cell] = [(call, owner) for call, owner in abandoned.get(cell, ()) if not owner.blocks_messages]
     if cell.signal == "blocked":
-        cell.signal = "leave" if cell.leave else None
+        cell.signal = "leave" if cell.must_end_incarnation else None
 
 
-async def wait_for_calls(cell: Cell, *, briefly: bool = False) -> None:
-    """Wait for all abandoned calls, but with `briefly`, not long for those of background tasks. Shielded."""
+async def wait_for_calls(cell: Cell, *, awaits_background: bool) -> None:
+    """Wait for the actor's abandoned calls, as `BlockingCall.wait` does. Shielded."""
     for call, owner in cell.system.abandoned_calls_.get(cell, ()):
-        await owner.wait(call, briefly=briefly)
+        await owner.wait(call, awaits_background=awaits_background)

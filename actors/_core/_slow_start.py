@@ -72,7 +72,7 @@ class SlowStarts:
     def _warn(self, cell: Cell) -> None:
         found = None if cell.task is None else application_frame(list(cell.task.iter_await_frames()))
         place = "" if found is None else f" It is waiting at {found[0].f_code.co_filename}:{found[1]}."
-        if cell.target is None or "__call__" in cell.target.hooks_:
+        if cell.reads_own_inbox:
             remedy = "Read the inbox or call inbox.ready() before a long-lived loop."
         else:
             remedy = "started() must return, so run a long-lived loop with context.start_soon()."

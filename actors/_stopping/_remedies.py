@@ -59,7 +59,7 @@ def remedy_for(sender: Cell, recipient: Cell | None) -> str:
     """Return the remedy for a message that `sender` has lost. `recipient` is None if only its path is known."""
     senders = list(sender.lineage())[::-1]
     recipients = [] if recipient is None else list(recipient.lineage())[::-1]
-    if sender in sender.system.linger_.endless and recipient not in senders[:-1]:
+    if sender in sender.system.open_actors_.in_endless_exchange and recipient not in senders[:-1]:
         return ENDLESS
     if _is_feeding(sender, recipient):
         return "a background task must stop taking new input when context.system.stopping is set"

@@ -61,8 +61,9 @@ def warn_if_slow(cell: Cell, operation: str) -> SlowStopWarning | None:
     if cell.task is None or cell.exit is not None or _is_internal_stop.get():
         return None
     has_only_handlers = cell.target is not None and not cell.target.hooks_ and cell.behaviors is None
-    if has_only_handlers and cell.mailbox.waiter is not None and cell.children is None and cell.resources is None:
-        return None
+    has_nothing_to_clean_up = cell.children is None and cell.resources is None
+    if has_only_handlers and has_nothing_to_clean_up and cell.mailbox.waiter is not None:
+        return None  # It is idle, and a timer would add to the cost of every such stop.
     return SlowStopWarning(cell, operation)
 
 
@@ -81,7 +82,7 @@ def _delay_of(cell: Cell) -> str | None:
         what = "a job" if cell.current is None else f"the {type(cell.current[0]).__qualname__} handler"
         text = f"{what} of {cell.path}, which has run for {cell.age:.0f} s. {remedy}"
         return text if cell.age >= DEFAULT_TIMEOUT else None
-    if cell.state != "running" or not (cell.target is None or "__call__" in cell.target.hooks_):
+    if cell.state != "running" or not cell.reads_own_inbox:
         return None
     if cell.instance == "inbox_ended":
         return f"the code after the inbox loop of {cell.path}. {remedy}"

@@ -69,3 +69,12 @@ def test_the_entities_package_tells_the_releases_apart(snapshot: str, has_entiti
     assert "`import actors.entities`" in UPGRADING
     released = json.loads((ROOT / f"tests/project/released/{snapshot}.json").read_text())
     assert ("actors.entities" in json.dumps(released)) is has_entities
+
+
+def test_every_test_that_a_comment_names_exists() -> None:
+    def text_of(*folders):
+        return "\n".join(path.read_text() for folder in folders for path in (ROOT / folder).rglob("*.py"))
+
+    named = set(re.findall(r"`(test_\w+)`", text_of("actors", "leases", "lifecycle", "transport")))
+    assert len(named) > 30
+    assert named - set(re.findall(r"def (test_\w+)", text_of("tests"))) == set()

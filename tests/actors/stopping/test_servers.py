@@ -35,6 +35,17 @@ async def test_temporary_children_stay_open_for_the_backlog_of_a_hub(autojump_cl
     assert trio.current_time() - began < 10.6
 
 
+async def test_temporary_child_stays_open_although_its_supervisor_needs_another_actor(autojump_clock):
+    members, disk = [], []
+    async with open_system() as system:
+        server = await system.supervise(one_for_one(), needs=[await system.spawn(Store, [])])
+        members.append(await server.start(Child(Store, disk, restart="temporary")))
+        ref = await system.spawn(hub, members)
+        for number in range(10):
+            ref.tell(number)
+    assert disk == list(range(10))
+
+
 @pytest.mark.parametrize("how", ["tell", "send", "group", "topic"])
 @pytest.mark.parametrize("restart", ["temporary", "transient"])
 async def test_message_that_a_temporary_child_misses_is_only_noted(autojump_clock, caplog, how, restart):

@@ -146,6 +146,19 @@ async def test_needed_store_waits_beyond_half_the_timeout_for_a_dependent_that_p
     assert system.report.is_healthy()
 
 
+async def test_needed_store_waits_beyond_half_the_timeout_for_one_slow_handler(autojump_clock):
+    async def slow(inbox, store):
+        async for row in inbox:
+            await trio.sleep(20)
+            store.tell(Save(row))
+
+    disk = []
+    async with open_system() as system:
+        store = await system.spawn(Store, disk)
+        (await system.spawn(slow, store, needs=[store])).tell(1)
+    assert disk == [1]
+
+
 async def test_store_outlasts_a_sibling_that_an_outside_worker_needs(autojump_clock):
     disk = []
     async with open_system() as system:

@@ -1,13 +1,14 @@
-"""How long actors linger in a shutdown. Sans-I/O: callers pass in times, and a function that samples an actor.
+"""How long actors stay open in a shutdown. Sans-I/O: callers pass in times, and a function that samples an actor.
 
-An actor that *lingers* was asked to drain, but still accepts messages from other actors, and its inbox does not end. It
-lingers while any actor has *work*: the messages and jobs that it had at the request, and the messages that it has
-accepted since. The wait is limited to the first quarter of the timeout, or to three quarters for an actor that a
-handler has *used* by sending it a message.
+An actor stays open while any actor of its scope has *work*: the messages and jobs that it had at the request to drain,
+and the messages that it has accepted since. The wait is limited to the first quarter of the timeout, or to three
+quarters for an actor that a handler has *used* by sending it a message
+(`test_stuck_handler_delays_an_idle_actor_by_one_or_three_quarters`).
 
 Two actors that answer each other's messages always have work. To detect that, work is taken in *rounds*: a round is the
 work that exists when the previous round has ended. A pipeline empties from its source to its sink, so each round has
-new actors or fewer messages. If two rounds in a row have neither, the exchange counts as endless and lingering ends.
+new actors or fewer messages. If two rounds in a row have neither, the exchange counts as endless, and the actors
+close (`test_endless_exchange_ends_promptly_and_healthily`).
 
 Design: Work is a goal for the actor's count of handled messages. So envelopes carry no mark, and nothing is recorded
 outside a shutdown.
@@ -16,7 +17,7 @@ Rejected:
 
 - Three quarters for every actor. One stuck handler would postpone every `stopping` hook to 22 s, which is after a
   container's usual grace period of 10 s, and a hook of 8 s would no longer fit.
-- Lingering within a supervisor's order. It delays the earlier siblings, and breaks programs with slow hooks.
+- Staying open within a supervisor's order. It delays the earlier siblings, and breaks programs with slow hooks.
 - Waiting until all mailboxes are empty. Timers, background tasks and endless exchanges would prevent that.
 """
 
@@ -26,12 +27,12 @@ from collections.abc import Hashable
 from math import inf
 from typing import TYPE_CHECKING, Final, Generic, NamedTuple, TypeVar, final
 
-from ._policy import Progress
+from actors._stopping._policy import Progress
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
-    from ._policy import StopPolicy
+    from actors._stopping._policy import StopPolicy
 
 A = TypeVar("A", bound=Hashable)
 
@@ -58,17 +59,17 @@ class Workload(NamedTuple):
     deferred_reply: object = None
     """The identity of a deferred reply, if the handler waits only for such replies."""
     awaits_stop: bool = False
-    """Whether the handler waits for the shutdown to stop another actor, which lingering would only delay."""
+    """Whether the handler waits for the shutdown to stop another actor, which staying open would only delay."""
 
 
 @final
-class LingerPolicy(Generic[A]):
-    """The work and the lingering actors among `actors`, of which those in `busy` have work at the time `since`."""
+class StayOpenPolicy(Generic[A]):
+    """The work and the open actors among `actors`, of which those in `busy` have work at the time `since`."""
 
     def __init__(self, actors: Iterable[A], busy: Iterable[A], sample: Callable[[A], Workload], since: float) -> None:
         self._sample = sample
         self._since = since
-        self._lingering: dict[A, None] = {}
+        self._open: dict[A, None] = {}
         self._used: set[A] = set()
         self._overdue: set[A] = set()
         self._goals: dict[A, int] = {}
@@ -77,26 +78,27 @@ class LingerPolicy(Generic[A]):
         """The goals of the current round."""
         self._rounds: RoundHistory[A] = RoundHistory(actors)
         self._requests: dict[A, tuple[object, int]] = {}
-        """A handler call of each actor, and the number of its requests to a lingering ancestor."""
+        """A handler call of each actor, and the number of its requests to an open ancestor."""
         self._limits: dict[A, tuple[object, float]] = {}
         """A handler call or reply of each actor that may never end, and until when it counts as work."""
-        self._has_released_unused = False
+        self._has_closed_unused = False
         self.is_over: bool = False
-        self.endless: set[A] = set()
+        self.in_endless_exchange: set[A] = set()
         """The actors whose work was cut off, because it looked endless."""
         for actor in busy:
             self.add_work(actor, 0)
 
-    def begin(self, actor: A, times: StopPolicy, now: float) -> bool:
-        """Let an actor linger that is asked to drain now. Return False if it is too late for that."""
-        if self.is_over or now >= (times.cutoff if actor in self._used else times.order_ends(self._since)):
+    def try_keep_open(self, actor: A, times: StopPolicy, now: float) -> bool:
+        """Keep an actor open that is asked to drain now. Return False if it is too late for that."""
+        closes_at = times.cutoff if actor in self._used else times.order_ends(self._since)
+        if self.is_over or now >= closes_at:
             return False
-        self._lingering[actor] = None
+        self._open[actor] = None
         return True
 
-    def end(self, actor: A) -> None:
-        """Forget an actor that has stopped lingering for another reason."""
-        self._lingering.pop(actor, None)
+    def forget(self, actor: A) -> None:
+        """Forget an actor that has closed."""
+        self._open.pop(actor, None)
 
     def add_work(self, actor: A, new: int) -> None:
         """Count as work all that the actor has, and `new` messages that it is about to accept."""
@@ -104,19 +106,19 @@ class LingerPolicy(Generic[A]):
             load = self._sample(actor)
             self._goals[actor] = load.handled + load.unfinished + load.postponed + new
 
-    def give_up(self, actor: A) -> None:
-        """Stop waiting for an actor that has exceeded a timeout of its own."""
+    def stop_waiting_for(self, actor: A) -> None:
+        """Ignore the work of an actor that has exceeded a timeout of its own."""
         self._overdue.add(actor)
         self._goals.pop(actor, None)
         self._round.pop(actor, None)
 
-    def note_use(self, actor: A, sender: A) -> None:
+    def record_use(self, actor: A, sender: A) -> None:
         """Record that a handler of `sender` has sent the actor a message, and may send more."""
         if sender not in self._overdue:
             self._used.add(actor)
 
-    def note_request_to_ancestor(self, actor: A, times: StopPolicy, now: float) -> None:
-        """Record a `send` or `ask` from the actor's handler to an ancestor that lingers."""
+    def record_request_to_ancestor(self, actor: A, times: StopPolicy, now: float) -> None:
+        """Record a `send` or `ask` from the actor's handler to an open ancestor. After too many, its time is short."""
         handler = self._sample(actor).handler
         earlier, count = self._requests.get(actor, (None, 0))
         count = count + 1 if earlier is handler else 1
@@ -134,53 +136,71 @@ class LingerPolicy(Generic[A]):
         return None if self.is_over else next(reversed(self._round), None)
 
     def has_work(self, actor: A, times: StopPolicy, now: float) -> bool:
-        """Return whether the actor has work that lingering waits for."""
-        return not self.is_over and actor in self._goals and self._is_before(actor, self._goals[actor], times, now)
+        """Return whether the actor has work for which others stay open."""
+        if self.is_over or actor not in self._goals:
+            return False
+        return self._works_toward(actor, self._goals[actor], times, now)
 
-    def _is_before(self, actor: A, goal: int, times: StopPolicy, now: float) -> bool:
+    def _works_toward(self, actor: A, goal: int, times: StopPolicy, now: float) -> bool:
+        """Return whether the actor is still on its way to `goal`. This begins the time limit of a deferred reply."""
         load = self._sample(actor)
         if load.handled >= goal or not load.unfinished or load.awaits_stop:
             return False
-        subject, until = self._limits.get(actor, (None, inf))
-        if subject is not None and (subject is load.handler or subject is load.deferred_reply):
-            if now >= until and subject is load.handler:
-                self.endless.add(actor)
+        limited, until = self._limits.get(actor, (None, inf))
+        is_limited_handler = limited is not None and limited is load.handler
+        is_limited_reply = limited is not None and limited is load.deferred_reply
+        if is_limited_handler and now >= until:
+            self.in_endless_exchange.add(actor)
+        if is_limited_handler or is_limited_reply:
             return now < until
-        if load.deferred_reply is not None:  # It may be a long poll.
+        # The reply may be that of a long poll, which comes only when its actor stops
+        # (`test_long_poll_does_not_let_a_task_extend_a_backlog`).
+        if load.deferred_reply is not None:
             self._limits[actor] = load.deferred_reply, now + times.reply_timeout
         return True
 
     def advance(self, times: StopPolicy, now: float) -> list[A]:
-        """Check the work, and return the actors that stop lingering now."""
-        while self._round and not self._is_before(*next(reversed(self._round.items())), times, now):
-            self._round.popitem()
+        """Check the work, and return the actors that close now."""
+        self._drop_finished_work(times, now)
         if not self._round:
             self._begin_round(times, now)
         is_endless = bool(self._round) and self._rounds.is_endless(now)
         if is_endless:
-            self.endless.update(self._goals, self._rounds.recent)
+            self.in_endless_exchange.update(self._goals, self._rounds.recent)
         self.is_over = not self._round or is_endless or now >= times.cutoff
         if self.is_over:
-            return list(self._lingering)
-        if self._has_released_unused or now < times.order_ends(self._since):
+            return list(self._open)
+        if self._has_closed_unused or now < times.order_ends(self._since):
             return []
-        self._has_released_unused = True
-        return [actor for actor in self._lingering if actor not in self._used]
+        self._has_closed_unused = True
+        return [actor for actor in self._open if actor not in self._used]
+
+    def _drop_finished_work(self, times: StopPolicy, now: float) -> None:
+        """Shorten the round to its last actor that still works. One is enough to wait, so the rest is not sampled."""
+        while self._round:
+            actor, goal = next(reversed(self._round.items()))
+            if self._works_toward(actor, goal, times, now):
+                return
+            self._round.popitem()
 
     def _begin_round(self, times: StopPolicy, now: float) -> None:
         recent = list(self._goals)
         left = {actor: goal - self._sample(actor).handled for actor, goal in self._goals.items()}
         self._goals = {actor: goal for actor, goal in self._goals.items() if left[actor] > 0}
-        self._round = {actor: goal for actor, goal in self._goals.items() if self._is_before(actor, goal, times, now)}
+        self._round = {
+            actor: goal for actor, goal in self._goals.items() if self._works_toward(actor, goal, times, now)
+        }
         self._rounds.add({actor: left[actor] for actor in self._round}, recent, now + times.exchange_timeout)
 
     def next_check(self, times: StopPolicy, now: float) -> float:
         """Return when to call `advance` if nothing else happens first. Not all work has an event at its end."""
-        if not self._lingering:
+        if not self._open:
             return inf
-        poll = min(now + max(FIRST_POLL_INTERVAL, (now - self._since) / 2), times.next_poll(now))
-        limit = times.cutoff if self._has_released_unused else min(times.cutoff, times.order_ends(self._since))
-        return min(poll, limit, self._rounds.ends_at)
+        # Short work is checked soon, and long work less and less often.
+        interval = max(FIRST_POLL_INTERVAL, (now - self._since) / 2)
+        next_poll = min(now + interval, times.next_poll(now))
+        unused_close_at = inf if self._has_closed_unused else times.order_ends(self._since)
+        return min(next_poll, unused_close_at, times.cutoff, self._rounds.ends_at)
 
 
 @final

@@ -213,7 +213,7 @@ async def test_explicit_child_timeout_ends_the_wait_of_its_store(autojump_clock)
 
 
 @pytest.mark.parametrize("how", ["stop", "drain"])
-async def test_explicit_request_ends_the_lingering(autojump_clock, how):
+async def test_explicit_request_closes_an_open_actor(autojump_clock, how):
     async with open_system() as system:
         store = await system.spawn(Store, [])
         await system.spawn(Worker, 1, 6, None)
@@ -271,6 +271,41 @@ async def test_endless_exchange_ends_promptly_and_healthily(autojump_clock, ball
     assert system.report.is_healthy()
 
 
+async def counts_forever(inbox, seen):
+    async for number in inbox:
+        seen.append(number)
+        await trio.sleep(0.1)
+        inbox.context.ref.tell(number + 1)
+
+
+async def test_open_actor_refuses_the_messages_of_its_own_handler(autojump_clock):
+    seen = []
+    async with open_system() as system:
+        await system.spawn(Worker, 1, 5, None)
+        (await system.spawn(counts_forever, seen)).tell(0)
+    assert seen == [0]
+
+
+async def test_nobody_stays_open_for_a_loop_of_messages_to_itself(autojump_clock):
+    stopped_at = []
+
+    async def listener(inbox):
+        async for _ in inbox:
+            pass
+        stopped_at.append(trio.current_time())
+
+    async def slow_to_stop(inbox):
+        async for _ in inbox:
+            pass
+        await trio.sleep(5)
+
+    async with open_system() as system:
+        await system.spawn(listener)
+        children = await system.supervise(one_for_one(), Child(counts_forever, []), Child(slow_to_stop))
+        children.children()[0].tell(0)
+    assert stopped_at[0] < 0.3
+
+
 async def polls(inbox, parent):
     async for _ in inbox:
         while not inbox.context.stopping:  # noqa: ASYNC110
@@ -320,7 +355,7 @@ async def test_child_that_never_finishes_does_not_keep_its_parent(autojump_clock
 
 @pytest.mark.parametrize("is_child", [False, True])
 @pytest.mark.parametrize("seconds", [0.1, 0.5, 5])
-async def test_task_of_a_lingering_actor_loses_nothing_that_it_takes(autojump_clock, is_child, seconds):
+async def test_task_of_an_open_actor_loses_nothing_that_it_takes(autojump_clock, is_child, seconds):
     taken, disk = [], []
 
     class Reader(Actor[int]):
@@ -372,7 +407,7 @@ async def test_task_does_not_refill_a_draining_mailbox(autojump_clock, own_work)
     assert system.report.is_healthy()
 
 
-# -- code that runs only because an actor lingers
+# -- code that runs only because an actor stays open
 
 
 async def use_closed_file(context, peer):
@@ -482,6 +517,7 @@ async def test_paused_timer_resumes_for_a_late_request(autojump_clock):
         await system.spawn(Front, disk, name="store")
         await system.spawn(Worker, 3, 1)
     assert (disk, system.report.is_healthy()) == ([0, 1, 2], True)
+    assert trio.current_time() < 3.5
 
 
 @pytest.mark.parametrize("how", ["stop", "drain", "wait_stopped"])
