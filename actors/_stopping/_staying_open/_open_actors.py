@@ -2,7 +2,8 @@
 
 The life of such an actor:
 
-1. The shutdown asks it to drain. If another actor has work, `keep_open` makes it *open*.
+1. The shutdown asks it to drain. If another actor has work, `keep_open` makes it *open*. The main exception is an
+   actor without children for whose stop an earlier sibling or an actor in its `needs=` waits; see `_scope_for`.
 2. It finishes its own backlog, and becomes *idle*. Without this module, it would have stopped at that point.
 3. It handles the late messages that `accepts_message` lets in. It still counts as having been idle.
 4. `close` ends this: when the work of its scope is done, when its time is up, at a stronger request, or when it is next
@@ -144,7 +145,9 @@ class OpenActors:
             return inherited
         # Waiting for unrelated work would use up the time of the actor that stops next, such as a store with a slow
         # hook. That actor has to wait for this subtree anyway (`test_later_sibling_does_not_wait_for_unrelated_work`).
-        return self._create_scope(cell.subtree(), inherited) if has_children else None
+        if not has_children:
+            return None  # Its subtree has no other actor, so it does not stay open at all.
+        return self._create_scope(cell.subtree(), inherited)
 
     def _create_scope(self, actors: list[Cell], outer: Scope | None) -> Scope | None:
         busy = [actor for actor in actors if unfinished_work(actor)]

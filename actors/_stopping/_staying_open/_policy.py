@@ -7,8 +7,8 @@ quarters for an actor that a handler has *used* by sending it a message
 
 Two actors that answer each other's messages always have work. To detect that, work is taken in *rounds*: a round is the
 work that exists when the previous round has ended. A pipeline empties from its source to its sink, so each round has
-new actors or fewer messages. If two rounds in a row have neither, the exchange counts as endless, and the actors
-close (`test_endless_exchange_ends_promptly_and_healthily`).
+new actors or fewer messages. If two rounds in a row have neither, the exchange gets another `exchange_timeout`.
+It then counts as endless, and the actors close (`test_endless_exchange_ends_promptly_and_healthily`).
 
 Design: Work is a goal for the actor's count of handled messages. So envelopes carry no mark, and nothing is recorded
 outside a shutdown.
@@ -71,7 +71,8 @@ class StayOpenPolicy(Generic[A]):
         self._since = since
         self._open: dict[A, None] = {}
         self._used: set[A] = set()
-        self._overdue: set[A] = set()
+        self._ignored: set[A] = set()
+        """The actors that have exceeded their `Child.shutdown`."""
         self._goals: dict[A, int] = {}
         """For each actor with work, the value of `handled` at which that work is done."""
         self._round: dict[A, int] = {}
@@ -90,7 +91,7 @@ class StayOpenPolicy(Generic[A]):
 
     def try_keep_open(self, actor: A, times: StopPolicy, now: float) -> bool:
         """Keep an actor open that is asked to drain now. Return False if it is too late for that."""
-        closes_at = times.cutoff if actor in self._used else times.order_ends(self._since)
+        closes_at = times.cutoff if actor in self._used else times.unused_close_at(self._since)
         if self.is_over or now >= closes_at:
             return False
         self._open[actor] = None
@@ -102,19 +103,19 @@ class StayOpenPolicy(Generic[A]):
 
     def add_work(self, actor: A, new: int) -> None:
         """Count as work all that the actor has, and `new` messages that it is about to accept."""
-        if actor not in self._overdue:
+        if actor not in self._ignored:
             load = self._sample(actor)
             self._goals[actor] = load.handled + load.unfinished + load.postponed + new
 
     def stop_waiting_for(self, actor: A) -> None:
         """Ignore the work of an actor that has exceeded a timeout of its own."""
-        self._overdue.add(actor)
+        self._ignored.add(actor)
         self._goals.pop(actor, None)
         self._round.pop(actor, None)
 
     def record_use(self, actor: A, sender: A) -> None:
         """Record that a handler of `sender` has sent the actor a message, and may send more."""
-        if sender not in self._overdue:
+        if sender not in self._ignored:
             self._used.add(actor)
 
     def record_request_to_ancestor(self, actor: A, times: StopPolicy, now: float) -> None:
@@ -170,7 +171,7 @@ class StayOpenPolicy(Generic[A]):
         self.is_over = not self._round or is_endless or now >= times.cutoff
         if self.is_over:
             return list(self._open)
-        if self._has_closed_unused or now < times.order_ends(self._since):
+        if self._has_closed_unused or now < times.unused_close_at(self._since):
             return []
         self._has_closed_unused = True
         return [actor for actor in self._open if actor not in self._used]
@@ -199,7 +200,7 @@ class StayOpenPolicy(Generic[A]):
         # Short work is checked soon, and long work less and less often.
         interval = max(FIRST_POLL_INTERVAL, (now - self._since) / 2)
         next_poll = min(now + interval, times.next_poll(now))
-        unused_close_at = inf if self._has_closed_unused else times.order_ends(self._since)
+        unused_close_at = inf if self._has_closed_unused else times.unused_close_at(self._since)
         return min(next_poll, unused_close_at, times.cutoff, self._rounds.ends_at)
 
 

@@ -17,7 +17,10 @@ if TYPE_CHECKING:
 
 
 def unfinished_work(cell: Cell) -> int:
-    """Return the number of the actor's messages and jobs that a drain lets it finish."""
+    """Return the number of the actor's messages and jobs that a drain lets it finish.
+
+    A running hook or background task is not work, so no actor stays open for it.
+    """
     if cell.exit is not None or cell.body.interrupt_on_stop:
         return 0
     running = running_jobs(cell) or int(cell.current is not None)
