@@ -7,7 +7,6 @@ import os
 import signal
 import threading
 from contextvars import Context
-from functools import partial
 from typing import TYPE_CHECKING, Final, final
 
 import outcome
@@ -81,11 +80,12 @@ class GuestRun:
         Context().run(self._start)  # the run must not retain its first caller's context variables
 
     def _start(self) -> None:
+        loop, take_step = self.loop, self._take_step
         on_sigint = signal.getsignal(signal.SIGINT)
         trio.lowlevel.start_guest_run(
             self._unused.wait,
-            run_sync_soon_threadsafe=partial(self.loop.call_soon_threadsafe, self._take_step),
-            run_sync_soon_not_threadsafe=partial(self.loop.call_soon, self._take_step),
+            run_sync_soon_threadsafe=lambda step: loop.call_soon_threadsafe(take_step, step),
+            run_sync_soon_not_threadsafe=lambda step: loop.call_soon(take_step, step),
             done_callback=self._on_exit,
             host_uses_signal_set_wakeup_fd=True,
         )

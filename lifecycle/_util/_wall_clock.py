@@ -80,7 +80,7 @@ class WallClock:
         if not (is_frozen or is_catching_up):
             self._offset = reading - ticks
         self._last_reading = reading
-        self._was_frozen = is_frozen
+        self._was_frozen = is_frozen or is_catching_up
 
     def _follow_simulated_host(self, host: Environment, ticks: float) -> None:
         if host.clock_steps() != self._known_steps or ticks - self._checked_at > RANDOM_SKEW_LAG:

@@ -31,7 +31,8 @@ def reduce_error(error: BaseException, copy: Callable[[Any], Any]) -> tuple[Any,
 
 
 def _reduce_compiled(error: BaseException, copy: Callable[[Any], Any]) -> tuple[Any, ...]:
-    function, args, *rest = error.__reduce__()
+    reduced: Any = error.__reduce__()
+    function, args, *rest = reduced
     state: Any = rest[0] if rest else vars(error)  # Pydantic's hook omits the attributes, and so the notes.
     if type(error).__module__.startswith("psycopg2"):  # Its hook omits `pgcode` once the attributes have been read.
         state = state | _slots_of(error)
@@ -51,7 +52,8 @@ def _attributes_of(error: BaseException) -> dict[str, object]:
 def _slots_of(error: BaseException) -> dict[str, object]:
     """Return the values of `__slots__`, and of built-in fields such as `errno`."""
     values: dict[str, object] = {}
-    for name, slot in _slot_descriptors(type(error)).items():
+    kind: type = type(error)
+    for name, slot in _slot_descriptors(kind).items():
         with suppress(AttributeError):  # It has not been set.
             value = slot.__get__(error)
             is_unset_builtin = value is None and slot.__objclass__.__module__ == "builtins"
@@ -100,7 +102,8 @@ def with_text(error: BaseException, text: str) -> BaseException:
     Its class becomes a subclass with the same name. Raises `TypeError` if the class does not allow that, or would
     notice it: the application may keep a registry of subclasses.
     """
-    object.__setattr__(error, "__class__", _subclass_with_text(type(error)))
+    kind: type = type(error)
+    object.__setattr__(error, "__class__", _subclass_with_text(kind))
     vars(error)["text_"] = text
     return error
 
@@ -113,7 +116,11 @@ def _subclass_with_text(kind: type) -> type:
     def reduce(error: BaseException) -> tuple[Any, ...]:  # A handler may pickle it, but cannot import this class.
         return str, (show(error),)
 
+    def duplicate(error: BaseException, _memo: object = None) -> BaseException:  # `copy` would use `reduce`.
+        return _rebuild(type(error), error.args, vars(error), _slots_of(error))
+
     if type(kind) is not type or any("__init_subclass__" in vars(base) for base in kind.__mro__[:-1]):
         raise TypeError(f"Subclassing {kind.__qualname__} would run code of the application")
     names = {"__module__": kind.__module__, "__qualname__": kind.__qualname__}
-    return type(kind.__name__, (kind,), {**names, "__slots__": (), "__str__": show, "__reduce__": reduce})
+    methods = {"__str__": show, "__reduce__": reduce, "__copy__": duplicate, "__deepcopy__": duplicate}
+    return type(kind.__name__, (kind,), {**names, **methods, "__slots__": ()})

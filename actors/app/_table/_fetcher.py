@@ -11,9 +11,9 @@ Invariants:
   whatever it had claimed.
 - An outage interrupts no attempt. Only the store's word that another worker has the job does.
 
-Design: Only the task `_run` joins and exchanges, so those calls never overlap. Other tasks change the state and wake
-it, and `_step` then decides from the state alone. The names of the four tasks are part of recorded replays, such as
-"fetcher:_run", so renaming one breaks those.
+Design: While the actor runs, only the task `_run` joins and exchanges, so those calls never overlap. `leave` makes them
+only when the actor is down. Other tasks change the state and wake `_run`, and `_step` then decides from the state
+alone. The names of the four tasks are part of recorded replays, such as "fetcher:_run", so renaming one breaks those.
 """
 
 from __future__ import annotations
@@ -92,7 +92,7 @@ class Fetcher:
 
         # Membership in the store.
         self._epoch = 0
-        """The number of the last `join`, which fences older exchanges. It is 0 before that and after `leave`."""
+        """The number of the last `join`, which fences older exchanges. It is 0 before that, and once it has left."""
         self._must_join = True
         self._is_closing = False
         self._has_abandoned = False

@@ -108,7 +108,9 @@ async def test_a_small_shift_of_a_frozen_clock_does_not_set_it_back(app):
         async with app.open():
             await trio.sleep(0.3)
             await app.ref(Seat, "a").ask(Reserve(after=0.05))
-            clock.shift(0.001)
+            for _ in range(2):
+                clock.shift(0.001)
+                await app.ref(Seat, "b").ask(Reserve(after=HOUR))
             await trio.sleep(0.1)
             assert not await app.ref(Seat, "a").ask(IsReserved())
 

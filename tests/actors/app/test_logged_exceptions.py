@@ -7,6 +7,7 @@ import io
 import json
 import pickle
 import threading
+from copy import deepcopy
 from dataclasses import dataclass
 
 import attrs
@@ -149,6 +150,7 @@ def test_an_exception_whose_text_needs_a_value_that_cannot_be_copied():
     assert copy.code == 3
     assert type(copy).__qualname__ == "LockError"
     assert pickle.loads(pickle.dumps(copy)) == "locked: False"  # as in a `SocketHandler`
+    assert deepcopy(copy).code == 3
 
 
 class RegisteredError(LockError):
