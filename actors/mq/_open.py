@@ -66,7 +66,8 @@ async def open_channels(
     logs and snapshots (default: host and process id).
 
     The client's actors run in `system`, or in a private one. Pass `system` for graceful shutdown: when it stops,
-    consumers stop delivering, and the client keeps working until running handlers and other actors have finished.
+    consumers stop delivering, and open endpoints keep working until running handlers and other actors have finished.
+    Opening another one then raises `ClientClosed`.
 
     Leaving the block closes all endpoints (allowing `close_within` seconds for those still opening), and then the
     stores that were given as URLs. Raises the errors of opening the stores, and CloseFailed.

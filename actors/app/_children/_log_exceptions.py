@@ -78,7 +78,7 @@ def _rebuild(
     kind: type, args: tuple[object, ...], attributes: dict[str, object], slots: dict[str, object]
 ) -> BaseException:
     base = _builtin_base(kind)
-    has_own_arguments = issubclass(base, OSError) and "errno" not in slots
+    has_own_arguments = OSError in base.__mro__ and "errno" not in slots
     given = () if has_own_arguments else args  # `OSError` would take the first of several for an errno.
     error: BaseException = base.__new__(kind, *given)
     base.__init__(error, *given)

@@ -55,6 +55,7 @@ def _clients_of(client_class: Any) -> WeakValueDictionary[int, Any]:
 def _opening_order(client: Any) -> int:
     """Return a number that is higher for a client that was opened later. Each one starts a thread for its loop."""
     # The portal has the ID of that thread in a private attribute. Asking it would wait for a loop that may be blocked.
-    attributes = vars(getattr(client, "portal", None) or client).values()
+    attributes: dict[str, object] = getattr(getattr(client, "portal", None), "__dict__", {})
+    ids = [each for each in attributes.values() if isinstance(each, int)]
     threads = [thread.ident for thread in threading.enumerate()]
-    return max((threads.index(each) for each in attributes if type(each) is int and each in threads), default=-1)
+    return max((threads.index(each) for each in ids if each in threads), default=-1)
