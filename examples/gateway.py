@@ -208,7 +208,7 @@ class Connection(Actor[bytes | EndOfInput]):
             self.context.stop()
 
     async def stopping(self, reason: Exit) -> None:
-        """Let the client close first. Closing a socket that has unread input discards the output on its way."""
+        """Let the client close first. Closing a socket that has unread input discards the output in transit."""
         if reason.kind == "drained":
             with trio.move_on_after(CLOSE_TIMEOUT), suppress(trio.BrokenResourceError):
                 await self.stream.send_eof()

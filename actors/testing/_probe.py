@@ -249,8 +249,8 @@ async def open_probe(
 
     The probe refuses other messages, and stops with its parent. This is a checkpoint.
 
-    A message that the probe misses because the system is shutting down, such as one from a `stopping` hook, does not
-    fail the test. To check such a message, stop its sender first.
+    If the final shutdown has stopped the probe, a `tell` to it, or a `send` from a `stopping` hook, is dropped and does
+    not fail the test. An `ask` still raises `ActorStopped`. To check such a message, stop its sender first.
 
     Example::
 

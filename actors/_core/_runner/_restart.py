@@ -160,7 +160,7 @@ async def _restart_to_drain(cell: Cell, exit_: Exit) -> tuple[SupervisorDecision
             return decision, exit_
     exit_ = await kill_old_children(cell, exit_)
 
-    # Each new request to stop cancels the wait. If that request is only another drain, the wait goes on.
+    # Each new request to stop cancels the wait. If that request is only another drain, the wait continues.
     while not _is_drain_overruled(cell):
         if recovery_of(cell).restart_at >= cell.group.deadline.work:
             return "end", exit_

@@ -143,7 +143,7 @@ class StayOpenPolicy(Generic[A]):
         return self._works_toward(actor, self._goals[actor], times, now)
 
     def _works_toward(self, actor: A, goal: int, times: StopPolicy, now: float) -> bool:
-        """Return whether the actor is still on its way to `goal`. This begins the time limit of a deferred reply."""
+        """Return whether the actor still has work before `goal`. This begins the time limit of a deferred reply."""
         load = self._sample(actor)
         if load.handled >= goal or not load.unfinished or load.awaits_stop:
             return False
