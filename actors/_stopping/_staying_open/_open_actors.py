@@ -36,14 +36,13 @@ from ._workload import (
     can_stay_open,
     delays_another_stop,
     only_waits_for_stop,
+    outermost_waiting_supervisor,
     sample_workload,
     takes_jobs,
     unfinished_work,
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
     from trio.lowlevel import Task
 
     from actors._core._cell import Cell
@@ -75,6 +74,8 @@ class OpenActors:
         self._began = inf
         self._scopes: dict[Cell | None, Scope | None] = {}
         """The scope of each draining actor, which its children inherit. The key of the top level is None."""
+        self._scopes_of_temporary_children: dict[Cell, Scope | None] = {}
+        """For each supervisor whose other children wait for temporary ones, the scope of its subtree."""
         self._open: dict[Cell, Scope] = {}
         self._idle: dict[Cell, int] = {}
         """The open actors that have been idle, and so would have stopped, with their `handled` at that time."""
@@ -137,10 +138,7 @@ class OpenActors:
 
     def _scope_for(self, cell: Cell, has_children: bool) -> Scope | None:
         """Return the scope for whose work the actor stays open. That is normally the whole system."""
-        # A temporary child is typically a server's connection, which was started after the hub that writes to it. So it
-        # stays open like a top-level actor
-        # (`test_temporary_child_stays_open_although_its_supervisor_needs_another_actor`).
-        inherited = self._scopes.get(None if cell.is_temporary else cell.namespace.cell)
+        inherited = self._scope_of_temporary_child(cell) if cell.is_temporary else self._scopes.get(cell.namespace.cell)
         if not delays_another_stop(cell):
             return inherited
         # Waiting for unrelated work would use up the time of the actor that stops next, such as a store with a slow
@@ -148,6 +146,19 @@ class OpenActors:
         if not has_children:
             return None  # Its subtree has no other actor, so it does not stay open at all.
         return self._create_scope(cell.subtree(), inherited)
+
+    def _scope_of_temporary_child(self, cell: Cell) -> Scope | None:
+        """Return a scope that includes the earlier siblings, because a connection is started after its hub."""
+        supervisor = outermost_waiting_supervisor(cell)
+        if supervisor is None:
+            # The hub may be anywhere (`test_temporary_child_stays_open_although_its_supervisor_needs_another_actor`).
+            return self._scopes.get(None)
+        # The earlier siblings run until this child stops, so work elsewhere must not delay that. A poller would keep
+        # taking items for an actor that has closed (`test_temporary_child_does_not_keep_a_sibling_taking_new_work`).
+        scopes = self._scopes_of_temporary_children
+        if supervisor not in scopes:
+            scopes[supervisor] = self._create_scope(supervisor.subtree(), self._scopes.get(supervisor))
+        return scopes[supervisor]
 
     def _create_scope(self, actors: list[Cell], outer: Scope | None) -> Scope | None:
         busy = [actor for actor in actors if unfinished_work(actor)]
@@ -247,6 +258,7 @@ class OpenActors:
         if self.is_tracking:
             self.recheck_work_of(cell)
         self._scopes.pop(cell, None)
+        self._scopes_of_temporary_children.pop(cell, None)
         self._closed_at.pop(cell, None)
 
     # -- the work for which actors stay open
@@ -278,16 +290,22 @@ class OpenActors:
             scope.policy.has_work(cell, times, now) for cell in root.subtree() for scope in self._scopes_around(cell)
         )
 
-    def _scopes_around(self, cell: Cell) -> Iterator[Scope]:
-        """Yield the scopes that contain the actor and are not over, innermost first."""
+    def _scopes_around(self, cell: Cell) -> list[Scope]:
+        """Return the scopes that contain the actor and are not over."""
         owner: Cell | None = cell
         while owner is not None and self._scopes.get(owner) is None:
             owner = owner.namespace.cell
+        scopes: list[Scope] = []
         scope = self._scopes.get(owner)
         while scope is not None:
-            if not scope.policy.is_over:
-                yield scope
+            scopes.append(scope)
             scope = scope.outer
+        if self._scopes_of_temporary_children:  # The other children do not inherit these, but their work counts.
+            for ancestor in cell.lineage():
+                scope = self._scopes_of_temporary_children.get(ancestor)
+                if scope is not None and scope not in scopes:
+                    scopes.append(scope)
+        return [scope for scope in scopes if not scope.policy.is_over]
 
     def _close_due_actors(self, scope: Scope) -> None:
         for cell in scope.policy.advance(self._times, self._system.now()):
@@ -363,7 +381,7 @@ class OpenActors:
         """
         if not self.is_tracking or timer_of(item) is not None:
             return
-        scopes = list(self._scopes_around(cell))
+        scopes = self._scopes_around(cell)
         if not scopes:
             return
         _, sender, _ = item

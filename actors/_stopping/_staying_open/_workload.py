@@ -112,6 +112,15 @@ def delays_another_stop(cell: Cell) -> bool:
     """
     if cell.needs is not None and (cell.needs.needed or cell.needs.delegate_of is not None):
         return True
-    if cell.is_temporary:  # See `OpenActors._scope_for`.
+    if cell.is_temporary:  # See `OpenActors._scope_of_temporary_child`.
         return False
     return cell.supervisor is not None and cell.supervisor.has_children_to_stop_
+
+
+def outermost_waiting_supervisor(cell: Cell) -> Cell | None:
+    """Return the highest supervisor above a stopping actor that will stop other children only after it."""
+    found = None
+    for ancestor in cell.lineage():
+        if ancestor.supervisor is not None and ancestor.supervisor.has_children_to_stop_:
+            found = ancestor.namespace.cell
+    return found

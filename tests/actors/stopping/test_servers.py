@@ -7,7 +7,19 @@ from contextlib import suppress
 import pytest
 import trio
 
-from actors import Actor, ActorError, Child, Group, Topic, handles, one_for_one, open_system, rest_for_one
+from actors import (
+    Actor,
+    ActorError,
+    Child,
+    Group,
+    Supervision,
+    Supervisor,
+    Topic,
+    handles,
+    one_for_one,
+    open_system,
+    rest_for_one,
+)
 
 from ._actors import Save, Store, Worker, idle
 
@@ -19,13 +31,21 @@ async def hub(inbox, members):
             member.tell(Save(number))
 
 
-@pytest.mark.parametrize("strategy", [one_for_one, rest_for_one])
-@pytest.mark.parametrize("is_hub_outside", [False, True])
-async def test_temporary_children_stay_open_for_the_backlog_of_a_hub(autojump_clock, strategy, is_hub_outside):
+@pytest.mark.parametrize(
+    ("strategy", "position"),
+    [(one_for_one, "sibling"), (rest_for_one, "sibling"), (one_for_one, "outer supervisor"), (one_for_one, "top")],
+)
+async def test_temporary_children_stay_open_for_the_backlog_of_a_hub(autojump_clock, strategy, position):
     members, disks = [], [[], [], []]
     async with open_system() as system:
-        server = await system.supervise(strategy(), *idle(1))
-        ref = await (system.spawn(hub, members) if is_hub_outside else server.start(Child(hub, members)))
+        if position == "top":
+            ref = await system.spawn(hub, members)
+            server = await system.supervise(strategy())
+        else:
+            server = await system.supervise(strategy(), *idle(1))
+            ref = await server.start(Child(hub, members))
+        if position == "outer supervisor":
+            server = Supervision(await server.start(Child(Supervisor, strategy(), *idle(1))))
         members += [await server.start(Child(Store, disk, restart="temporary")) for disk in disks]
         for number in range(100):
             ref.tell(number)
@@ -44,6 +64,73 @@ async def test_temporary_child_stays_open_although_its_supervisor_needs_another_
         for number in range(10):
             ref.tell(number)
     assert disk == list(range(10))
+
+
+@pytest.mark.parametrize("strategy", [one_for_one, rest_for_one])
+@pytest.mark.parametrize("source", ["function", "task", "timer", "temporary"])
+async def test_temporary_child_does_not_keep_a_sibling_taking_new_work(autojump_clock, strategy, source):
+    taken, delivered = [], []
+
+    def take():
+        taken.append(len(taken))
+        sink.tell(taken[-1])
+
+    async def slow_sink(inbox):
+        async for row in inbox:
+            await trio.sleep(0.2)
+            delivered.append(row)
+
+    async def poll(context):
+        while not context.stopping:
+            take()
+            await trio.sleep(0.11)
+
+    async def poller(inbox):
+        inbox.ready()
+        await poll(inbox.context)
+
+    class Poller(Actor[str]):
+        async def started(self):
+            if source == "timer":
+                self.context.send_every(0.11, "tick")
+            else:
+                self.context.start_soon(poll, self.context)
+
+        @handles(str)
+        def tick(self, msg):
+            take()
+
+    async with open_system() as system:
+        sink = await system.spawn(slow_sink)
+        restart = "temporary" if source == "temporary" else "permanent"
+        sibling = Child(poller if source == "function" else Poller, restart=restart)
+        supervision = await system.supervise(strategy(), *idle(1), sibling)
+        await supervision.start(Child(Store, [], restart="temporary"))
+        await trio.sleep(3)
+        taken_before_the_shutdown = list(taken)
+    assert delivered == taken == taken_before_the_shutdown
+    assert (system.report.is_healthy(), system.report.annotations) == (True, ())
+
+
+@pytest.mark.parametrize("sender", ["temporary child", "earlier sibling"])
+async def test_hooks_beside_a_temporary_child_reach_a_busy_actor_outside_the_supervisor(autojump_clock, sender):
+    class Session(Store):
+        async def stopping(self, reason):
+            audit.tell(Save("closed"))
+
+    async def audit_log(inbox):
+        async for msg in inbox:
+            await trio.sleep(1)
+            rows.append(msg.row)
+
+    rows = []
+    async with open_system() as system:
+        audit = await system.spawn(audit_log)
+        sibling, temporary = (Store, Session) if sender == "temporary child" else (Session, Store)
+        server = await system.supervise(one_for_one(), *idle(1), Child(sibling, []))
+        await server.start(Child(temporary, [], restart="temporary"))
+        audit.tell(Save("backlog"))
+    assert (rows, system.report.is_healthy()) == (["backlog", "closed"], True)
 
 
 @pytest.mark.parametrize("how", ["tell", "send", "group", "topic"])
@@ -104,8 +191,7 @@ async def test_hook_of_a_temporary_child_reaches_an_earlier_sibling_after_it_has
             store.tell(Save("session"))
 
     async with open_system() as system:
-        await system.spawn(Worker, 10, 1, None)  # unrelated work
-        server = await system.supervise(one_for_one(), *idle(siblings))
+        server = await system.supervise(one_for_one(), Child(Worker, 10, 1, None), *idle(siblings))
         store = await server.start(Child(Store, disk := []))
         await server.start(Child(Session, [], restart="temporary", shutdown=shutdown))
     assert (disk, system.report.is_healthy()) == (["session"], True)
