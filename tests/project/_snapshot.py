@@ -1,8 +1,7 @@
 """Describe the interfaces of the installed Tenure as plain data, independently of its private module layout.
 
-To record a release, run this file with that release's Python environment. Never regenerate an existing fixture.
-
-    path/to/release/.venv/bin/python tests/project/_snapshot.py > tests/project/released/VERSION_OR_COMMIT.json
+`_released.py` runs this file as a program on the code of a release, and merges its output into the API snapshot. The
+arguments are the routes that earlier releases have had.
 """
 
 from __future__ import annotations
@@ -17,6 +16,7 @@ import io
 import json
 import pkgutil
 import re
+import sys
 import tempfile
 import typing
 from functools import cache
@@ -199,27 +199,19 @@ async def route_statuses(requests):
     return found
 
 
-def routes():
-    """Discover the routes by requesting every string constant of the source that looks like a URL path."""
+def routes(known):
+    """Discover the routes by requesting every string constant of the source that looks like a URL path.
+
+    That misses a path that the source builds from parts, so the `known` requests are sent too, and always reported.
+    """
     constants = {node.value for node in syntax_nodes() if isinstance(node, ast.Constant) and type(node.value) is str}
-    requests = [
+    requests = {
         f"{method} {path}" for path in constants if re.fullmatch(r"/[\w./]*", path) for method in ("GET", "POST")
-    ]
-    return {
-        request: status for request, status in trio.run(route_statuses, requests).items() if status not in (404, 405)
     }
-
-
-def render(snapshot):
-    """Serialize to JSON with one entry per line."""
-    sections = []
-    for title, entries in snapshot.items():
-        lines = ",\n".join(f"  {json.dumps(key)}: {json.dumps(entries[key])}" for key in sorted(entries))
-        sections.append(f'"{title}": {{\n{lines}\n}}')
-    return "{\n" + ",\n".join(sections) + "\n}"
+    statuses = trio.run(route_statuses, sorted({*requests, *known}))
+    return {request: status for request, status in statuses.items() if request in known or status not in (404, 405)}
 
 
 if __name__ == "__main__":
-    print(
-        render({"api": api(), "cli": cli_flags(), "routes": routes(), "metrics": metrics(), "names": displayed_names()})
-    )
+    sections = {"api": api(), "cli": cli_flags(), "metrics": metrics(), "names": displayed_names()}
+    print(json.dumps(sections | {"routes": routes(sys.argv[1:])}))

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-import json
 import re
 from collections import Counter
+from pathlib import Path
 
 import pytest
 
+from tests._releases import extract_release
 from tests.project.test_aliases import ALIASES
 from tools.conformance import ROOT
 
@@ -64,11 +65,10 @@ def test_reference_lists_every_standard_name() -> None:
     assert listed == {*ALIASES, ("actors.mq", "Message.is_in_hand", "Message.is_in_flight")}
 
 
-@pytest.mark.parametrize(("snapshot", "has_entities"), [("0.1.0", False), ("7741e77", True)])
-def test_the_entities_package_tells_the_releases_apart(snapshot: str, has_entities: bool) -> None:
+@pytest.mark.parametrize(("commit", "has_entities"), [("859bd7e", False), ("7741e77", True)])
+def test_the_entities_package_tells_the_releases_apart(commit: str, has_entities: bool, tmp_path: Path) -> None:
     assert "`import actors.entities`" in UPGRADING
-    released = json.loads((ROOT / f"tests/project/released/{snapshot}.json").read_text())
-    assert ("actors.entities" in json.dumps(released)) is has_entities
+    assert (extract_release(commit, tmp_path) / "actors/entities").exists() is has_entities
 
 
 def test_every_test_that_a_comment_names_exists() -> None:
