@@ -21,15 +21,21 @@ from benchmarks._common._results import Figure
 from benchmarks._environments import PEERS, ensure_environment
 from benchmarks.actors import _beam
 from benchmarks.savina import _runtimes
-from benchmarks.savina._workloads import ONE_SENDER, RECEIVERS, WORKLOADS, Workload
+from benchmarks.savina._kinds import as_function, with_async_handlers
+from benchmarks.savina._workloads import ONE_SENDER, WORKLOADS, Workload
 
 SPAWNING: Final = ("fork_join_create", "skynet", "binary_tree")
-NOT_IN_MEAN: Final = ("ask_def", "many_to_one_async", "many_to_one_function")
-"""An inline ask has no counterpart in the peers, and would raise the mean by a tenth. The others repeat a workload."""
+NOT_IN_MEAN: Final = ("ask_def",)
+"""An inline ask has no counterpart in the peers, and would raise the mean by a tenth."""
 MESSAGING: Final = tuple(name for name in WORKLOADS if name not in (*SPAWNING, *NOT_IN_MEAN))
 ON_ERLANG: Final = {"ping_pong": 1_000_000, "thread_ring": 1_000_000, "skynet": 111_100}
 """The workloads of `beam.erl`, with their operations."""
-RUNTIMES: Final = {name: getattr(_runtimes, f"on_{name}") for name in ("tenure", "trio", "asyncio", "uvloop", "pykka")}
+KINDS: Final = {"": None, "_async": with_async_handlers, "_function": as_function}
+"""The conversion for each kind of actor, by the suffix of its figures. The workloads mostly have `def` handlers."""
+RUNTIMES: Final = {
+    **{f"tenure{kind}": partial(_runtimes.on_tenure, convert=convert) for kind, convert in KINDS.items()},
+    **{name: getattr(_runtimes, f"on_{name}") for name in ("trio", "asyncio", "uvloop", "pykka")},
+}
 TARGETS: Final = {"messaging": 1.1, "spawning": 0.22, "ping_pong": 2, "thread_ring": 2, "many_to_one": 0.6}
 """Against asyncio."""
 
@@ -51,16 +57,21 @@ def _figures(peer: str) -> list[Figure]:
     def target(name: str) -> float | None:
         return TARGETS.get(name) if peer == "asyncio" else None
 
-    means = {} if peer == "erlang" else {"messaging": MESSAGING, "spawning": SPAWNING}
+    def mean(name: str, kind: str, workloads: Sequence[str]) -> Figure:
+        text = f"geometric mean of {len(workloads)}"
+        return Mean(f"{name}{kind}_vs_{peer}", text, f"tenure{kind}", peer, target(name + kind), workloads=workloads)
+
+    def single(name: str, kind: str = "") -> Figure:
+        return Figure(f"{name}{kind}_vs_{peer}", "", f"tenure{kind}.{name}", f"{peer}.{name}", target(name + kind))
+
+    if peer == "erlang":
+        return [single(name) for name in ON_ERLANG]
     return [
-        *(
-            Mean(f"{name}_vs_{peer}", f"geometric mean of {len(all_)}", "tenure", peer, target(name), workloads=all_)
-            for name, all_ in means.items()
-        ),
-        *(
-            Figure(f"{name}_vs_{peer}", "", f"tenure.{name}", f"{peer}.{name}", target(name))
-            for name in (ON_ERLANG if peer == "erlang" else WORKLOADS)
-        ),
+        *(mean("messaging", kind, MESSAGING) for kind in KINDS),
+        # A class actor is spawned in the same way, whatever its handlers are.
+        *(mean("spawning", kind, SPAWNING) for kind in ("", "_function")),
+        *(single(name) for name in WORKLOADS),
+        *(single("many_to_one", kind) for kind in ("_async", "_function")),
     ]
 
 
@@ -68,14 +79,14 @@ FIGURES: Final = (
     *(each for peer in ("asyncio", "uvloop", "trio", "pykka", "erlang") for each in _figures(peer)),
     *(
         Figure(
-            f"many_to_one{suffix}_cost",
+            f"many_to_one{kind}_cost",
             "a message from 50 senders / from one",
-            f"tenure.many_to_one{suffix}",
-            f"tenure.one_to_one{suffix}",
+            f"tenure{kind}.many_to_one",
+            f"tenure{kind}.one_to_one",
             2,
             "cost",
         )
-        for suffix in RECEIVERS
+        for kind in KINDS
     ),
 )
 
@@ -96,7 +107,7 @@ def _cases(stack: ExitStack, runtime: str, *, quick: bool) -> list[Case]:
         if not quick:
             ensure_environment(peer)
         sys.path += map(str, peer.folder.glob("lib/*/site-packages"))
-    if runtime != "tenure" and find_spec(runtime) is None:
+    if not runtime.startswith("tenure") and find_spec(runtime) is None:
         raise CaseFailed("it is not installed")
     return [
         Case(f"{runtime}.{name}", name, size, partial(_sample, RUNTIMES[runtime], run))

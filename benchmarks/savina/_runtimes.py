@@ -5,26 +5,16 @@ from __future__ import annotations
 import asyncio
 import threading
 from collections.abc import Awaitable, Callable, Coroutine
-from functools import cache
-from inspect import iscoroutinefunction
-from typing import Any, Final, Self, TypeAlias, get_type_hints
+from typing import Any, Final, Self
 
 import trio
 
 from actors import open_system
+from benchmarks.savina._kinds import Conversion, ConvertingSpawner, Handlers, handlers_of
 from benchmarks.savina._workloads import Latch, Workload
-
-Handlers: TypeAlias = dict[type, tuple[Callable[..., Any], bool]]
-"""By message class, each handler and whether it is async."""
 
 QUEUE_SIZE: Final = 1000
 """That of Tenure's default mailbox. Pykka's is unbounded."""
-
-
-@cache
-def _handlers_of(body: type) -> Handlers:
-    methods = [each for each in vars(body).values() if callable(each) and "msg" in each.__annotations__]
-    return {get_type_hints(each)["msg"]: (each, iscoroutinefunction(each)) for each in methods}
 
 
 class _Plain:
@@ -48,7 +38,7 @@ class _Plain:
     async def spawn(self, body: type, *args: object) -> Self:
         actor = body(*args)
         actor.context = child = type(self)(self.host)
-        child.start(actor, _handlers_of(body))
+        child.start(actor, handlers_of(body))
         return child
 
     def tell(self, msg: object) -> None:
@@ -96,12 +86,13 @@ class _OnAsyncio(_Plain):
         return await future
 
 
-def on_tenure(run: Workload, size: int) -> int:
-    """Return the number of operations, as the other runtimes do."""
+def on_tenure(run: Workload, size: int, convert: Conversion | None = None) -> int:
+    """Return the number of operations, as the other runtimes do. `convert` selects another kind of actor."""
 
     async def main() -> int:
         async with open_system() as system:
-            return await run(system, Latch(trio.Event()), size)
+            spawner = system if convert is None else ConvertingSpawner(system, convert)
+            return await run(spawner, Latch(trio.Event()), size)
 
     return trio.run(main)
 

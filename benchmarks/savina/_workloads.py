@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final, TypeAlias
 
-from actors import Actor, Inbox, Request, System, handles
+from actors import Actor, Request, handles
 
 AnySystem: TypeAlias = Any
 AnyActor: TypeAlias = Any
@@ -170,35 +170,10 @@ class Producer(Actor[Go]):
         self.latch.add(1)
 
 
-class AsyncCounter(Actor[int | Get]):
-    total = 0
-
-    @handles(int)
-    async def add(self, msg: int) -> None:
-        self.total += msg
-
-    @handles(Get)
-    def get(self, msg: Get) -> int:
-        return self.total
-
-
-async def counting_function(inbox: Inbox[int | Get]) -> None:
-    total = 0
-    async for msg in inbox:
-        if isinstance(msg, Get):
-            inbox.reply(msg, total)
-        else:
-            total += msg
-
-
-RECEIVERS: Final = {"": Counter, "_async": AsyncCounter, "_function": counting_function}
-"""The three kinds of actor, by the suffix of their workloads."""
-
-
-async def send_to_one(system: AnySystem, latch: Latch, size: int, body: object, senders: int) -> int:
+async def send_to_one(system: AnySystem, latch: Latch, size: int, senders: int) -> int:
     """Divide `200 * size` messages among `senders`."""
     latch.left, share = senders, 200 * size // senders
-    counter = await system.spawn(body)
+    counter = await system.spawn(Counter)
     for producer in [await system.spawn(Producer, counter, latch, share) for _ in range(senders)]:
         producer.tell(Go())
     await latch.wait()
@@ -208,24 +183,11 @@ async def send_to_one(system: AnySystem, latch: Latch, size: int, body: object, 
 
 @workload(50)
 async def many_to_one(system: AnySystem, latch: Latch, size: int) -> int:
-    return await send_to_one(system, latch, size, Counter, size)
+    return await send_to_one(system, latch, size, senders=size)
 
 
-@workload(50)
-async def many_to_one_async(system: AnySystem, latch: Latch, size: int) -> int:
-    return await send_to_one(system, latch, size, AsyncCounter, size)
-
-
-@workload(50)
-async def many_to_one_function(system: AnySystem, latch: Latch, size: int) -> int:
-    """A peer's actor is a function that reads a queue anyway."""
-    return await send_to_one(system, latch, size, counting_function if isinstance(system, System) else Counter, size)
-
-
-ONE_SENDER: Final[dict[str, tuple[Workload, int]]] = {
-    f"one_to_one{suffix}": (partial(send_to_one, body=body, senders=1), 50) for suffix, body in RECEIVERS.items()
-}
-"""The messages of `many_to_one` and its variants from a single sender. Only Tenure runs these."""
+ONE_SENDER: Final[dict[str, tuple[Workload, int]]] = {"one_to_one": (partial(send_to_one, senders=1), 50)}
+"""The messages of `many_to_one` from a single sender. Only Tenure runs this."""
 
 
 # -- thread ring
@@ -346,7 +308,7 @@ class Chameneo(Actor[Meet | int | Pong]):
     def meet(self, msg: Meet) -> None:
         color = -(self.color + msg.color) % 3
         msg.sender.tell(color)
-        self.change(color)
+        Chameneo.change(self, color)  # `self.change` is async in the subclass of `with_async_handlers`.
 
     @handles(int)
     def change(self, msg: int) -> None:
