@@ -105,7 +105,10 @@ COMPATIBILITY_PATHS = (
     "tests/leases/postgres/test_server_settings.py::test_the_migration_script",
     "tests/leases/sqlite/test_format.py",
     "tests/lifecycle/files/test_envelope.py::test_version_1_envelope",
+    "tests/project/test_api_compatibility.py",
+    "tests/project/test_guarantees.py::test_the_entities_package_tells_the_releases_apart",
     "tests/project/test_release_history.py",
+    "tests/project/test_snapshot_merge.py",
     "tests/transport/link/test_handshake.py::test_released_hellos",
     "tests/transport/wire/test_format.py",
 )
