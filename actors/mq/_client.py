@@ -100,6 +100,8 @@ class ChannelClient:
         """The counters of its producers and consumers, for `ChannelMetrics`."""
         self._system = supervision.ref.mailbox_.cell.system
         self._consumer_engines: WeakSet[ConsumerEngine] = WeakSet()
+        self._left_open: dict[EndpointEngine, Producer | Consumer] = {}
+        """The endpoints whose blocks have ended during a shutdown. Without a reference, they would be abandoned."""
         self.workers_: EndpointRegistry = EndpointRegistry(stores.instance)  # drained before the consumers close
         supervision.before_stop_(self._outlast_users)
 
@@ -221,8 +223,8 @@ class ChannelClient:
     ) -> AsyncGenerator[Producer, None]:
         """Open a producer for an `async with` block; see `open_producer`.
 
-        During a shutdown, code outside actors leaves the block only after the actors have drained, because their
-        handlers may still use the producer.
+        If code outside actors leaves the block during a shutdown, the producer stays open until the actors have
+        drained, because their handlers may still use it. The code after the block does not wait for that.
         """
         producer = await self.open_producer(channel, weight=weight, keep_shared_leases=keep_shared_leases, **settings)
         async with self._closing_after_drain(producer):
@@ -242,7 +244,7 @@ class ChannelClient:
         keep_shared_leases: bool = True,
         **settings: Unpack[ChannelOptions],
     ) -> AsyncGenerator[Consumer, None]:
-        """Open a consumer for an `async with` block; see `open_consumer`. In a shutdown, it waits like `producer`."""
+        """Open a consumer for an `async with` block; see `open_consumer`. In a shutdown, it closes like `producer`."""
         consumer = await self.open_consumer(
             channel,
             dead_letters=dead_letters,
@@ -398,29 +400,33 @@ class ChannelClient:
 
     @asynccontextmanager
     async def _closing_after_drain(self, endpoint: Producer | Consumer) -> AsyncGenerator[None, None]:
-        """Close `endpoint` after the block. In a shutdown, first let the actors finish, because they may use it."""
-        has_drained_after_error = False
+        """Close `endpoint` after the block. In a shutdown, leave it open instead, because handlers may still use it.
+
+        It then closes with the client's actors. Waiting for that here would hold up the code after the block, which an
+        actor may be waiting for, and which the end of the shutdown cancels.
+        """
+        has_ended_normally = False
         try:
             yield
-            await self._wait_for_drain()
+            has_ended_normally = True
         except Exception as error:
-            has_drained_after_error = await self.drain_after_(error)  # noqa: ASYNC120 (shielded)
+            has_ended_normally = self._system.is_expected_in_shutdown_(error)
             raise
         finally:
-            with trio.CancelScope(shield=has_drained_after_error):
+            if has_ended_normally and self._system.stopping.is_set() and current_cell() is None:
+                self._left_open[endpoint.engine_] = endpoint
+            else:
                 await endpoint.aclose()  # noqa: ASYNC102 (closing continues if it is cancelled)
 
-    async def drain_after_(self, error: Exception) -> bool:
-        """Wait for the actors and return True, if `open_system` lets them finish after `error`, as after a refusal.
+    async def drain_after_(self, error: Exception) -> None:
+        """Wait for the actors, if `open_system` lets them finish after `error`, as after a refusal.
 
         The end of the shutdown cancels the main function. This is shielded, so that the error is not replaced.
         """
-        if not self._system.is_expected_in_shutdown_(error):
-            return False
-        deadline = self._system.deadline
-        with trio.CancelScope(shield=True), scope_until(deadline, lambda: deadline.work):
-            await self._wait_for_drain()
-        return True
+        if self._system.is_expected_in_shutdown_(error):
+            deadline = self._system.deadline
+            with trio.CancelScope(shield=True), scope_until(deadline, lambda: deadline.work):
+                await self._wait_for_drain()
 
     async def _wait_for_drain(self) -> None:
         if self._system.stopping.is_set() and current_cell() is None:  # An actor would wait for itself.
@@ -449,10 +455,15 @@ class ChannelClient:
         """During a system shutdown, keep the client's actors running until their users have finished."""
         if self._system.stopping.is_set():
             await self._wait_for_actors()
-            # A worker's handlers run until the deadline, and their messages must not go to another process before.
-            engines = self._consumer_engines
-            while any(one.has_deliveries and (one.delays_shutdown or self._is_needed()) for one in engines):  # noqa: ASYNC110
+            while any(map(self._awaits_deliveries_of, self._consumer_engines)):  # noqa: ASYNC110
                 await trio.sleep(SHUTDOWN_POLL_INTERVAL)
+
+    def _awaits_deliveries_of(self, engine: ConsumerEngine) -> bool:
+        """Return whether a consumer has messages in flight that may still be settled after the actors have stopped."""
+        if not engine.has_deliveries or engine in self._left_open:
+            return False
+        # A worker's handlers run until the deadline, and their messages must not go to another process before.
+        return engine.delays_shutdown or self._is_needed()
 
     async def _wait_for_actors(self) -> None:
         self._stop_deliveries()

@@ -62,6 +62,10 @@ class ChannelEndpoint(Generic[E]):
         return self
 
     @property
+    def engine_(self) -> E:
+        return self._engine
+
+    @property
     def channel(self) -> int:
         """The channel's id, which other clients can use instead of a name."""
         return self._engine.membership.channel

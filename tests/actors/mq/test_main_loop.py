@@ -1,4 +1,4 @@
-"""In a shutdown, the main function leaves a producer's or consumer's block only after the actors have drained."""
+"""In a shutdown, a producer or consumer whose block the main function has left stays open for the actors."""
 
 from __future__ import annotations
 
@@ -44,11 +44,61 @@ async def test_handlers_can_put_and_acknowledge_after_the_loop_has_ended(autojum
     assert system.report.is_healthy()
 
 
-async def test_other_error_leaves_the_block_at_once(autojump_clock):
-    async def slow(inbox):
-        async for seconds in inbox:
-            await trio.sleep(seconds)
+async def slow(inbox):
+    async for seconds in inbox:
+        await trio.sleep(seconds)
 
+
+@pytest.mark.parametrize("role", ["producer", "consumer"])
+async def test_code_after_the_block_runs_during_the_drain(autojump_clock, role):
+    finished_after = None
+    async with open_system() as system, open_channels("embedded:", system=system) as client:
+        async with getattr(client, role)("events"):
+            (await system.spawn(slow)).tell(5)
+            system.drain()
+            await system.stopping.wait()
+            began = trio.current_time()
+        await trio.sleep(1)
+        finished_after = trio.current_time() - began
+    assert finished_after == pytest.approx(1, abs=0.2)
+    assert system.report.is_healthy()
+
+
+async def test_actor_can_wait_for_what_follows_the_block(autojump_clock):
+    async def reader(inbox):
+        inbox.ready()
+        received.extend([number async for number in receive])
+
+    received, (send, receive) = [], trio.open_memory_channel(1)
+    async with open_system() as system, open_channels("embedded:", system=system) as client:
+        await system.spawn(reader)
+        async with send, client.consumer("events"):
+            await send.send(1)
+            system.drain()
+            await system.stopping.wait()
+            began = trio.current_time()
+    assert (received, system.report.is_healthy()) == ([1], True)
+    assert trio.current_time() - began < 1
+
+
+@pytest.mark.parametrize("waits_until_stopped", [False, True])
+async def test_endpoints_close_after_the_drain_despite_an_unsettled_message(autojump_clock, waits_until_stopped):
+    async with open_system() as system, open_channels("embedded:", system=system) as client:
+        async with client.producer("events") as producer, client.consumer("events") as consumer:
+            await producer.put("unsettled")
+            message = await consumer.get()
+            (await system.spawn(slow)).tell(2)
+            system.drain()
+            await system.stopping.wait()
+            began = trio.current_time()
+        if waits_until_stopped:
+            await system.wait_stopped()
+    assert (message.payload, producer.is_closed, consumer.is_closed) == ("unsettled", True, True)
+    assert system.report.is_healthy()
+    assert trio.current_time() - began < 3
+
+
+async def test_other_error_leaves_the_block_at_once(autojump_clock):
     began = trio.current_time()
     with pytest.raises(KeyError):
         async with open_system() as system, open_channels("embedded:", system=system) as client, client.producer("a"):
