@@ -17,8 +17,8 @@ Invariants:
 
 Design: The background tasks and children of an idle actor keep running, although it would have stopped them. They may
 take new items from outside. Refusing their messages would lose those items, and accepting them without a limit would
-refill mailboxes. So the messages are accepted, and the actor closes when it is next idle. The last section of the class
-deals with the other effects of code that runs only because an actor stays open.
+refill mailboxes. So the messages are accepted, and the actor closes when it is next idle. The last two sections of the
+class deal with the other effects of code that runs only because an actor stays open.
 """
 
 from __future__ import annotations
@@ -27,9 +27,11 @@ import logging
 from math import inf
 from typing import TYPE_CHECKING, cast, final
 
+from actors._errors import ActorStopped
 from actors._mailbox._envelopes import INLINE, timer_of
 from actors._stopping._origin import origin_of
 from actors._stopping._policy import StopPolicy
+from lifecycle import leaves
 
 from ._policy import StayOpenPolicy
 from ._workload import (
@@ -372,7 +374,9 @@ class OpenActors:
         # A task that runs only because an actor stays open may have taken an item from outside already, which would be
         # lost (`test_task_of_an_open_actor_loses_nothing_that_it_takes`). `record_accepted` then closes that actor, so
         # that its tasks take no more.
-        return cell in self._idle or (sender is not cell and self._would_have_stopped(sender))
+        if cell in self._idle or self._scope_that_delays(sender) is not None:
+            return True
+        return sender is not cell and self._would_have_stopped(sender)
 
     def record_accepted(self, cell: Cell, item: MessageEnvelope) -> None:
         """Record that the mailbox of `cell` accepts a message, and count it as work unless more may come without end.
@@ -381,6 +385,7 @@ class OpenActors:
         """
         if not self.is_tracking or timer_of(item) is not None:
             return
+        self.check_for_new_input(cell, item)
         scopes = self._scopes_around(cell)
         if not scopes:
             return
@@ -439,6 +444,10 @@ class OpenActors:
         """
         # Once such an actor has accepted a message, the task may be working on that. Then only a refusal by the
         # shutdown is harmless (`test_task_that_fails_on_a_late_message_still_crashes_its_actor`).
+        if is_refusal and self._scope_that_delays(cell) is not None:
+            # A stopping supervisor refuses the connections that its listener accepts
+            # (`test_listener_beside_the_connections_does_not_crash_while_they_stay_open`).
+            return True
         is_unused = all(
             idle.handled == self._idle[idle] and not unfinished_work(idle) for idle in self._idle_in_lineage(cell)
         )
@@ -490,6 +499,55 @@ class OpenActors:
             return False
         policy, times, now = self._open[cell].policy, self._times, self._system.now()
         return any(policy.has_work(caller, times, now) for caller in cell.deferred.waiting_actors())
+
+    # -- earlier siblings that run only because temporary children stay open
+
+    def check_for_new_input(self, cell: Cell, item: MessageEnvelope) -> None:
+        """Let an earlier sibling stop in its turn, if `item` shows that it takes new work. `cell` is the recipient.
+
+        A poller or a worker would otherwise add to the backlog for which the temporary children stay open, possibly
+        until the deadline (`test_temporary_child_closes_when_a_sibling_takes_new_work`).
+        """
+        _, sender, _ = item
+        if sender is None or timer_of(item) is not None or (scope := self._scope_that_delays(sender)) is None:
+            return
+        is_new_input = origin_of(sender, self._system) in ("task", "tick") or takes_jobs(sender)
+        # A heartbeat to the connections must not cost them the backlog (`test_heartbeat_of_a_hub_is_no_new_work`).
+        is_for_temporary_child = self._open.get(cell) is scope
+        if is_new_input and not is_for_temporary_child:
+            self._end_early(scope)
+
+    def record_crash(self, cell: Cell, error: BaseException) -> None:
+        """Let an earlier sibling stop, if it has crashed because its stopping supervisor refused to start a child.
+
+        A dispatcher would otherwise try again after each restart, until it exceeds the restart limit
+        (`test_sibling_that_crashes_on_a_refused_start_is_not_restarted_again_and_again`).
+        """
+        if (scope := self._scope_that_delays(cell)) is None:
+            return
+        refusals = [each for each in leaves(error) if isinstance(each, ActorStopped)]
+        if not any(each.is_from_(ancestor) for each in refusals for ancestor in cell.lineage()):
+            return
+        if cell.current is None:  # A function's loop would fail again as soon as it is restarted.
+            cell.end("drain", after_dependents=True)
+        elif timer_of(cell.current) is not None:  # It stops in its turn, because hooks may still send to it.
+            self._end_early(scope)
+
+    def _end_early(self, scope: Scope) -> None:
+        for cell in scope.policy.end():
+            self.close(cell)
+
+    def _scope_that_delays(self, cell: Cell) -> Scope | None:
+        """Return the scope of the open temporary children that must stop before `cell` is asked to, if there is one."""
+        if not self._scopes_of_temporary_children or cell.ending is not None:
+            return None
+        for ancestor in cell.lineage():
+            if ancestor in self._open:  # The rules of the previous section apply to the code below an open actor.
+                return None
+            scope = self._scopes_of_temporary_children.get(ancestor)
+            if scope is not None and not scope.policy.is_over:
+                return scope
+        return None
 
 
 def _handles_own_message(cell: Cell) -> bool:

@@ -101,6 +101,11 @@ class StayOpenPolicy(Generic[A]):
         """Forget an actor that has closed."""
         self._open.pop(actor, None)
 
+    def end(self) -> list[A]:
+        """Give up the remaining work, and return the actors that close now."""
+        self.is_over = True
+        return list(self._open)
+
     def add_work(self, actor: A, new: int) -> None:
         """Count as work all that the actor has, and `new` messages that it is about to accept."""
         if actor not in self._ignored:

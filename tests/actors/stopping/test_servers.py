@@ -20,6 +20,8 @@ from actors import (
     open_system,
     rest_for_one,
 )
+from actors.scheduled import ScheduledTask
+from lifecycle import FixedRate, Schedule
 
 from ._actors import Save, Store, Worker, idle
 
@@ -66,23 +68,12 @@ async def test_temporary_child_stays_open_although_its_supervisor_needs_another_
     assert disk == list(range(10))
 
 
-@pytest.mark.parametrize("strategy", [one_for_one, rest_for_one])
-@pytest.mark.parametrize("source", ["function", "task", "timer", "temporary"])
-async def test_temporary_child_does_not_keep_a_sibling_taking_new_work(autojump_clock, strategy, source):
-    taken, delivered = [], []
-
-    def take():
-        taken.append(len(taken))
-        sink.tell(taken[-1])
-
-    async def slow_sink(inbox):
-        async for row in inbox:
-            await trio.sleep(0.2)
-            delivered.append(row)
+def source_of_work(kind, take, **options):
+    """Return a child that awaits `take()` every 0.11 s, until it is asked to stop."""
 
     async def poll(context):
         while not context.stopping:
-            take()
+            await take()
             await trio.sleep(0.11)
 
     async def poller(inbox):
@@ -91,25 +82,127 @@ async def test_temporary_child_does_not_keep_a_sibling_taking_new_work(autojump_
 
     class Poller(Actor[str]):
         async def started(self):
-            if source == "timer":
+            if kind == "timer":
                 self.context.send_every(0.11, "tick")
             else:
                 self.context.start_soon(poll, self.context)
 
         @handles(str)
-        def tick(self, msg):
-            take()
+        async def tick(self, msg):
+            await take()
 
+    if kind == "schedule":
+        return Child(ScheduledTask, Schedule("poll", take, FixedRate(0.11)), **options)
+    return Child(poller if kind == "function" else Poller, **options)
+
+
+class Rows:
+    """Passes numbered rows to a sink that is slower than their source."""
+
+    def __init__(self):
+        self.sink, self.taken, self.delivered = None, [], []
+
+    async def take(self):
+        self.taken.append(len(self.taken))
+        self.sink.tell(self.taken[-1])
+
+    async def deliver(self, inbox):
+        async for row in inbox:
+            await trio.sleep(0.2)
+            self.delivered.append(row)
+
+
+SOURCES = ["function", "task", "timer", "schedule"]
+
+
+@pytest.mark.parametrize("kind", SOURCES)
+@pytest.mark.parametrize(("strategy", "restart"), [(one_for_one, "permanent"), (rest_for_one, "temporary")])
+async def test_temporary_child_does_not_keep_a_sibling_taking_new_work(autojump_clock, strategy, restart, kind):
+    rows = Rows()
     async with open_system() as system:
-        sink = await system.spawn(slow_sink)
-        restart = "temporary" if source == "temporary" else "permanent"
-        sibling = Child(poller if source == "function" else Poller, restart=restart)
-        supervision = await system.supervise(strategy(), *idle(1), sibling)
+        rows.sink = await system.spawn(rows.deliver)
+        supervision = await system.supervise(strategy(), *idle(1), source_of_work(kind, rows.take, restart=restart))
         await supervision.start(Child(Store, [], restart="temporary"))
         await trio.sleep(3)
-        taken_before_the_shutdown = list(taken)
-    assert delivered == taken == taken_before_the_shutdown
+        before_the_shutdown = list(rows.taken)
+    assert rows.delivered == rows.taken == before_the_shutdown
     assert (system.report.is_healthy(), system.report.annotations) == (True, ())
+
+
+@pytest.mark.parametrize("kind", SOURCES)
+@pytest.mark.parametrize("sink", ["sibling", "top"])
+async def test_temporary_child_closes_when_a_sibling_takes_new_work(autojump_clock, sink, kind):
+    rows = Rows()
+    async with open_system() as system:
+        supervision = await system.supervise(one_for_one(), Child(Worker, 20, 0.3, None))
+        rows.sink = await (system.spawn(rows.deliver) if sink == "top" else supervision.start(Child(rows.deliver)))
+        await supervision.start(source_of_work(kind, rows.take))
+        await supervision.start(Child(Store, [], restart="temporary"))
+        await trio.sleep(3)
+        before_the_shutdown = len(rows.taken)
+    assert rows.delivered == rows.taken
+    assert len(rows.taken) <= before_the_shutdown + 1
+    assert (system.report.is_healthy(), system.report.annotations) == (True, ())
+
+
+@pytest.mark.parametrize("kind", ["function", "task"])
+async def test_sibling_stops_after_one_row_for_a_sink_that_has_closed(autojump_clock, kind):
+    rows = Rows()
+    async with open_system() as system:
+        rows.sink = await (await system.supervise(one_for_one(), *idle(1))).start(Child(rows.deliver))
+        supervision = await system.supervise(one_for_one(), Child(Worker, 20, 0.3, None))
+        await supervision.start(source_of_work(kind, rows.take))
+        await supervision.start(Child(Store, [], restart="temporary"))
+        await trio.sleep(3)
+    assert len(rows.taken) - len(rows.delivered) <= 1
+
+
+async def serve_with_backlog(kind):
+    """Shut down a hub with a backlog, beside a source that starts children. Return the report and the saved rows."""
+    members, disk = [], []
+
+    async def accept():
+        await server.start(Child(Store, [], restart="temporary"))
+
+    async with open_system() as system:
+        server = await system.supervise(one_for_one())
+        ref = await server.start(Child(hub, members))
+        await server.start(source_of_work(kind, accept))
+        members.append(await server.start(Child(Store, disk, restart="temporary")))
+        await trio.sleep(0.05)
+        for number in range(20):
+            ref.tell(number)
+    return system.report, disk
+
+
+async def test_listener_beside_the_connections_does_not_crash_while_they_stay_open(autojump_clock, caplog):
+    report, disk = await serve_with_backlog("task")
+    assert (report.is_healthy(), disk, caplog.text) == (True, list(range(20)), "")
+
+
+@pytest.mark.parametrize("kind", ["function", "timer"])
+async def test_sibling_that_crashes_on_a_refused_start_is_not_restarted_again_and_again(autojump_clock, caplog, kind):
+    report, _ = await serve_with_backlog(kind)
+    assert report.is_healthy()
+    assert caplog.text.count(" crashed: ") == 1
+
+
+@pytest.mark.parametrize("kind", ["task", "timer"])
+async def test_heartbeat_of_a_hub_is_no_new_work(autojump_clock, kind):
+    members, disk = [], []
+
+    async def beat():
+        for member in members[1:]:
+            member.tell(Save("beat"))
+
+    async with open_system() as system:
+        server = await system.supervise(one_for_one())
+        ref = await server.start(Child(hub, members))
+        await server.start(source_of_work(kind, beat))
+        members += [await server.start(Child(Store, each, restart="temporary")) for each in (disk, [])]
+        for number in range(20):
+            ref.tell(number)
+    assert disk == list(range(20))
 
 
 @pytest.mark.parametrize("sender", ["temporary child", "earlier sibling"])
