@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import contextmanager
+from math import inf
 from time import time
 from typing import TYPE_CHECKING, Final, final
 
@@ -87,6 +88,15 @@ class WallClock:
             self._known_steps = host.clock_steps()
             self._checked_at = ticks
             self._offset = host.time() - ticks
+
+
+def step_check_interval() -> float:
+    """Return the most seconds to sleep toward a wall-clock time before reading the clock again.
+
+    Nothing announces a step of the system clock, so one long sleep could outlast that time by the size of the step. A
+    virtual clock has no such limit, because a test must be able to skip a year on it.
+    """
+    return 1.0 if _is_default(trio.lowlevel.current_clock()) else inf
 
 
 def _is_default(clock: trio.abc.Clock) -> bool:

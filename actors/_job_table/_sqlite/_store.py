@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final, final
 import trio
 
 from actors._job_table._values import Inserted, Survey
+from lifecycle._util._wall_clock import step_check_interval
 
 from . import _admin, _claims, _insert, _transfers, _workers
 from ._admit import admit
@@ -226,6 +227,8 @@ class _Session:
         if released or found.next_due <= 0:
             found = await executor.write("survey", _workers.rescue_and_promote, released, is_durable=False)
         wait = min(found.next_due + _DUE_MARGIN, executor.poll_interval) if found.next_due > 0 else 0.0
+        if wait < inf:
+            wait = min(wait, step_check_interval())
         return Survey(found.ready, found.suspect, wait)
 
     async def cancelled(self, ids: Sequence[str]) -> Collection[str]:

@@ -15,6 +15,7 @@ import attrs
 import trio
 
 from leases import StoreError
+from lifecycle._util._wall_clock import step_check_interval
 
 from ._delivery import Deliveries
 from ._wakeup import Wakeup
@@ -95,6 +96,8 @@ class Dispatcher:
                     delay = await self._dispatch(nursery) - self._context.clock.now()
                 except StoreError as error:
                     self._context.store_failed("read reminders and outbox messages", error)
+                if delay < inf:
+                    delay = min(delay, step_check_interval())
                 # The minimum keeps rounding errors between the two clocks from causing a busy loop.
                 with trio.move_on_after(max(delay, 0.001)):
                     await self._wakeup.wait()

@@ -360,6 +360,11 @@ class Backlog:
 
     # ---------------------------------------------------------------- time
 
+    @property
+    def has_delayed(self) -> bool:
+        """Whether any message waits for its due time."""
+        return self._queue.delayed > 0
+
     def next_time(self) -> float:
         """Return the time of the next due message or ack timeout."""
         return min(self._queue.next_time(), next(iter(self.in_flight)).deadline if self.in_flight else inf)

@@ -9,6 +9,7 @@ import trio
 
 from actors._workers._process import AWAITS_ISOLATION, RUNS_ISOLATED
 from lifecycle._util._background import running
+from lifecycle._util._wall_clock import step_check_interval
 
 from ._backlog import Backlog
 from ._log_reader import BatchReader
@@ -290,7 +291,8 @@ class SubChannelReader:
             self._is_idle = write_by == inf
             # A message taken during this wait has a full `ack_within`, so waking by then is early enough.
             self._wake_by = min(backlog.next_time(), clock.now() + backlog.limits.ack_within)
-            with trio.move_on_at(min(write_by, clock.ticks(self._wake_by))):
+            read_clock_at = now + step_check_interval() if backlog.has_delayed else inf
+            with trio.move_on_at(min(write_by, clock.ticks(self._wake_by), read_clock_at)):
                 await self._work.park()
 
     @property

@@ -88,6 +88,39 @@ async def test_a_delayed_message_that_is_put_after_a_step_is_due_on_the_new_cloc
                 assert {message.payload for message in messages} == expected
 
 
+async def test_work_that_a_step_makes_due_runs_without_another_event():
+    app, done = App("shop", "embedded:"), set()
+
+    @app.job
+    async def work() -> None:
+        done.add("job")
+
+    @app.entity
+    class Booking(Seat):
+        def expire(self, msg):
+            done.add("reminder")
+
+    async def receive():
+        await (await consumer.get()).ack()
+        done.add("message")
+
+    async with (
+        app.open(),
+        open_channels("embedded:") as client,
+        client.consumer("mails") as consumer,
+        client.producer("mails") as producer,
+        trio.open_nursery() as nursery,
+    ):
+        nursery.start_soon(receive)
+        await app.ref(Booking, "a").ask(Reserve(after=HOUR))
+        await work.options(delay=HOUR).enqueue()
+        await producer.put("delayed", delay=HOUR)
+        await trio.sleep(1.2)  # The wakeups that those writes cause are over.
+        assert done == set()
+        with time_machine.travel(time.time() + HOUR):
+            await eventually(lambda: done == {"job", "reminder", "message"}, within=20)
+
+
 async def test_delays_pass_in_real_time_while_a_test_has_frozen_the_clock(app):
     runs = []
 
