@@ -32,14 +32,16 @@ class Row:
 
 _JOB_CASES = ("One producer", "16 producers in one process", "8 producer processes", "50 jobs per second, of 20 types")
 
+_ACTOR_KINDS = ("`def` handlers", "`async def` handlers", "function actors")
+_ACTOR_PEERS = {"asyncio": "asyncio queues", "Trio": "Trio channels", "Pykka": "Pykka"}
+
 ROWS = (
-    Row("Actors", "Mean of 11 messaging workloads", "asyncio", "asyncio queues"),
-    Row("Actors", "Mean of 11 messaging workloads", "Trio", "Trio channels"),
-    Row("Actors", "Mean of 11 messaging workloads", "Pykka", "Pykka"),
-    Row("Actors", "Ping-pong", "Erlang", "Erlang processes"),
+    *(Row("Actors", f"Messages to {kind}", *peer) for peer in _ACTOR_PEERS.items() for kind in _ACTOR_KINDS),
+    Row("Actors", "Ping-pong, `def` handlers", "Erlang", "Erlang processes"),
     Row("Actors", "Asks to an `async def` handler", "asyncio", "asyncio queues"),
-    Row("Actors", "50 senders, one full mailbox", "asyncio", "asyncio queues"),
-    Row("Actors", "Mean of 3 spawn workloads", "asyncio", "asyncio tasks"),
+    Row("Actors", "50 senders to one `def` handler", "asyncio", "asyncio queues"),
+    Row("Actors", "Spawning class actors", "asyncio", "asyncio tasks"),
+    Row("Actors", "Spawning function actors", "asyncio", "asyncio tasks"),
     *(Row("Jobs", case, "SQLite / huey 3.5", "huey, on SQLite") for case in _JOB_CASES),
     *(Row("Jobs", case, "PostgreSQL / PgQueuer 1.6", "PgQueuer, on PostgreSQL") for case in _JOB_CASES),
     Row("Entities", "To 256 keys at once", "SQLite", "casty, on SQLite"),

@@ -24,5 +24,5 @@ def test_wins_and_losses_share_a_log_scale():
 
 
 def test_a_missing_figure_is_an_error():
-    with pytest.raises(ValueError, match="'Ping-pong' needs a ratio in the column 'Erlang'"):
-        read_figures(SOURCE.read_text("utf-8").replace("| Ping-pong |", "| Other |"))
+    with pytest.raises(ValueError, match="'Ping-pong, `def` handlers' needs a ratio in the column 'Erlang'"):
+        read_figures(SOURCE.read_text("utf-8").replace("| Ping-pong,", "| Other,"))
