@@ -1,4 +1,4 @@
-"""A whole rolling deploy from 0.4.0 or 0.3.0 and back, as docs/upgrading.md describes it, under continuous load."""
+"""A whole rolling deploy from 0.3.0 or later and back, as docs/upgrading.md describes it, under continuous load."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from itertools import pairwise
 import pytest
 
 from tests._polling import wait_for
-from tests._releases import extract_release
+from tests._releases import RELEASES, extract_release
 from tests._subprocess import ROOT, Child, environment
 
 from . import _loaded_app
@@ -75,7 +75,7 @@ class Fleet(ExitStack):
         return values("steps", reader)[0]
 
 
-@pytest.mark.parametrize("release", ["182ee1da", "6c548342"])
+@pytest.mark.parametrize("release", RELEASES[RELEASES.index("6c548342") :])
 def test_each_accepted_piece_of_work_runs_once(url, tmp_path, release):
     with Fleet(url, tmp_path, release) as fleet:
         for role in (WORKERS[0], *PRODUCERS, WORKERS[1]):
