@@ -224,7 +224,7 @@ class ChannelClient:
         """Open a producer for an `async with` block; see `open_producer`.
 
         If code outside actors leaves the block during a shutdown, the producer stays open until the actors have
-        drained, because their handlers may still use it. The code after the block does not wait for that.
+        drained, because their handlers may still use it. The block does not wait for that, but closing the client does.
         """
         producer = await self.open_producer(channel, weight=weight, keep_shared_leases=keep_shared_leases, **settings)
         async with self._closing_after_drain(producer):
@@ -244,7 +244,10 @@ class ChannelClient:
         keep_shared_leases: bool = True,
         **settings: Unpack[ChannelOptions],
     ) -> AsyncGenerator[Consumer, None]:
-        """Open a consumer for an `async with` block; see `open_consumer`. In a shutdown, it closes like `producer`."""
+        """Open a consumer for an `async with` block; see `open_consumer`.
+
+        If it has messages in flight in a shutdown, it stays open as `producer` describes, so that they can be settled.
+        """
         consumer = await self.open_consumer(
             channel,
             dead_letters=dead_letters,
@@ -413,10 +416,16 @@ class ChannelClient:
             has_ended_normally = self._system.is_expected_in_shutdown_(error)
             raise
         finally:
-            if has_ended_normally and self._system.stopping.is_set() and current_cell() is None:
+            if has_ended_normally and self._may_be_used_in_drain(endpoint):
                 self._left_open[endpoint.engine_] = endpoint
             else:
                 await endpoint.aclose()  # noqa: ASYNC102 (closing continues if it is cancelled)
+
+    def _may_be_used_in_drain(self, endpoint: Producer | Consumer) -> bool:
+        if not self._system.stopping.is_set() or current_cell() is not None:
+            return False
+        # A shutdown ends deliveries, so handlers need a consumer only to settle the messages that they already have.
+        return isinstance(endpoint, Producer) or endpoint.engine_.has_deliveries
 
     async def drain_after_(self, error: Exception) -> None:
         """Wait for the actors, if `open_system` lets them finish after `error`, as after a refusal.
@@ -457,6 +466,9 @@ class ChannelClient:
             await self._wait_for_actors()
             while any(map(self._awaits_deliveries_of, self._consumer_engines)):  # noqa: ASYNC110
                 await trio.sleep(SHUTDOWN_POLL_INTERVAL)
+            if self._is_needed():  # Time is left, so all handlers have finished, and no close has to be deferred.
+                for engine in self._left_open:
+                    engine.shut("it was closed")
 
     def _awaits_deliveries_of(self, engine: ConsumerEngine) -> bool:
         """Return whether a consumer has messages in flight that may still be settled after the actors have stopped."""

@@ -503,18 +503,22 @@ class OpenActors:
     # -- earlier siblings that run only because temporary children stay open
 
     def check_for_new_input(self, cell: Cell, item: MessageEnvelope) -> None:
-        """Let an earlier sibling stop in its turn, if `item` shows that it takes new work. `cell` is the recipient.
+        """Close the temporary children, if the message `item` to `cell` shows that an earlier sibling takes new work.
 
         A poller or a worker would otherwise add to the backlog for which the temporary children stay open, possibly
         until the deadline (`test_temporary_child_closes_when_a_sibling_takes_new_work`).
         """
-        _, sender, _ = item
-        if sender is None or timer_of(item) is not None or (scope := self._scope_that_delays(sender)) is None:
+        if not self._scopes_of_temporary_children or timer_of(item) is not None:
             return
-        is_new_input = origin_of(sender, self._system) in ("task", "tick") or takes_jobs(sender)
-        # A heartbeat to the connections must not cost them the backlog (`test_heartbeat_of_a_hub_is_no_new_work`).
-        is_for_temporary_child = self._open.get(cell) is scope
-        if is_new_input and not is_for_temporary_child:
+        _, sender, _ = item
+        origin = origin_of(sender, self._system)
+        if sender is None or origin == "outside":
+            source = cell
+        elif origin in ("task", "tick") or takes_jobs(sender) or (sender is cell and _handles_own_message(cell)):
+            source = sender
+        else:
+            return
+        if (scope := self._scope_that_delays(source)) is not None:
             self._end_early(scope)
 
     def record_crash(self, cell: Cell, error: BaseException) -> None:
@@ -539,7 +543,7 @@ class OpenActors:
 
     def _scope_that_delays(self, cell: Cell) -> Scope | None:
         """Return the scope of the open temporary children that must stop before `cell` is asked to, if there is one."""
-        if not self._scopes_of_temporary_children or cell.ending is not None:
+        if cell.ending is not None:
             return None
         for ancestor in cell.lineage():
             if ancestor in self._open:  # The rules of the previous section apply to the code below an open actor.

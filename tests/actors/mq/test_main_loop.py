@@ -82,7 +82,9 @@ async def test_actor_can_wait_for_what_follows_the_block(autojump_clock):
 
 
 @pytest.mark.parametrize("waits_until_stopped", [False, True])
-async def test_endpoints_close_after_the_drain_despite_an_unsettled_message(autojump_clock, waits_until_stopped):
+async def test_endpoints_close_after_the_drain_despite_an_unsettled_message(
+    autojump_clock, caplog, waits_until_stopped
+):
     async with open_system() as system, open_channels("embedded:", system=system) as client:
         async with client.producer("events") as producer, client.consumer("events") as consumer:
             await producer.put("unsettled")
@@ -94,8 +96,24 @@ async def test_endpoints_close_after_the_drain_despite_an_unsettled_message(auto
         if waits_until_stopped:
             await system.wait_stopped()
     assert (message.payload, producer.is_closed, consumer.is_closed) == ("unsettled", True, True)
+    assert "was lost" not in caplog.text
     assert system.report.is_healthy()
     assert trio.current_time() - began < 3
+
+
+@pytest.mark.parametrize("role", ["producer", "consumer"])
+async def test_client_closes_at_once_after_an_idle_consumer_or_an_explicit_close(autojump_clock, role):
+    left_after = None
+    async with open_system() as system:
+        async with open_channels("embedded:", system=system) as client, getattr(client, role)("events") as endpoint:
+            (await system.spawn(slow)).tell(5)
+            system.drain()
+            await system.stopping.wait()
+            began = trio.current_time()
+            if role == "producer":
+                await endpoint.aclose()
+        left_after = trio.current_time() - began
+    assert left_after == pytest.approx(0, abs=0.5)
 
 
 async def test_other_error_leaves_the_block_at_once(autojump_clock):

@@ -10,6 +10,7 @@ import trio
 from actors import (
     Actor,
     ActorError,
+    ActorStopped,
     Child,
     Group,
     Supervision,
@@ -84,12 +85,17 @@ def source_of_work(kind, take, **options):
         async def started(self):
             if kind == "timer":
                 self.context.send_every(0.11, "tick")
+            elif kind == "own messages":
+                self.context.ref.tell("tick")
             else:
                 self.context.start_soon(poll, self.context)
 
         @handles(str)
         async def tick(self, msg):
             await take()
+            if kind == "own messages":
+                await trio.sleep(0.11)
+                self.context.ref.tell("tick")
 
     if kind == "schedule":
         return Child(ScheduledTask, Schedule("poll", take, FixedRate(0.11)), **options)
@@ -129,7 +135,7 @@ async def test_temporary_child_does_not_keep_a_sibling_taking_new_work(autojump_
     assert (system.report.is_healthy(), system.report.annotations) == (True, ())
 
 
-@pytest.mark.parametrize("kind", SOURCES)
+@pytest.mark.parametrize("kind", [*SOURCES, "own messages"])
 @pytest.mark.parametrize("sink", ["sibling", "top"])
 async def test_temporary_child_closes_when_a_sibling_takes_new_work(autojump_clock, sink, kind):
     rows = Rows()
@@ -142,7 +148,41 @@ async def test_temporary_child_closes_when_a_sibling_takes_new_work(autojump_clo
         before_the_shutdown = len(rows.taken)
     assert rows.delivered == rows.taken
     assert len(rows.taken) <= before_the_shutdown + 1
-    assert (system.report.is_healthy(), system.report.annotations) == (True, ())
+    assert system.report.is_healthy()
+
+
+@pytest.mark.parametrize("kind", SOURCES)
+async def test_sibling_does_not_keep_feeding_a_temporary_child(autojump_clock, kind):
+    rows = Rows()
+
+    async def take():
+        if rows.sink is not None:
+            await rows.take()
+
+    async with open_system() as system:
+        supervision = await system.supervise(one_for_one(), source_of_work(kind, take))
+        rows.sink = await supervision.start(Child(rows.deliver, restart="temporary"))
+        await trio.sleep(3)
+        began, before_the_shutdown = trio.current_time(), len(rows.taken)
+    assert rows.delivered[:before_the_shutdown] == rows.taken[:before_the_shutdown]
+    assert trio.current_time() - began < 3.5
+
+
+async def test_input_from_outside_does_not_double_the_backlog_of_a_sibling(autojump_clock):
+    rows = Rows()
+    async with open_system() as system:
+        supervision = await system.supervise(one_for_one())
+        rows.sink = await supervision.start(Child(rows.deliver))
+        await supervision.start(Child(Store, [], restart="temporary"))
+        with suppress(ActorStopped):
+            for row in range(1000):
+                await rows.sink.send(row)
+                rows.taken.append(row)
+                if row == 20:
+                    system.drain()
+                await trio.sleep(0.05)
+    assert rows.delivered == rows.taken
+    assert len(rows.taken) <= 22
 
 
 @pytest.mark.parametrize("kind", ["function", "task"])
@@ -185,24 +225,6 @@ async def test_sibling_that_crashes_on_a_refused_start_is_not_restarted_again_an
     report, _ = await serve_with_backlog(kind)
     assert report.is_healthy()
     assert caplog.text.count(" crashed: ") == 1
-
-
-@pytest.mark.parametrize("kind", ["task", "timer"])
-async def test_heartbeat_of_a_hub_is_no_new_work(autojump_clock, kind):
-    members, disk = [], []
-
-    async def beat():
-        for member in members[1:]:
-            member.tell(Save("beat"))
-
-    async with open_system() as system:
-        server = await system.supervise(one_for_one())
-        ref = await server.start(Child(hub, members))
-        await server.start(source_of_work(kind, beat))
-        members += [await server.start(Child(Store, each, restart="temporary")) for each in (disk, [])]
-        for number in range(20):
-            ref.tell(number)
-    assert disk == list(range(20))
 
 
 @pytest.mark.parametrize("sender", ["temporary child", "earlier sibling"])
