@@ -442,12 +442,12 @@ class OpenActors:
         It does if the task would have been cancelled already, because what it uses may have stopped since
         (`test_idle_actor_does_not_crash_on_what_has_stopped_before_it`). The actors that kept it running then close.
         """
-        # Once such an actor has accepted a message, the task may be working on that. Then only a refusal by the
-        # shutdown is harmless (`test_task_that_fails_on_a_late_message_still_crashes_its_actor`).
         if is_refusal and self._scope_that_delays(cell) is not None:
             # A stopping supervisor refuses the connections that its listener accepts
             # (`test_listener_beside_the_connections_does_not_crash_while_they_stay_open`).
             return True
+        # Once such an actor has accepted a message, the task may be working on that. Then only a refusal by the
+        # shutdown is harmless (`test_task_that_fails_on_a_late_message_still_crashes_its_actor`).
         is_unused = all(
             idle.handled == self._idle[idle] and not unfinished_work(idle) for idle in self._idle_in_lineage(cell)
         )
