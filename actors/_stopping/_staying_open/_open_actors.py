@@ -385,7 +385,7 @@ class OpenActors:
         """
         if not self.is_tracking or timer_of(item) is not None:
             return
-        self.check_for_new_input(cell, item)
+        has_closed_temporary_children = self.check_for_new_input(cell, item)
         scopes = self._scopes_around(cell)
         if not scopes:
             return
@@ -396,7 +396,7 @@ class OpenActors:
             # New input is work only if an actor that stays open has caused or accepted it. Otherwise, a steady stream
             # to an actor whose turn has not come would keep all others open.
             source = sender if origin == "task" and sender is not None else cell
-            exists_only_through_open_actor = self._close_when_idle(source)
+            exists_only_through_open_actor = self._close_when_idle(source) or has_closed_temporary_children
             if not (exists_only_through_open_actor or cell in self._open):
                 return
         elif sender is cell and _handles_own_message(cell):
@@ -502,14 +502,14 @@ class OpenActors:
 
     # -- earlier siblings that run only because temporary children stay open
 
-    def check_for_new_input(self, cell: Cell, item: MessageEnvelope) -> None:
-        """Close the temporary children, if the message `item` to `cell` shows that an earlier sibling takes new work.
+    def check_for_new_input(self, cell: Cell, item: MessageEnvelope) -> bool:
+        """Close the temporary children and return True, if `item` to `cell` shows that a sibling takes new work.
 
         A poller or a worker would otherwise add to the backlog for which the temporary children stay open, possibly
         until the deadline (`test_temporary_child_closes_when_a_sibling_takes_new_work`).
         """
         if not self._scopes_of_temporary_children or timer_of(item) is not None:
-            return
+            return False
         _, sender, _ = item
         origin = origin_of(sender, self._system)
         if sender is None or origin == "outside":
@@ -517,9 +517,10 @@ class OpenActors:
         elif origin in ("task", "tick") or takes_jobs(sender) or (sender is cell and _handles_own_message(cell)):
             source = sender
         else:
-            return
+            return False
         if (scope := self._scope_that_delays(source)) is not None:
             self._end_early(scope)
+        return scope is not None
 
     def record_crash(self, cell: Cell, error: BaseException) -> None:
         """Let an earlier sibling stop, if it has crashed because its stopping supervisor refused to start a child.

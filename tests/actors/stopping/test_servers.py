@@ -151,6 +151,34 @@ async def test_temporary_child_closes_when_a_sibling_takes_new_work(autojump_clo
     assert system.report.is_healthy()
 
 
+async def test_result_of_the_message_that_closes_the_temporary_children_is_delivered(autojump_clock):
+    async def poller(inbox):
+        inbox.ready()
+        await trio.sleep(0.5)
+        stage.tell(1)
+
+    async with open_system() as system:
+        await system.spawn(Store, disk := [], name="store")
+        supervision = await system.supervise(one_for_one(), *idle(1))
+        stage = await supervision.start(Child(Worker, 1, 1))
+        await supervision.start(Child(poller, restart="transient"))
+        await supervision.start(Child(Store, [], restart="temporary"))
+    assert (disk, system.report.is_healthy()) == ([0, 1], True)
+
+
+async def test_needs_lets_a_postponed_hook_reach_an_actor_outside_the_supervisor(autojump_clock):
+    class Session(Store):
+        async def stopping(self, reason):
+            await trio.sleep(0.2)
+            store.tell(Save("session"))
+
+    async with open_system() as system:
+        store = await system.spawn(Store, disk := [])
+        server = await system.supervise(one_for_one(), Child(Worker, 1, 1, None), needs=[store])
+        await server.start(Child(Session, [], restart="temporary"))
+    assert (disk, system.report.is_healthy()) == (["session"], True)
+
+
 @pytest.mark.parametrize("kind", SOURCES)
 async def test_sibling_does_not_keep_feeding_a_temporary_child(autojump_clock, kind):
     rows = Rows()
