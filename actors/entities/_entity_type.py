@@ -25,6 +25,7 @@ from lifecycle._util._callables import call_target, is_async, layers, name_of, s
 from lifecycle._util._text import describe_error
 from lifecycle._util._validation import is_integer
 from transport import TransportError
+from transport.wire._defaults import is_constant_default
 from transport.wire._values import Loaded, UnknownFields, ValueCodec, plain_value
 
 from ._entity import Entity
@@ -84,13 +85,17 @@ class EntityType:
             )
         self._state_type: Callable[[], Any] = state_type
         try:
-            self.default_data: bytes = self._state_codec.encode(self.new_state())
+            default = self.new_state()
+            default_data = self._state_codec.encode(default)
         except (InvalidSetting, NameInvalid, NotABody, LifecycleError, TransportError):
             raise  # A default built one of Tenure's objects, whose own error is more specific.
         except (TypeError, ValueError) as error:
             raise InvalidSetting(
                 f"The state of {cls.__name__} needs a valid default for every field: {error}"
             ) from None
+        self.default_data: bytes = default_data if is_constant_default(default) else b""
+        """The state that a new entity need not store. No turn produces the empty one, so a generated default is always
+        stored: today's date equals this default now, but not when the entity is loaded tomorrow."""
         self._by_class = _message_types(cls, protocol)
         self.messages: dict[str, MessageType] = {message.name: message for message in self._by_class.values()}
         if len(self.messages) < len(self._by_class):

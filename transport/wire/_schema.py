@@ -3,24 +3,18 @@
 It tells a release with other classes what the writer meant. It is the same for all values of a type, so it costs no
 time per value. The last outermost class instance of a value holds it, as `"__unset__": {"schema": extension 1}`,
 because readers without schemas ignore that key. The extension contains `[checksum, Shape, [Record, ...], hooks]`.
-
-Constant defaults are told apart from generated ones, such as a UUID or today's date.
 """
 
 from __future__ import annotations
 
-import dataclasses
-import dis
 import inspect
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 from enum import Enum
-from functools import partial
 from hashlib import blake2b
-from types import CodeType, FunctionType, ModuleType, NoneType
+from types import NoneType
 from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple, final, get_type_hints
 
-import attrs
 import msgspec
 from msgspec.msgpack import Ext
 
@@ -29,6 +23,7 @@ from lifecycle._util._annotations import substitute
 from ._builtins import pack
 from ._codec import build_codec
 from ._custom import is_secret, is_tagged
+from ._defaults import constant_defaults, generated_fields
 from ._generics import label_of
 from ._pydantic import ROOT, UNSET, declared_classes, extra_kind, is_model, is_root_model, pack_as_field
 from ._type_check import (
@@ -39,7 +34,6 @@ from ._type_check import (
     custom_of,
     field_kinds,
     has_init_logic,
-    has_own_init,
     is_tagged_union,
     is_typed_dict,
     members,
@@ -56,11 +50,6 @@ SCHEMA_KEY: Final = "schema"
 _EXTENSION: Final = 1
 _MAX_TEXT_MEMBERS: Final = 32
 """A larger enum of strings, such as country codes, would add kilobytes to each value, and its values are stable."""
-
-_VALUE_MODULES: Final = frozenset({"builtins", "collections", "datetime", "decimal", "uuid"})
-"""The modules whose classes construct a value from their arguments alone."""
-_PURE_BUILTINS: Final = (abs, all, any, isinstance, len, max, min, round, sorted, sum)
-_INIT_HOOKS: Final = ("__post_init__", "__attrs_post_init__", "model_post_init")
 
 
 class Shape(msgspec.Struct, omit_defaults=True, rename=lambda name: name[0]):
@@ -238,7 +227,7 @@ class Schema:
         self._described.append((kind, in_model))
         cls, index = origin_of(kind) or kind, len(self.records)
         kinds = _field_kinds(kind)
-        defaults = {name: default for name, default in defaults_of(cls).items() if name in kinds}
+        defaults = constant_defaults(cls)
         record = Record(
             "dict" if dict in cls.__mro__ else cls.__name__,  # A `TypedDict` is loaded as a `dict`.
             {},
@@ -246,7 +235,7 @@ class Schema:
             in_model,
             is_model(cls),
             frozenset() if "removed_fields" in kinds else _removed_fields(cls),
-            frozenset(name for name, default in defaults.items() if default is None),
+            generated_fields(cls).intersection(kinds),
         )
         self.records.append(record)  # Before the fields, which may refer to this class.
         in_model = in_model or is_model(cls)
@@ -364,104 +353,3 @@ def _default_fingerprint(default: Callable[[], Any], kind: Kind, in_model: bool)
         if len(packed) == 1:
             return fingerprint(packed.pop())
     return None
-
-
-def defaults_of(cls: Any) -> dict[str, Callable[[], Any] | None]:
-    """Return, for each field with a default, a function that returns the default, or None if it is generated."""
-    values, factories = _declared_defaults(cls)
-    defaults: dict[str, Callable[[], Any] | None] = {name: partial(values.get, name) for name in values}
-    for name, factory in factories.items():
-        defaults[name] = None
-        with suppress(Exception):  # Inspecting the application's objects runs their code.
-            defaults[name] = factory if _is_pure(factory, set(), set()) else None
-    return defaults
-
-
-def _declared_defaults(cls: Any) -> tuple[dict[str, Any], dict[str, Any]]:
-    """Return the default values and the default factories, by field name."""
-    if is_model(cls):
-        fields = [
-            (name, one.default, one.default_factory) for name, one in cls.model_fields.items() if not one.is_required()
-        ]
-    elif attrs.has(cls):
-        fields = [(one.name, one.default, getattr(one.default, "factory", None)) for one in attrs.fields(cls)]
-    elif class_of(cls):
-        fields = [(one.name, one.default, one.default_factory) for one in dataclasses.fields(cls)]
-    else:
-        return dict(getattr(cls, "_field_defaults", {})), {}
-    factories = {name: factory for name, _, factory in fields if factory not in (None, dataclasses.MISSING)}
-    values = {
-        name: value
-        for name, value, _ in fields
-        if name not in factories and value is not attrs.NOTHING and value is not dataclasses.MISSING
-    }
-    return values, factories
-
-
-def _is_pure(used: Any, names: set[str], seen: set[int]) -> bool:
-    """Return whether `used`, and its attributes among `names`, are known to depend on no clock or random source.
-
-    Calling a factory twice cannot show this: `date.today` returns the same value both times.
-    """
-    used = origin_of(used) or getattr(used, "__func__", used)
-    cls = used.__class__
-    if cls is partial:
-        parts = [used.func, *used.args, *used.keywords.values()]
-    elif cls is FunctionType or cls is ModuleType or issubclass(cls, type):
-        if id(used) in seen:
-            return True  # It refers to itself, and an enclosing call is checking its other parts.
-        seen = seen | {id(used)}
-        if cls is FunctionType:
-            names = _names_in(used.__code__)
-            parts = _parts_of_function(used, names)
-        elif _has_unknown_constructor(used):
-            return False
-        else:
-            parts = [*_construction_hooks(used), *_attributes_among(used, names)]
-    elif callable(used):
-        return used in _PURE_BUILTINS
-    else:
-        return cls.__module__ in _VALUE_MODULES or isinstance(used, Enum) or class_of(cls) is not None
-    return all(_is_pure(part, names, seen) for part in parts)
-
-
-def _parts_of_function(function: Any, names: set[str]) -> list[Any]:
-    """Return a function's globals and builtins among `names`, its positional defaults and its closure's values."""
-    scope = {**function.__builtins__, **function.__globals__}
-    parts = [scope[name] for name in names if name in scope]
-    parts += function.__defaults__ or ()
-    parts += [cell.cell_contents for cell in function.__closure__ or ()]
-    return parts
-
-
-def _has_unknown_constructor(class_or_module: Any) -> bool:
-    """Return whether calling it may run code that `_construction_hooks` does not find."""
-    if class_of(class_or_module):
-        return not is_model(class_or_module) and has_own_init(class_or_module)
-    if class_or_module.__class__ is ModuleType:
-        return False
-    return class_or_module.__module__ not in _VALUE_MODULES and Enum not in class_or_module.__mro__
-
-
-def _construction_hooks(cls: Any) -> list[Any]:
-    """Return the default factories, model validators and post-init methods of a class with fields."""
-    if not class_of(cls):
-        return []
-    validators = cls.__pydantic_decorators__.model_validators.values() if is_model(cls) else ()
-    _, factories = _declared_defaults(cls)
-    hooks = [*factories.values(), *(validator.func for validator in validators)]
-    return hooks + [getattr(cls, name, None) for name in _INIT_HOOKS]
-
-
-def _attributes_among(class_or_module: Any, names: set[str]) -> list[Any]:
-    """Return the attributes that a function which uses `names` may read, such as `today` of `date`."""
-    if getattr(class_or_module, "__module__", None) == "builtins":
-        return []
-    attributes = [getattr(class_or_module, name, None) for name in names]
-    return [one for one in attributes if not inspect.isdatadescriptor(one)]
-
-
-def _names_in(code: CodeType) -> set[str]:
-    """Return the global and attribute names that a function uses. An import counts as a use of `__import__`."""
-    names = set(code.co_names).union(*(_names_in(inner) for inner in code.co_consts if isinstance(inner, CodeType)))
-    return names | {"__import__" for step in dis.get_instructions(code) if step.opname == "IMPORT_NAME"}
