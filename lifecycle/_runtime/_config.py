@@ -48,7 +48,10 @@ class RuntimeConfig:
     """The graceful shutdown timeout in seconds, from the first stop request through cleanup."""
 
     signals: bool = True
-    """Handle SIGINT and SIGTERM. The first signal starts a graceful shutdown, and the second forces it."""
+    """Handle SIGINT and SIGTERM. The first signal starts a graceful shutdown, and the second forces it.
+
+    A SIGTERM within a second of the first signal is ignored, because launchers such as `uv run` repeat it.
+    """
 
     on_poison: OnPoison = "shutdown"
     """The response to an unhandled exception in an unsupervised task.

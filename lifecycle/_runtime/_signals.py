@@ -1,4 +1,4 @@
-"""SIGINT and SIGTERM handling: the first signal starts a graceful shutdown, and later ones force it."""
+"""SIGINT and SIGTERM handling: the first request starts a graceful shutdown, and later ones force it."""
 
 from __future__ import annotations
 
@@ -11,10 +11,12 @@ from lifecycle._errors import SignalsUnavailable
 from lifecycle._util._environment import simulated_environment
 from lifecycle._util._fork import save_signal_handlers
 
-from ._watchdog import STOP_SIGNALS, DeadlineWatchdog
+from ._stop_requests import STOP_SIGNALS, RepeatFilter
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
+
+    from ._watchdog import DeadlineWatchdog
 
 
 class SignalPolicy:
@@ -26,25 +28,26 @@ class SignalPolicy:
         self._received = 0
 
     def receive(self) -> Literal["drain", "now"]:
-        """Return the action for a new signal. SIGINT and SIGTERM are equivalent."""
+        """Return the action for a new signal that is no repeat of the first."""
         self._received += 1
         return "drain" if self._received == 1 else "now"
 
 
-def take_signals(stack: ExitStack, runtime: str, watchdog: DeadlineWatchdog | None) -> AsyncIterator[int]:
-    """Handle SIGINT and SIGTERM and run `watchdog` until `stack` closes.
+def take_signals(stack: ExitStack, runtime: str, watchdog: DeadlineWatchdog | None, *others: int) -> AsyncIterator[int]:
+    """Handle SIGINT, SIGTERM and `others`, and run `watchdog`, until `stack` closes.
 
-    Raises `SignalsUnavailable` outside the main thread.
+    The result omits a SIGTERM that only repeats the first signal. Raises `SignalsUnavailable` outside the main thread.
     """
     if (environment := simulated_environment()) is not None:  # The watchdog would exit the real process.
-        return stack.enter_context(environment.open_signal_receiver(*STOP_SIGNALS))
+        return stack.enter_context(environment.open_signal_receiver(*STOP_SIGNALS, *others))
     save_signal_handlers(*STOP_SIGNALS)
+    repeats = RepeatFilter(trio.lowlevel.current_clock().current_time) if watchdog is None else watchdog.repeats
+    stack.callback(repeats.cover_late_repeat)
     try:
-        signals = stack.enter_context(trio.open_signal_receiver(*STOP_SIGNALS))
+        signals = stack.enter_context(trio.open_signal_receiver(*STOP_SIGNALS, *others))
     except RuntimeError as exc:
         raise SignalsUnavailable(runtime) from exc
-    if watchdog is not None:
-        stack.enter_context(watchdog)
+    stack.enter_context(watchdog or repeats)
     return signals
 
 

@@ -5,7 +5,8 @@ Invariants:
   earlier; only `postpone` delays the exit.
 - Once the time is up, nothing that can block runs in the watchdog thread. A second thread writes the report, and the
   process exits after `OUTPUT_TIMEOUT` whether or not it has finished.
-- The previous signal handlers and wakeup descriptor still receive every signal, and are restored on exit.
+- The previous signal handlers and wakeup descriptor are restored on exit. The descriptor still receives every signal,
+  and the handlers all but a repeated SIGTERM; see `_stop_requests`.
 - All times are real time (`time.monotonic`).
 
 Design: Python runs signal handlers only between bytecodes of the main thread, so a handler cannot see a signal that
@@ -42,11 +43,10 @@ from lifecycle._report._publish import end_process
 from lifecycle._tasks._stack import thread_frames
 from lifecycle._util._thread_limit import on_thread_limit
 
+from ._stop_requests import RepeatFilter
+
 if TYPE_CHECKING:
     from collections.abc import Callable
-    from types import FrameType
-
-STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM)
 
 GRACE = 1.0
 """Seconds past the deadline in which a responsive event loop can produce the full shutdown report itself."""
@@ -65,7 +65,7 @@ class DeadlineWatchdog:
     """A context manager that exits the process if its block outlasts the shutdown deadline.
 
     Enter it in the main thread, inside `trio.open_signal_receiver` for SIGINT and SIGTERM. The deadline is `within`
-    seconds after the first signal, or the time of the second. `GRACE` seconds later the watchdog prints the main
+    seconds after the first signal, or the time of a second request. `GRACE` seconds later the watchdog prints the main
     thread's stack, passes it to `on_expiry` in another thread, and exits with `status`.
     """
 
@@ -79,10 +79,8 @@ class DeadlineWatchdog:
         self._deadline = inf
         self._requested_at = inf
         self._not_before = -inf
-        # Arrival times of the first two signals, according to the wakeup descriptor and to the Python handler.
-        self._seen: list[float] = []
-        self._handled: list[float] = []
-        self._handlers: dict[int, Callable[[int, FrameType | None], object]] = {}
+        self.repeats = RepeatFilter(time.monotonic, self._on_request)
+        self._requests = self.repeats.requests
         self._previous_fd = -1
         self._backstop_armed = False
         self._closed = False
@@ -95,19 +93,14 @@ class DeadlineWatchdog:
         self._thread = threading.Thread(target=self._watch, name="tenure-shutdown-watchdog", daemon=True)
         with on_thread_limit():
             self._thread.start()
-        for number in STOP_SIGNALS:
-            handler = signal.getsignal(number)
-            if callable(handler):
-                self._handlers[number] = handler
-                signal.signal(number, self._handle)
+        self.repeats.__enter__()
         self._previous_fd = signal.set_wakeup_fd(self._writer.fileno(), warn_on_full_buffer=False)
         _active.append(self)
         return self
 
     def __exit__(self, *exc_info: object) -> None:
         self._closed = True
-        for number, handler in self._handlers.items():
-            signal.signal(number, handler)
+        self.repeats.__exit__()
         self._restore_wakeup_fd()
         self._wake()
         self._thread.join()
@@ -128,7 +121,7 @@ class DeadlineWatchdog:
 
     def since_signal(self) -> float:
         """Return the seconds since the first signal arrived, or 0.0 if there was none."""
-        return max(0.0, time.monotonic() - self._signal_time(0))
+        return max(0.0, time.monotonic() - self._requests.first_at)
 
     def elapsed(self) -> float:
         """Return the seconds since the first signal or `expire_in` call, or 0.0 if there was none."""
@@ -145,23 +138,17 @@ class DeadlineWatchdog:
         self._not_before = time.monotonic() + seconds
         self._arm_backstop()
 
-    def _signal_time(self, index: int) -> float:
-        return min([inf, *self._seen[index : index + 1], *self._handled[index : index + 1]])
-
     def _time_left(self) -> float:
-        deadline = min(self._deadline, self._signal_time(0) + self._within, self._signal_time(1))
+        deadline = min(self._deadline, self._requests.first_at + self._within, self._requests.second_at)
         return max(deadline + GRACE, self._not_before) - time.monotonic()
 
     def _wake(self) -> None:
         with suppress(OSError):  # full, so the thread wakes anyway, or already closed
             self._writer.send(b"\0")  # No signal has the number 0.
 
-    def _handle(self, number: int, frame: FrameType | None) -> None:
-        if len(self._handled) < 2:
-            self._handled.append(time.monotonic())
-            self._arm_backstop()
-            self._wake()
-        self._handlers[number](number, frame)
+    def _on_request(self) -> None:
+        self._arm_backstop()
+        self._wake()
 
     def _arm_backstop(self) -> None:
         """Cover C code that holds the GIL and so starves the thread. faulthandler needs no GIL, but exits with 1.
@@ -169,7 +156,7 @@ class DeadlineWatchdog:
         A process has only one such timer, which test runners also use, so it is taken only after a signal.
         """
         left = self._time_left()
-        if self._handled and not self._closed and left < _MAX_WAIT:
+        if self._requests.has_handled and not self._closed and left < _MAX_WAIT:
             self._backstop_armed = True
             faulthandler.dump_traceback_later(max(0.0, left) + 2 * OUTPUT_TIMEOUT, exit=True, file=_STDERR)
 
@@ -185,10 +172,6 @@ class DeadlineWatchdog:
         for each in [*_active]:
             each._arm_backstop()
 
-    def _discard_foreign_signals(self) -> None:
-        # A child that C code has forked shares the wakeup descriptor. Once the loop runs, our own signals are handled.
-        del self._seen[len(self._handled) :]
-
     # -- the watchdog thread
 
     def _watch(self) -> None:
@@ -202,9 +185,10 @@ class DeadlineWatchdog:
                     self._receive(number)
 
     def _receive(self, number: int) -> None:
-        if number in STOP_SIGNALS and len(self._seen) < 2 and signal.getsignal(number) == self._handle:
-            self._seen.append(time.monotonic())
-            self._token.run_sync_soon(self._discard_foreign_signals)
+        if self.repeats.is_handler_of(number):
+            self._requests.record_seen(number, time.monotonic())
+            # A child that C code has forked shares the descriptor. Once the loop runs, our own signals are handled.
+            self._token.run_sync_soon(self._requests.discard_unhandled, idempotent=True)
         if self._previous_fd != -1:
             with suppress(OSError):
                 os.write(self._previous_fd, bytes([number]))
@@ -219,7 +203,7 @@ class DeadlineWatchdog:
 
     def _report(self) -> None:
         stack = thread_frames(self._loop_thread)
-        cause = "after a second signal" if self._signal_time(1) < inf else "by its shutdown deadline"
+        cause = "after a second signal" if self._requests.second_at < inf else "by its shutdown deadline"
         heading = (
             f"{self._name} did not stop {cause}; exiting with status {self._status}. "
             "Event loop stack (most recent call last):"

@@ -100,6 +100,7 @@ class SimulatedHost:
         """Send SIGTERM and wait for the program to end. Cancellation interrupts only the wait.
 
         A runtime with `signals=True` shuts down gracefully. Without one, `main` is cancelled. A paused host is resumed.
+        A second call forces the shutdown at once, as a second Ctrl-C does.
         """
         process, self._wanted = self._process, False
         if self._state != "down":

@@ -6,6 +6,7 @@ import gc
 import logging
 import os
 import signal
+from contextlib import ExitStack
 from functools import partial
 from typing import TYPE_CHECKING, TypeAlias
 
@@ -18,6 +19,7 @@ from actors.tubes._frontend._frontend import StandaloneFrontend
 from actors.tubes._listen import BACKLOG, close, name_of
 from actors.tubes._server import Drain, TubeServer
 from lifecycle import leaves
+from lifecycle._runtime._signals import take_signals
 from lifecycle._runtime._watchdog import DeadlineWatchdog
 from lifecycle._util._logs import get_logger
 
@@ -82,10 +84,8 @@ def _fail(error: BaseException, status: int) -> int:
 async def _main(
     settings: TubeSettings, make: ServerFactory, listeners: Sequence[socket.socket], claim: tuple[str, int] | None
 ) -> int:
-    with (
-        trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT, signal.SIGUSR1) as signals,
-        DeadlineWatchdog("tenure tubes", SHUTDOWN_WITHIN),
-    ):
+    with ExitStack() as stack:
+        signals = take_signals(stack, "tubes", DeadlineWatchdog("tenure tubes", SHUTDOWN_WITHIN), signal.SIGUSR1)
         signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGUSR1})
         if claim is None:
             return await _run(partial(make, settings), listeners, signals)

@@ -279,9 +279,9 @@ def test_first_signal_drains_and_second_signal_kills(
         assert process.stdout is not None
         assert process.stdout.readline() == "began\n"
         process.send_signal(signal.SIGTERM)
-        assert process.stdout.readline() == "stopping\n"  # two pending signals would be coalesced
+        assert process.stdout.readline() == "stopping\n"
         if signals > 1:
-            process.send_signal(signal.SIGTERM)
+            process.send_signal(signal.SIGINT)
         assert process.stdout.read().splitlines() == lines
         assert process.wait(timeout=60) == 0
 

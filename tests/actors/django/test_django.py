@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import signal
+import time
 
 import django
 import pytest
@@ -332,6 +333,28 @@ def test_a_reload_lets_jobs_finish_and_survives_a_syntax_error(project):
             worker.signal(signal.SIGINT)
             status, output, _ = worker.finish()
     assert (status, output) == (0, "")
+
+
+@on_sqlite
+@pytest.mark.system
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
+def test_the_reloader_ignores_a_repeated_sigterm_and_forwards_a_second_ctrl_c(project, number):
+    project.manage("migrate")
+    with project.start("tenure_worker", "--reload") as worker:
+        try:
+            project.shell("tasks.say.enqueue('first', until='done')")
+            assert worker.read_line().startswith("said first")
+        finally:
+            worker.signal(number)
+        wait_for_error(worker, "shutdown requested")
+        worker.signal(number)
+        if number == signal.SIGINT:
+            wait_for_error(worker, "second signal")
+        else:
+            time.sleep(0.3)  # The reloader would forward the signal meanwhile.
+        (project.folder / "done").touch()
+        status, _, errors = worker.finish()
+    assert number == signal.SIGINT or (status == 0 and "second signal" not in errors), errors
 
 
 @pytest.mark.parametrize("host", ["db.example.com", "/run/postgresql", "::1", "a,b"])

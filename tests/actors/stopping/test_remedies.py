@@ -434,7 +434,7 @@ def test_second_signal_advises_no_order(tmp_path):
     with Process("-m", "actors.cli", "run", "service:serve", cwd=tmp_path) as process:
         for line in ("started", "draining"):
             assert process.read_line() == line
-            process.signal(signal.SIGTERM)
+            process.signal(signal.SIGINT)
         status, _, errors = process.finish()
     assert status != 0
     assert "dropped because it stopped before their sender" in errors

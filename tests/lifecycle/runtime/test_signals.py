@@ -62,7 +62,7 @@ def test_a_second_signal_ends_draining_and_cleanup_at_once(program, signum: sign
     child.expect("ready")
     child.signal(signum)
     assert {child.read_line(), child.read_line()} == {"stopping", "cleaning"}
-    child.signal(signum)
+    child.signal(signal.SIGINT)
     report = final_report(child)
     assert report.reason == "signal"
     assert report.totals().leaked == 0
@@ -120,7 +120,7 @@ def test_second_signal_lets_a_cancelled_task_join_its_thread(program) -> None:
     child.expect("ready")
     child.signal(signal.SIGTERM)
     child.expect("stopping")
-    child.signal(signal.SIGTERM)
+    child.signal(signal.SIGINT)
     assert final_report(child).totals().leaked == 0
 
 
@@ -138,8 +138,8 @@ def test_second_signal_ends_a_process_with_an_uncancellable_task(program) -> Non
     )
     child.expect("ready")
     child.signal(signal.SIGTERM)
-    child.expect("stopping")  # two pending signals would be coalesced
-    child.signal(signal.SIGTERM)
+    child.expect("stopping")
+    child.signal(signal.SIGINT)
     status, out, err = child.finish()
     assert status == 70
     assert out == ""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import signal
 import threading
+import time
 from textwrap import dedent
 
 import pytest
@@ -26,13 +27,13 @@ run(stuck, shutdown_within={within}, overrun_status=9, report_sink=lambda report
 """
 
 
-# The two signals differ, because the kernel coalesces equal ones that are both pending.
-@pytest.mark.parametrize(("within", "signals"), [(0.1, [signal.SIGTERM]), (3600, [signal.SIGINT, signal.SIGTERM])])
+@pytest.mark.parametrize(("within", "signals"), [(0.1, [signal.SIGTERM]), (3600, [signal.SIGTERM, signal.SIGINT])])
 def test_blocked_process_exits_at_the_deadline_or_second_signal(program, tmp_path, within, signals):
     child = program(LOCKED_DATABASE.format(path=str(tmp_path / "db"), within=within))
     child.expect("blocked")
     for number in signals:
         child.signal(number)
+        time.sleep(0.5)  # Pending signals are delivered in the order of their numbers.
     status, out, err = child.finish()
     assert status == 9
     assert " in stuck" in err

@@ -24,6 +24,7 @@ from actors.django._framework import replace_pools
 from actors.django._project import JOB_PREFIX, configured_apps, module_apps
 from actors.django._sqlite_settings import locking_warning
 from actors.django._sqlite_store import keep_collecting_jobs
+from lifecycle._runtime._stop_requests import is_repeat
 from lifecycle._util._parse import merge_selections
 
 if TYPE_CHECKING:
@@ -93,12 +94,18 @@ def run_with_reload(say: Callable[[str], None]) -> int:
 
     Django's reloader runs its program in a thread and ends it abruptly, so each reload would crash the running jobs.
     """
-    watcher, signals = autoreload.StatReloader(), list[int]()
+    watcher, signals = autoreload.StatReloader(), list[float]()
+
+    def note_signal(number: int, _: object) -> None:
+        now = time.monotonic()
+        if not (signals and is_repeat(number, now - signals[0])):
+            signals.append(now)
+
     for config in apps.get_app_configs():  # A module that this process has not imported can change too.
         if not is_library(Path(config.path)):
             watcher.watch_dir(config.path, "**/*.py")
     for number in signal.SIGINT, signal.SIGTERM, signal.SIGHUP:
-        signal.signal(number, lambda number, _: signals.append(number))
+        signal.signal(number, note_signal)
     command, environment = autoreload.get_child_arguments(), {**os.environ, IN_CHILD: "1"}
     while True:
         files = dict(watcher.snapshot_files())
@@ -116,7 +123,7 @@ def run_with_reload(say: Callable[[str], None]) -> int:
             while worker.poll() is None:
                 time.sleep(POLL_INTERVAL / 10)
                 if len(signals) > forwarded:
-                    worker.terminate()
+                    worker.send_signal(signal.SIGINT)  # It could take another SIGTERM for a repeat of the first.
                     forwarded += 1
         if signals:
             return max(0, worker.wait())
