@@ -41,7 +41,11 @@ class TracedEnvelope(tuple[object, "Cell | None", "Ask | None"]):
 class TickMark:
     """The identity of one message of a timer. The timer refers to it weakly, which it cannot do to a tuple."""
 
-    __slots__ = ("__weakref__",)
+    __slots__ = ("__weakref__", "series")
+
+    def __init__(self, series: object) -> None:
+        self.series = series
+        """The same for all ticks of a timer, and of the timers that their handlers start, as in a `send_after` loop."""
 
 
 @final

@@ -34,6 +34,7 @@ from actors._stopping._policy import StopPolicy
 from lifecycle import leaves
 
 from ._policy import StayOpenPolicy
+from ._reporting_timers import ReportingTimers
 from ._workload import (
     can_stay_open,
     delays_another_stop,
@@ -84,6 +85,7 @@ class OpenActors:
         self._closing_when_idle: set[Cell] = set()
         self._closed_at: dict[Cell, float] = {}
         """When each temporary child that was idle has closed."""
+        self._reporting_timers = ReportingTimers()
         self._has_warned = False
         self.is_tracking: bool = False
         """Whether a shutdown has found any work. Until then no actor is open, and hot paths skip their calls."""
@@ -262,6 +264,7 @@ class OpenActors:
         self._scopes.pop(cell, None)
         self._scopes_of_temporary_children.pop(cell, None)
         self._closed_at.pop(cell, None)
+        self._reporting_timers.resume(cell)
 
     # -- the work for which actors stay open
 
@@ -363,10 +366,9 @@ class OpenActors:
         origin = origin_of(sender, self._system, task)
         if origin == "outside":
             return False
-        # A child's timers run until the actor has finished its backlog, so they could extend that forever
-        # (`test_timer_of_a_child_adds_nothing_to_the_backlog`). The same holds for the background task of any actor
-        # (`test_task_does_not_refill_a_draining_mailbox`).
-        is_new_input = origin == "task" or (origin == "tick" and cell in sender.lineage())
+        # A background task could extend the backlog forever (`test_task_does_not_refill_a_draining_mailbox`). So could
+        # a child's timer, but that can be paused instead; see `ReportingTimers`.
+        is_new_input = origin == "task" or (origin == "tick" and sender is cell)
         if not is_new_input:
             # Refusing its own handlers is how a drain ends a loop of messages to itself
             # (`test_open_actor_refuses_the_messages_of_its_own_handler`).
@@ -386,11 +388,15 @@ class OpenActors:
         if not self.is_tracking or timer_of(item) is not None:
             return
         has_closed_temporary_children = self.check_for_new_input(cell, item)
+        _, sender, _ = item
+        origin = origin_of(sender, self._system)
+        if sender is not None and sender is not cell:
+            self._reporting_timers.resume(cell)
+            if origin == "tick" and self._extends_backlog_of_ancestor(sender, cell):
+                self._reporting_timers.record_report(sender, cell)
         scopes = self._scopes_around(cell)
         if not scopes:
             return
-        _, sender, _ = item
-        origin = origin_of(sender, self._system)
 
         if origin in ("task", "outside"):
             # New input is work only if an actor that stays open has caused or accepted it. Otherwise, a steady stream
@@ -411,6 +417,13 @@ class OpenActors:
         if more_may_follow and sender is not None and cell in self._open:
             self._open[cell].policy.record_use(cell, sender)
 
+    def _extends_backlog_of_ancestor(self, sender: Cell, cell: Cell) -> bool:
+        """Return whether `cell` is an ancestor of `sender`, and nothing but its own backlog keeps that one running."""
+        if cell not in self._open or cell not in sender.lineage():
+            return False
+        is_collected = cell.delegates is not None and cell.delegates.accepts_from(sender)
+        return not (is_collected or self._would_have_stopped(sender) or self._scope_that_delays(sender) is not None)
+
     def record_request(self, cell: Cell, sender: Cell | None) -> None:
         """Record a `send` or `ask` to `cell`, which would have raised `ActorStopped` if that were not open."""
         if cell not in self._open or sender is None:
@@ -424,17 +437,18 @@ class OpenActors:
 
     # -- code that runs only because an actor stays open
 
-    def must_pause_timers(self, cell: Cell) -> bool:
-        """Return whether the actor would have stopped, and no other actor has sent to it.
-
-        Its heartbeat could otherwise crash on a connection or an actor that has already stopped
-        (`test_idle_actor_does_not_crash_on_what_has_stopped_before_it`).
-        """
-        if not self._idle:
+    def must_pause_timer(self, owner: Cell, reader: Cell, series: object) -> bool:
+        """Return whether a timer of `owner` must not send the next tick of `series` to `reader` yet."""
+        if not self.is_tracking:
             return False
-        # A late request may need a timer for its reply (`test_paused_timer_resumes_for_a_late_request`).
-        is_unused = all(sender is cell for sender in cell.mailbox.senders or ())
-        return is_unused and self._would_have_stopped(cell)
+        ancestor = self._reporting_timers.paused_for(reader, series)
+        if ancestor is not None and ancestor not in self._idle:
+            return True
+        # The heartbeat of an actor that would have stopped could crash on a connection or an actor that has
+        # (`test_idle_actor_does_not_crash_on_what_has_stopped_before_it`). But a late request may need a timer for its
+        # reply (`test_paused_timer_resumes_for_a_late_request`).
+        is_unused = all(sender is owner for sender in owner.mailbox.senders or ())
+        return is_unused and self._would_have_stopped(owner)
 
     def absorb_task_error(self, cell: Cell, *, is_refusal: bool) -> bool:
         """Decide whether the exception of a background task ends only that task, instead of crashing `cell`.
