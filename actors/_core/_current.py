@@ -15,3 +15,6 @@ clear_in_child(CURRENT)
 """Set in each actor's task, and inherited by its background tasks."""
 
 current_cell = CURRENT.get
+
+SERVICE_OWNER: ContextVar[Cell | None] = ContextVar("tenure_service_owner", default=None)
+"""In a task of `ActorContext.start_service`, its actor."""

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from actors._core._current import current_cell
 from actors._errors import CATCH_STOPPED
 
 from ._origin import origin_of
@@ -25,6 +26,13 @@ ENDLESS: Final = (
 )
 ONE_DIRECTION: Final = "let one of them ask and the other only reply"
 """Messages that flow one way can always be ordered. Messages that flow both ways cannot."""
+
+OWN_RESULT: Final = (
+    "a stopping actor takes no message from its own start_service task, so let that task store its result or send it"
+    " to an actor in needs="
+)
+
+BEYOND_NEEDS: Final = "needs= waits for at most three quarters of the timeout, so raise shutdown_within"
 
 EARLIER_STAGES: Final = (
     "an actor with needs= does not stay open, so each earlier stage must list the next one too, or else start all"
@@ -49,6 +57,8 @@ def refusal_remedy(recipient: Cell, sender: Cell | None = None, task: Task | Non
     is_own_input = sender is not None and (sender is recipient or _is_feeding(sender, recipient, task))
     if is_own_input or is_forced or not has_stopped_too_early(recipient):
         return CATCH_STOPPED
+    if _has_outrun_needs(recipient, sender or current_cell()):
+        return f"The system is shutting down, and this work is too long for its timeout: {BEYOND_NEEDS}."
     return (
         "The system is shutting down. To keep it open for another actor, list it in that one's needs=, or start it"
         " first under the same supervisor. Outside an actor, catch ActorStopped and stop sending."
@@ -76,7 +86,7 @@ def remedy_for(sender: Cell, recipient: Cell | None) -> str:
     if not sender_path:
         return "a child stops before its parent, so spawn the recipient outside the sender, and list it in needs="
     if _is_needed_by(sender_path, recipients[-1:] if is_to_ancestor else recipient_path):
-        return "needs= waits for at most three quarters of the timeout, so raise shutdown_within"
+        return BEYOND_NEEDS
 
     branch = sender_path[0]
     if is_to_ancestor:
@@ -85,6 +95,15 @@ def remedy_for(sender: Cell, recipient: Cell | None) -> str:
     if supervisor is None:
         return f"start {branch.path} with needs=[the recipient]{_more_time(sender)}; {EARLIER_STAGES}"
     return _between_siblings(supervisor, branch, recipient_path[0])
+
+
+def _has_outrun_needs(recipient: Cell, sender: Cell | None) -> bool:
+    """Return whether `needs=` has already made the recipient, or a supervisor above it, wait for the sender."""
+    if sender is None:
+        return False
+    senders = list(sender.lineage())
+    # A shared ancestor that waits for the sender does not make its other children wait.
+    return _is_needed_by(senders, [recipient, *(each for each in recipient.lineage() if each not in senders)])
 
 
 def _is_feeding(sender: Cell, recipient: Cell | None, task: Task | None = None) -> bool:

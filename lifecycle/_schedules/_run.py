@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from enum import Enum
 from math import inf
-from typing import TYPE_CHECKING, final
+from typing import TYPE_CHECKING, Final, final
 
 import trio
 
+from lifecycle._tasks._task import TaskHandle
 from lifecycle._util._error_observers import report_caught
 from lifecycle._util._exceptions import clear_locals, interrupted_error, split_cancelled, with_ordinary_errors
 from lifecycle._util._fresh_context import copy_decimal_context
@@ -17,11 +18,14 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
     from lifecycle._report._outcomes import Outcome
-    from lifecycle._tasks._task import TaskHandle
+    from lifecycle._tasks._group import TaskGroup
 
     from ._snapshot import RunEnd
 
 _log = get_logger("tenure.lifecycle")
+
+_FAILURES: Final = {"failed": "failed", "timed_out": "exceeded its max_run_time"}
+"""How the shutdown report describes each result that makes it unhealthy."""
 
 
 class ScheduleControl(Enum):
@@ -124,11 +128,6 @@ class ScheduledRun:
         """Count the result and release the slot."""
         self._settle(self)
 
-    def close_task(self, task: TaskHandle[None], outcome: Outcome) -> Outcome:
-        """Close the run and return the outcome to record for its task."""
-        self.close()
-        return "failed" if self.result in ("failed", "timed_out") else outcome
-
     def _failed(self, exc: Exception) -> None:
         self.result = "failed"
         self.failure = exc
@@ -143,3 +142,22 @@ class ScheduledRun:
         _log.error("run of schedule %s failed: %r", self.name, failure, exc_info=failure, extra=self._log_fields())
         clear_locals(failure)
         self.failure = None  # its traceback refers to this run
+
+
+@final
+class RunTask(TaskHandle[None]):
+    """The task of a run in a task group. It closes the run, and fails if the run has."""
+
+    __slots__ = ("_run",)
+
+    def __init__(self, name: str, group: TaskGroup, run: ScheduledRun) -> None:
+        super().__init__(name, group, "scheduled_run")
+        self._run = run
+
+    def settled(self, outcome: Outcome) -> Outcome:
+        self._run.close()
+        return "failed" if self._run.result in _FAILURES else outcome
+
+    def causes_(self) -> list[str]:
+        failure = _FAILURES.get(self._run.result)
+        return [] if failure is None else [f"a run of schedule {self._run.name!r} {failure}"]

@@ -11,14 +11,14 @@ import trio
 
 from lifecycle._errors import InvalidSchedule, OperationalError, ScheduleInUse, ScheduleNotRunning
 from lifecycle._metrics._discovery import observed
-from lifecycle._tasks._task import TaskHandle, WatchedTask, enclosing_tasks
+from lifecycle._tasks._task import TaskHandle, enclosing_tasks
 from lifecycle._util._durations import to_optional_seconds
 from lifecycle._util._environment import wall_time
 from lifecycle._util._error_observers import report_caught
 from lifecycle._util._logs import get_logger
 
 from ._backlog import MissedTicks, RunBacklog, RunNowAnswer
-from ._run import ScheduledRun
+from ._run import RunTask, ScheduledRun
 from ._settings import OnFailure, ScheduleSettings, Trigger
 from ._snapshot import ScheduleCounters, ScheduleSnapshot, ScheduleState
 from ._trigger import Now, TriggerState
@@ -370,4 +370,4 @@ def _task_name(run: ScheduledRun) -> str:
 
 
 def _start_in(group: TaskGroup, run: ScheduledRun) -> None:
-    group.launch(WatchedTask(_task_name(run), group, "scheduled_run", run.close_task), run.perform)
+    group.launch(RunTask(_task_name(run), group, run), run.perform)

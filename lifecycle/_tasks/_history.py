@@ -8,6 +8,8 @@ from __future__ import annotations
 import itertools
 from typing import TYPE_CHECKING, final
 
+import attrs
+
 from lifecycle._report._outcomes import Outcome, OutcomeCounts, Outcomes
 from lifecycle._report._report import CAUSE, MAX_REMAINING, RemainingTask, ShutdownReport
 
@@ -88,6 +90,17 @@ class CompletionHistory:
         counts = own.counts if own is not None else OutcomeCounts()
         counts.add(outcome, timed_out)
         self._note(name, counts, own, end, took, tuple(f"{CAUSE}{cause}" for cause in causes))
+
+    def has_note(self, name: str) -> bool:
+        """Return whether there is an entry for a task of this name."""
+        return any(note.name == name for note in self.notes)
+
+    def count_in_note(self, name: str, outcome: Outcome, timed_out: bool) -> None:
+        """Add the outcome of another task of this name to the existing entry."""
+        index = next(index for index, note in enumerate(self.notes) if note.name == name)
+        note, counts = self.notes[index], OutcomeCounts()
+        counts.add(outcome, timed_out)
+        self.notes[index] = attrs.evolve(note, outcomes=note.outcomes + counts.snapshot())
 
     def note_group(self, name: str, ended: CompletionHistory, took: float) -> None:
         """Add an entry for a child group that finished during shutdown."""

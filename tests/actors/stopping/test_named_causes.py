@@ -1,0 +1,100 @@
+"""The report and the log of a shutdown name what has gone wrong, and what to do about it."""
+
+from __future__ import annotations
+
+import pytest
+import trio
+
+from actors import Actor, Child, handles, one_for_one, open_system
+from actors.scheduled import ScheduledTask
+from lifecycle import FixedRate, Schedule, open_runtime
+
+
+class Downloads(Actor[str | bytes]):
+    def __init__(self, start, deliver):
+        self.start, self.deliver = start, deliver
+
+    @handles(str)
+    def request(self, url):
+        getattr(self.context, self.start)(self.download, url)
+
+    async def download(self, url):
+        await trio.sleep(1)
+        await self.deliver(self.context.ref, url.encode())
+
+    @handles(bytes)
+    async def save(self, page):
+        await trio.sleep(2)
+
+
+async def tell(ref, page):
+    ref.tell(page)
+
+
+async def send(ref, page):
+    await ref.send(page)
+
+
+@pytest.mark.parametrize("deliver", [tell, send])
+async def test_dropped_result_of_a_service_task_has_a_remedy(autojump_clock, caplog, deliver):
+    async with open_system() as system:
+        (await system.spawn(Downloads, "start_service", deliver)).tell("page")
+    assert "let that task store its result or send it to an actor in needs=): 1" in caplog.text
+    assert system.report.is_healthy()
+
+
+async def test_result_of_a_service_task_reaches_an_actor_in_needs(autojump_clock, caplog):
+    async def store(inbox):
+        saved.extend([page async for page in inbox])
+
+    saved = []
+    async with open_system() as system:
+        output = await system.spawn(store)
+        downloads = await system.spawn(Downloads, "start_service", lambda _, page: output.send(page), needs=[output])
+        downloads.tell("page")
+    assert (saved, caplog.messages) == ([b"page"], [])
+
+
+@pytest.mark.parametrize("deliver", [tell, send])
+async def test_message_of_another_task_does_not_get_that_remedy(autojump_clock, caplog, deliver):
+    async with open_system() as system:
+        downloads = await system.spawn(Downloads, "start_soon", deliver, name="downloads")
+        downloads.tell("page")
+        downloads.tell(b"backlog")
+    assert "messages to /downloads dropped: 1" in caplog.text
+
+
+def failing_schedules():
+    async def fail():
+        raise KeyError
+
+    return (
+        Schedule("export", fail, FixedRate(1)),
+        Schedule("cleanup", trio.sleep_forever, FixedRate(1), max_run_time=0.1),
+        Schedule("refresh", trio.lowlevel.checkpoint, FixedRate(1)),
+    )
+
+
+def assert_names_failed_schedules(report):
+    summary = str(report).splitlines()[0]
+    assert "a run of schedule 'export' failed" in summary
+    assert "a run of schedule 'cleanup' exceeded its max_run_time" in summary
+    assert "refresh" not in summary
+    assert [node.name for node in report.walk()].count("scheduled-run:export") == 1
+    assert (report.is_healthy(), report.totals().failed) == (False, 12)
+
+
+async def test_report_names_each_scheduled_task_whose_runs_have_failed(autojump_clock):
+    async with open_system() as system:
+        await system.supervise(one_for_one(), *(Child(ScheduledTask, each) for each in failing_schedules()))
+        await trio.sleep(5.5)
+    assert_names_failed_schedules(system.report)
+
+
+async def test_report_names_each_failed_schedule_of_a_registry(autojump_clock):
+    async with open_runtime() as context:
+        registry = context.schedules("maintenance")
+        for schedule in failing_schedules():
+            registry.add(schedule)
+        await trio.sleep(5.5)
+    assert_names_failed_schedules(context.runtime.report)
