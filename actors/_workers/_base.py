@@ -13,10 +13,12 @@ import trio
 import lifecycle
 from actors._core._recovery import record_crash
 from actors._supervision._backoff import Backoff
-from lifecycle._util._exceptions import clear_locals
+from lifecycle._util._exceptions import clear_locals, leaves
 from lifecycle._util._rate_limited_log import RateLimitedLog
 from lifecycle._util._struct import Struct
+from lifecycle._util._text import MAX_DESCRIPTION, describe_error
 
+from ._failures import is_refusal_by_shutdown
 from ._process import process_jobs
 
 if TYPE_CHECKING:
@@ -86,6 +88,11 @@ class WorkerRun:
             finally:
                 self._waits.remove(scope)
 
+    def is_cut_short(self, error: BaseException) -> bool:
+        """Return whether the shutdown has caused a handler's `error`, which is then no failure of its job."""
+        is_shutdown = self.is_stopping and self.context.system.stopping.is_set()
+        return is_shutdown and all(map(is_refusal_by_shutdown, leaves(error)))
+
     def stop(self) -> None:
         """Take no more jobs. Running handlers continue."""
         self.is_stopping = True
@@ -143,6 +150,10 @@ class QueueWorkerBase(ABC, Generic[J]):
         """Record that the handler has returned, raised or been interrupted."""
         if self.durations_ is not None:
             self.durations_.add(attempt.duration)
+
+    def _report_cut_short(self, run: WorkerRun, job: J, error: BaseException) -> None:
+        cause = describe_error(error, MAX_DESCRIPTION)
+        self._warn(run, job, "interrupted", f"was interrupted, so the job returns to its queue. Cause: {cause}")
 
     def _report_abandoned(self, run: WorkerRun, job: J, attempt: Attempt) -> None:
         name, elapsed = f"{self._handler.name} on {self._label(job)}", trio.current_time() - attempt.began

@@ -6,7 +6,7 @@ from math import inf
 
 import trio
 
-from actors._errors import DoNotRetry
+from actors._errors import ActorStopped, DoNotRetry, NoMembers, SystemStopped
 from lifecycle import leaves
 from lifecycle._util._exceptions import is_from_signal, with_ordinary_errors
 
@@ -18,6 +18,12 @@ def is_interruption(error: BaseException) -> bool:
     if isinstance(error, (KeyboardInterrupt, GeneratorExit)):
         return with_ordinary_errors(error) is error
     return is_from_signal(error)
+
+
+def is_refusal_by_shutdown(error: BaseException) -> bool:
+    """Return whether a shutdown can cause this single error. Near its deadline, actors stop before the last jobs."""
+    is_drained_group = isinstance(error, NoMembers) and error.is_drained_
+    return is_drained_group or isinstance(error, (ActorStopped, SystemStopped))
 
 
 def is_permanent(error: BaseException) -> bool:

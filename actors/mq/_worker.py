@@ -234,6 +234,10 @@ class ChannelWorker(QueueWorkerBase[Message]):
             outcome = "the consumer had lost it"
         elif error is None:
             await message.ack()
+        elif run.is_cut_short(error):
+            message.put_back()
+            self._report_cut_short(run, message, error)
+            return
         else:
             delay = self._backoff.delay(message.deliveries, run.context.system.random)
             await message.nack(delay, error=error)

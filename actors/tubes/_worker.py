@@ -261,6 +261,10 @@ class TubeWorker(QueueWorkerBase[TubeJob]):
                 return
             if attempt.error is not None:
                 process.attempts.pop(key, None)  # first, because another connection may reserve it at once
+                if run.is_cut_short(attempt.error):
+                    self._report_cut_short(run, job, attempt.error)
+                    await self._settle(run, job, partial(client.release, job.id, priority=priority))
+                    return
                 if history.mark:
                     shared.count_failure(job)
                 await self._fail(run, client, job, attempt, history.delivery, priority)

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, Literal, TypeAlias
 
-from actors import ActorStopped, SystemStopped
 from actors._job_table._values import Failure, Settlement
-from actors._workers._failures import is_permanent
+from actors._workers._failures import is_permanent, is_refusal_by_shutdown
 from actors.app._queues import EnqueueFailed
 from actors.app._retry import is_snooze, retry_delay
 from lifecycle import leaves
@@ -27,8 +26,6 @@ Outcome: TypeAlias = Literal["succeeded", "cancelled", "snoozed", "interrupted",
 
 MAX_TRACEBACK: Final = 8000
 """Characters that are stored for each failed attempt."""
-
-_SHUTDOWN_ERRORS: Final = (ActorStopped, SystemStopped, EnqueueFailed)
 
 
 def decide(
@@ -57,7 +54,7 @@ def follows_signal(job: JobDefinition, attempt: Attempt, signalled_at: float, no
 
 def is_shutdown_error(error: BaseException) -> bool:
     """Return whether a shutdown can cause `error`. Near its deadline, entities and actors stop before the last jobs."""
-    return all(isinstance(one, _SHUTDOWN_ERRORS) for one in leaves(error))
+    return all(is_refusal_by_shutdown(one) or isinstance(one, EnqueueFailed) for one in leaves(error))
 
 
 def delay_after(outcome: Outcome, job: JobDefinition, failures: int, error: BaseException, random: Random) -> float:

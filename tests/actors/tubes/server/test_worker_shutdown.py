@@ -6,7 +6,7 @@ import pytest
 import trio
 from trio.testing import memory_stream_pair
 
-from actors import Child, one_for_one, open_system
+from actors import Child, Request, one_for_one, open_system
 from actors.tubes import Connect, TubeClient, TubeServer, TubeWorker
 
 
@@ -88,6 +88,36 @@ async def test_remedy_for_a_job_that_outlasts_the_wait_of_needs_works(autojump_c
     caplog.clear()
     assert await shut_down(spawned_with_needs, seconds=25, within=60)
     assert not caplog.messages
+
+
+async def test_job_that_an_actor_refuses_in_a_shutdown_is_not_buried(autojump_clock, monkeypatch, caplog):
+    class Step(Request[None]):
+        pass
+
+    async def idle(inbox):
+        async for _ in inbox:
+            pass
+
+    async def handle(job):
+        await trio.sleep(10)
+        await recipient.ask(Step())
+
+    async def connect(_):
+        ours, theirs = memory_stream_pair()
+        await server.ask(Connect(theirs))
+        return TubeClient(ours)
+
+    monkeypatch.setattr(TubeClient, "connect", connect)
+    async with open_system(name="server") as outer:
+        server = await outer.spawn(TubeServer)
+        client = await connect(None)
+        job = await client.put(b"")
+        async with open_system() as system:
+            recipient = await system.spawn(idle)
+            await system.spawn(TubeWorker("127.0.0.1:1", "default", handle, max_deliveries=1))
+            await trio.sleep(0.1)
+        assert (await client.stats_job(job))["state"] == "ready"
+    assert "so the job returns to its queue. Cause: ActorStopped" in caplog.text
 
 
 async def test_disconnection_outside_a_shutdown_gets_no_remedy(actor_system, monkeypatch, caplog):
