@@ -24,6 +24,7 @@ from ._core._actor import Actor
 from ._core._handlers import handles
 from ._core._message import Request
 from ._stopping._infrastructure import wait_for_other_actors
+from ._stopping._ranks import StopRank
 
 with explain_shadowing():
     from leases import HubSnapshot, LeaseManagerSnapshot
@@ -67,7 +68,7 @@ class LeaseKeepalive(Actor[GetSnapshot]):
     """
 
     is_internal_: ClassVar[bool] = True
-    outlasts_: ClassVar[int] = 2
+    outlasts_: ClassVar[StopRank] = StopRank.CONNECTIONS
 
     def __init__(self, manager: LeaseManager, shared_: bool = False) -> None:
         self.manager = manager
@@ -98,7 +99,7 @@ class WatchFollower(Actor[GetHubSnapshot]):
     """
 
     is_internal_: ClassVar[bool] = True
-    outlasts_: ClassVar[int] = 2
+    outlasts_: ClassVar[StopRank] = StopRank.CONNECTIONS
 
     def __init__(self, hub: WatchHub, shared_: bool = False) -> None:
         self.hub = hub
@@ -156,7 +157,9 @@ class _Runner:
             return
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._run_locked, run)
-            await wait_for_other_actors(context.system, is_used, trio.current_effective_deadline)
+            await wait_for_other_actors(
+                context.system, is_used, trio.current_effective_deadline, rank=StopRank.CONNECTIONS
+            )
             nursery.cancel_scope.cancel()
 
     def leave(self, context: ActorContext[Any]) -> bool:

@@ -97,7 +97,9 @@ class ChildNamespace:
                 group = self.system.group
                 group.check_open()
             else:
-                if cell.exit is not None or cell.state in ("restarting", "stopping"):
+                # A channel client's supervisor starts producers for as long as it waits for their users.
+                is_in_use = self.supervisor is not None and self.supervisor.is_in_use_
+                if cell.exit is not None or (cell.state in ("restarting", "stopping") and not is_in_use):
                     raise cell.cannot_start_error()
                 if self.task_group is None and cell.group.state == "closed" and cell.ending != "kill":
                     # The actor still processes messages, and closes this group itself when it has finished.

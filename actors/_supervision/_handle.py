@@ -10,6 +10,7 @@ from actors._core._actor import Actor
 from actors._core._namespace import children_of
 from actors._core._ref import cell_of
 from actors._errors import CATCH_STOPPED, ActorStopped, ActorTypeMismatch, NoSuchActor
+from actors._stopping._ranks import StopRank
 from lifecycle._util._callables import name_of
 
 from ._supervisor import Supervisor
@@ -103,7 +104,7 @@ class Supervision:
         supervisor = self._supervisor
         if supervisor is not None:
             supervisor.before_stop_ = hook
-            supervisor.outlasts_ = 1
+            supervisor.outlasts_ = StopRank.CLIENTS
 
     @property
     def _supervisor(self) -> Supervisor | None:

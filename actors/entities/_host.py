@@ -10,6 +10,7 @@ import trio
 from actors._core._actor import Actor
 from actors._errors import ActorStopped
 from actors._stopping._infrastructure import wait_for_other_actors
+from actors._stopping._ranks import StopRank
 from actors._supervision._policy import one_for_one
 from lifecycle import leaves
 
@@ -47,8 +48,7 @@ class EntityHost(Actor[Never]):
     """Serves this process's partitions. A restart reloads them from the store, while requests wait in the router."""
 
     is_internal_: ClassVar[bool] = True
-    outlasts_: ClassVar[float] = 0.5
-    """It stops after application actors, but before the cluster membership and channel clients that it uses."""
+    outlasts_: ClassVar[StopRank] = StopRank.ENTITIES
 
     def __init__(self, shared: EntityContext, router: Router, cluster: Cluster | None) -> None:
         self._shared = shared

@@ -11,7 +11,9 @@ from weakref import WeakSet
 import trio
 
 from actors._core._current import current_cell
-from actors._stopping._infrastructure import SHUTDOWN_POLL_INTERVAL, wait_for_other_actors
+from actors._stopping._infrastructure import SHUTDOWN_POLL_INTERVAL, outlasting_actors, wait_for_other_actors
+from actors._stopping._origin import origin_of
+from actors._stopping._ranks import StopRank
 from actors._stopping._slow_stop import internal_stop
 from actors._supervision._child import Child
 from lifecycle import scope_until
@@ -34,7 +36,7 @@ from ._stats._counters import ClientCounters
 from ._stats._failed_messages import FailedMessage, list_dead_letters
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator
+    from collections.abc import AsyncGenerator, Callable
 
     from actors._core._ref import Ref
     from actors._supervision._handle import Supervision
@@ -379,6 +381,11 @@ class ChannelClient:
             raise
 
     async def _start_actor(self, child: Child[M]) -> Ref[M]:
+        # In a shutdown, a producer opens only for accepted work. The refusal is what ends the loops of other code.
+        is_for_accepted_work = origin_of(current_cell(), self._system) in ("handler", "tick", "hook")
+        is_stopping = self._supervision.ref.mailbox_.cell.state == "stopping"
+        if is_stopping and not (child.body is ProducerActor and is_for_accepted_work):
+            raise ClientClosed(self._context.instance)
         try:
             return await self._supervision.start(child)
         except ActorStopped:
@@ -408,18 +415,21 @@ class ChannelClient:
         It then closes with the client's actors. Waiting for that here would hold up the code after the block, which an
         actor may be waiting for, and which the end of the shutdown cancels.
         """
-        has_ended_normally = False
         try:
             yield
-            has_ended_normally = True
-        except Exception as error:
-            has_ended_normally = self._system.is_expected_in_shutdown_(error)
+        except BaseException as error:
+            await self._close_or_leave_open(  # noqa: ASYNC102 (closing continues if it is cancelled)
+                endpoint, lets_actors_drain=self._system.is_expected_in_shutdown_(error)
+            )
             raise
-        finally:
-            if has_ended_normally and self._may_be_used_in_drain(endpoint):
-                self._left_open[endpoint.engine_] = endpoint
-            else:
-                await endpoint.aclose()  # noqa: ASYNC102 (closing continues if it is cancelled)
+        with outlasting_actors(self._system):
+            await self._close_or_leave_open(endpoint, lets_actors_drain=True)
+
+    async def _close_or_leave_open(self, endpoint: Producer | Consumer, *, lets_actors_drain: bool) -> None:
+        if lets_actors_drain and self._may_be_used_in_drain(endpoint):
+            self._left_open[endpoint.engine_] = endpoint
+        else:
+            await endpoint.aclose()
 
     def _may_be_used_in_drain(self, endpoint: Producer | Consumer) -> bool:
         if not self._system.stopping.is_set() or current_cell() is not None:
@@ -439,7 +449,7 @@ class ChannelClient:
 
     async def _wait_for_drain(self) -> None:
         if self._system.stopping.is_set() and current_cell() is None:  # An actor would wait for itself.
-            await self._wait_for_actors()
+            await self._wait_for_actors(self._is_needed)
             await self._wait_for_handlers()
 
     async def finish_deliveries_(self) -> None:
@@ -458,12 +468,12 @@ class ChannelClient:
         def has_deliveries() -> bool:
             return any(one.has_deliveries for one in self._consumer_engines)
 
-        await wait_for_other_actors(self._system, has_deliveries, lambda: inf, rank=1)
+        await wait_for_other_actors(self._system, has_deliveries, lambda: inf, rank=StopRank.CLIENTS)
 
     async def _outlast_users(self) -> None:
         """During a system shutdown, keep the client's actors running until their users have finished."""
         if self._system.stopping.is_set():
-            await self._wait_for_actors()
+            await self._wait_for_actors(self._may_be_needed)  # A handler may still open the first producer.
             while any(map(self._awaits_deliveries_of, self._consumer_engines)):  # noqa: ASYNC110
                 await trio.sleep(SHUTDOWN_POLL_INTERVAL)
             if self._is_needed():  # Time is left, so all handlers have finished, and no close has to be deferred.
@@ -477,18 +487,21 @@ class ChannelClient:
         # A worker's handlers run until the deadline, and their messages must not go to another process before.
         return engine.delays_shutdown or self._is_needed()
 
-    async def _wait_for_actors(self) -> None:
+    async def _wait_for_actors(self, is_needed: Callable[[], bool]) -> None:
         self._stop_deliveries()
         await trio.lowlevel.checkpoint()
-        await wait_for_other_actors(self._system, self._is_needed, lambda: self._system.deadline.work, rank=1)
+        await wait_for_other_actors(self._system, is_needed, lambda: self._system.deadline.work, rank=StopRank.CLIENTS)
 
     def _stop_deliveries(self) -> None:
         for engine in sorted(self._consumer_engines, key=lambda one: one.membership.created):
             engine.drain("the actor system is shutting down")
 
-    def _is_needed(self) -> bool:
+    def _may_be_needed(self) -> bool:
         has_time = trio.current_time() < self._system.deadline.work - CLOSE_MARGIN
-        return has_time and self._children.state == "open" and len(self._children) > 0
+        return has_time and self._children.state == "open"
+
+    def _is_needed(self) -> bool:
+        return self._may_be_needed() and len(self._children) > 0
 
 
 KvClient = ChannelClient  # the released name

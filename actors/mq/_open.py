@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import os
 import socket
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager
 from datetime import timedelta
 from typing import TYPE_CHECKING, Final
 
 import trio
 
 from actors._core._open_system import open_system
+from actors._stopping._infrastructure import outlasting_actors
 from actors._stopping._slow_stop import internal_stop
 from actors._supervision._backoff import Backoff
 from actors._supervision._child import Child
@@ -67,7 +68,7 @@ async def open_channels(
 
     The client's actors run in `system`, or in a private one. Pass `system` for graceful shutdown: when it stops,
     consumers stop delivering, and open endpoints keep working until running handlers and other actors have finished.
-    Opening another one then raises `ClientClosed`.
+    Handlers and hooks can still open a producer then. Any other attempt to open an endpoint raises `ClientClosed`.
 
     Leaving the block closes all endpoints (allowing `close_within` seconds for those still opening), and then the
     stores that were given as URLs. Raises the errors of opening the stores, and CloseFailed.
@@ -87,11 +88,13 @@ async def open_channels(
         process = seeded_process()  # The name is part of actor paths, to which a `replay=` of `explore` refers.
         instance = f"{socket.gethostname()}:{os.getpid()}" if process is None else process.name
     async with AsyncExitStack() as stack:
+        after_block = stack.enter_context(ExitStack())  # It exits last, so it also covers the closing of the stores.
         store = await stack.enter_async_context(open_store(control, limits=limits))
         min_ttl = store.limits.min_ttl if isinstance(payload, str) else None
         payloads = await stack.enter_async_context(open_payloads(payload or store, min_ttl=min_ttl))
         monitor = _peer_monitor(store, stack)
         ready = ReadyLease(store) if monitor is None and not isinstance(store, InstantStore) else None
+        is_shared = system is not None
         if system is None:
             system = await stack.enter_async_context(open_system(name=f"kv {instance}"))
         seed = _seed(system) if isinstance(store, InstantStore) else None
@@ -120,6 +123,8 @@ async def open_channels(
         )
         async with _client(context, system, close_within) as client:
             yield client
+            if is_shared:
+                after_block.enter_context(outlasting_actors(system))
 
 
 open_kv_client = open_channels  # the released name

@@ -20,6 +20,7 @@ from actors._core._handlers import handles
 from actors._core._message import Request
 from actors._errors import InvalidSetting
 from actors._stopping._infrastructure import wait_for_other_actors
+from actors._stopping._ranks import StopRank
 from actors._supervision._child import Child
 from leases import HoldingError, MemberInfo, StoreError
 from lifecycle._util._callables import synchronous
@@ -459,7 +460,7 @@ class ClusterActor(Actor[GetMembers]):
     """
 
     is_internal_: ClassVar[bool] = True
-    outlasts_: ClassVar[int] = 1
+    outlasts_: ClassVar[StopRank] = StopRank.CLIENTS
 
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
@@ -482,7 +483,7 @@ class ClusterActor(Actor[GetMembers]):
             if self.context.stopping and self.cluster.has_joined:
                 system = self.context.system
                 await wait_for_other_actors(
-                    system, lambda: bool(self.cluster.node.others), lambda: system.deadline.work, rank=1
+                    system, lambda: bool(self.cluster.node.others), lambda: system.deadline.work, rank=self.outlasts_
                 )
                 await self.cluster.leave()
             nursery.cancel_scope.cancel()

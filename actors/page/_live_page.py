@@ -11,6 +11,7 @@ from actors._core._actor import Actor
 from actors._core._handlers import handles
 from actors._core._message import Request
 from actors._stopping._infrastructure import wait_for_other_actors
+from actors._stopping._ranks import StopRank
 from transport import HttpFile, HttpServer, HttpSettings, HttpSite, ProbeServer, SocketClosed
 
 from ._api import JsonApi
@@ -70,7 +71,7 @@ class LivePage(Actor[GetAddress]):
     """
 
     is_internal_: ClassVar[bool] = True
-    outlasts_: ClassVar[int] = 3
+    outlasts_: ClassVar[StopRank] = StopRank.DASHBOARD
 
     has_login_: ClassVar[bool] = False
     """Whether an `AdminApp` authorizes each request, so that browsers must poll."""
@@ -147,7 +148,9 @@ class LivePage(Actor[GetAddress]):
         await stopping.wait()
         if self.context.stopping and _can_stop_last(self.context.cell_):
             system = self.context.system
-            await wait_for_other_actors(system, lambda: self._sampler.viewers > 0, lambda: system.deadline.work, rank=3)
+            await wait_for_other_actors(
+                system, lambda: self._sampler.viewers > 0, lambda: system.deadline.work, rank=self.outlasts_
+            )
         self._surface.close()
 
     @handles(GetAddress)

@@ -125,3 +125,45 @@ async def test_other_error_leaves_the_block_at_once(autojump_clock):
             await system.stopping.wait()
             raise KeyError
     assert trio.current_time() - began < 5
+
+
+@pytest.mark.parametrize("role", ["producer", "consumer", "unsettled consumer"])
+@pytest.mark.parametrize("seconds", [0, 0.5, 1.003])
+async def test_synchronous_code_after_the_client_runs_and_an_await_is_cancelled(autojump_clock, role, seconds):
+    steps = []
+    async with open_system() as system:
+        (await system.spawn(slow)).tell(seconds)
+        async with open_channels("embedded:", system=system) as client:
+            async with client.producer("events") as producer:
+                await producer.put(1)
+            async with client.producer("events") if role == "producer" else client.consumer("events") as endpoint:
+                if role == "unsettled consumer":
+                    await endpoint.get()
+                system.drain()
+                await system.stopping.wait()
+        steps.append("saved")
+        await trio.sleep(5)
+        steps.append("awaited")
+    assert steps == ["saved"]
+    assert system.report.is_healthy()
+
+
+@pytest.mark.system
+@pytest.mark.parametrize("seconds", [0, 0.2])
+async def test_synchronous_code_after_the_client_runs_on_sqlite(tmp_path, seconds):
+    is_saved = False
+    async with open_system() as system:
+        async with open_channels(f"sqlite:{tmp_path}/queues.db", system=system) as client, client.producer("events"):
+            (await system.spawn(slow)).tell(seconds)
+            system.drain()
+            await system.stopping.wait()
+        is_saved = True
+    assert is_saved
+
+
+@pytest.mark.parametrize("is_shared", [False, True])
+async def test_timeout_around_the_client_still_expires_while_it_closes(autojump_clock, is_shared):
+    async with open_system() as system:
+        with pytest.raises(trio.TooSlowError), trio.fail_after(10) as scope:
+            async with open_channels("embedded:", system=system if is_shared else None):
+                scope.cancel()
