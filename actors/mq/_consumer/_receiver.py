@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from math import inf
 from typing import TYPE_CHECKING, Final, Literal, get_args
 from weakref import WeakKeyDictionary
@@ -271,6 +272,19 @@ class MessageReceiver:
         if self._instant is not None:
             return self._take_now(waiters, wanted)
         return self._prefetcher.take(waiters, may_start=wanted > 0)
+
+    def is_batch_full(self, batch: Sequence[Message]) -> bool:
+        """Return whether a limit keeps more messages from joining `batch` until the application has settled it."""
+        window, membership = self._options.window, batch[0].feed.membership
+        capacity = None if membership.role == "reader" else membership.meta.capacity  # Dead letters do not count.
+        holds_capacity = capacity is not None and len(batch) >= capacity
+        if not (holds_capacity or len(batch) >= window) or self._prefetcher.slots:
+            return False
+        counts = Counter(message.feed for message in batch if message.is_in_flight)
+        others = [feed for feed in self._order if counts[feed] < window]
+        # An empty sub-channel, such as one that a closed consumer has left, must not slow down the backlog of another.
+        has_reached_limit = holds_capacity or len(others) < len(self._order)
+        return has_reached_limit and not any(feed.backlog.ready for feed in others)
 
     def _lagging_feed(self) -> SubChannelReader | None:
         for feed in self._order:

@@ -94,6 +94,57 @@ async def test_get_many_returns_available_messages_up_to_the_limit(a: Process) -
         assert await is_empty(frames)
 
 
+@main_payload_modes
+@pytest.mark.parametrize("delivery", ["at-least-once", "at-most-once"])
+@pytest.mark.parametrize("limit", ["window", "capacity"])
+async def test_get_many_does_not_linger_at_a_limit(a: Process, limit: str, delivery: Delivery) -> None:
+    async def produce() -> None:
+        for payload in numbers(24):
+            await producer.put(payload)
+
+    async with a.kv.consumer("frames", delivery=delivery, **{limit: 8}) as frames, a.kv.producer("frames") as producer:
+        start = trio.current_time()
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(produce)
+            for first in (0, 8, 16):
+                messages = await frames.get_many(100, linger=60)
+                assert payloads_of(messages) == numbers(8, first=first)
+                for message in messages if delivery == "at-least-once" else ():
+                    await message.ack()
+        assert trio.current_time() - start < 30
+
+
+@main_payload_modes
+async def test_get_many_fills_the_window_of_each_sub_channel_that_has_a_backlog(a: Process) -> None:
+    async with a.kv.producer("frames") as producer, a.kv.consumer("frames", window=4) as frames:
+        async with a.kv.consumer("frames", window=4):
+            await trio.sleep(1)
+            for payload in numbers(24):
+                await producer.put(payload)
+        await trio.sleep(5)
+        start, received = trio.current_time(), []
+        while len(received) < 24:
+            messages = await frames.get_many(min(100, 24 - len(received)), linger=60)
+            received += payloads_of(messages)
+            for message in messages:
+                await message.ack()
+        assert sorted(received) == sorted(numbers(24))
+        assert trio.current_time() - start < 30
+
+
+async def test_get_many_lingers_while_an_earlier_batch_can_free_the_window(a: Process) -> None:
+    async def settle_later(messages: list[Message]) -> None:
+        await trio.sleep(1)
+        for message in messages:
+            await message.ack()
+
+    async with a.kv.producer("frames") as producer, a.kv.consumer("frames", window=8) as frames:
+        await producer.put_many(numbers(20))
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(settle_later, await frames.get_many(5, linger=60))
+            assert payloads_of(await frames.get_many(100, linger=60)) == numbers(8, first=5)
+
+
 @all_payload_modes
 @pytest.mark.row("channels:A34")
 async def test_cancelled_get_many_takes_no_messages(a: Process) -> None:
