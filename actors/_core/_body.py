@@ -33,7 +33,7 @@ from ._message import is_shielded
 from ._open_scopes import ScopeGuard
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Collection
+    from collections.abc import Awaitable, Callable
 
     from actors._telemetry._tracing import Tracer
 
@@ -282,15 +282,6 @@ def body_of(what: Any, args: tuple[Any, ...], inline: bool) -> Body:
     if callable(what):
         return ClassBody(what, args, inline)
     raise NotABody(repr(what), f"an instance of {type(what).__qualname__}")
-
-
-def keyword_error(caller: str, what: object, keywords: Collection[str]) -> TypeError:
-    """Return the error for keyword arguments of `caller` that were probably meant for the actor `what`."""
-    first = next(iter(keywords))
-    return TypeError(
-        f"{caller}() got an unexpected keyword argument {first!r}. Pass the actor's arguments by position, or use"
-        f" functools.partial({name_of(what)}, {first}=...)."
-    )
 
 
 def takes_inbox(what: Any, count: int | None = None) -> bool:

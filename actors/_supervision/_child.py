@@ -7,7 +7,7 @@ from datetime import timedelta
 from typing import TYPE_CHECKING, Generic, Never, TypeAlias, TypeVar, TypeVarTuple, final, overload
 
 from actors._core._actor import is_actor
-from actors._core._body import keyword_error
+from actors._core._keywords import keyword_error
 from actors._core._namespace import check_name
 from actors._errors import InvalidStrategy, NotABody
 from lifecycle._util._callables import name_of

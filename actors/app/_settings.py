@@ -131,8 +131,9 @@ class AppSettings:
         for pattern in sorted({each if isinstance(each, str) else each.name for each in jobs}):
             if not (matches := [name for name in registry.jobs if fnmatchcase(name, pattern)]):
                 choices = ", ".join(get_close_matches(pattern, registry.jobs, 1) or registry.jobs)
+                source = " (from TENURE_JOBS)" if self.jobs == environment_variable("TENURE_JOBS") else ""
                 raise InvalidSetting(
-                    f"App {registry.name!r} has no job named {pattern!r}. Use all, none, or a name: {choices}"
+                    f"App {registry.name!r} has no job named {pattern!r}{source}. Use all, none, or a name: {choices}"
                 )
             names.update(matches)
         return frozenset(names)

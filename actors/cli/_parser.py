@@ -42,6 +42,7 @@ class Parser(argparse.ArgumentParser):
         )
         self.environment: Mapping[str, str] = {}
         """Maps an option to the environment variable that supplies its default."""
+        self._from_environment: dict[str, str] = {}
         self.name = name
         self.commands: Mapping[str, str] = commands or {}
         self.add_argument("-h", "--help", action="help", help="Show this help and exit.")
@@ -56,9 +57,11 @@ class Parser(argparse.ArgumentParser):
         end = arguments.index("--") if "--" in arguments else len(arguments)
         words = list(self._normalize(arguments[:end]))
         given = {word.partition("=")[0] for word in words}
+        self._from_environment = {}
         for option, variable in self.environment.items():
             if option not in given and (value := environment_variable(variable)):
                 words.append(f"{option}={value}")
+                self._from_environment[option] = variable
         words += arguments[end:]
         options, unknown = self.parse_known_args(words)
         if unknown:
@@ -70,6 +73,10 @@ class Parser(argparse.ArgumentParser):
             near = get_close_matches(unknown[0], [name for action in self.actions for name in action.option_strings], 1)
             self.error(f"unrecognized arguments: {' '.join(unknown)}" + (f" (did you mean {near[0]}?)" if near else ""))
         return options
+
+    def source_of(self, option: str) -> str:
+        """Return the name that an error should blame: the variable from which `parse` took `option`, or else itself."""
+        return self._from_environment.get(option, option)
 
     def _normalize(self, words: list[str]) -> Iterator[str]:
         """Rewrite the supported spellings that argparse lacks: `--log_level` and `--json=true`."""
@@ -86,6 +93,8 @@ class Parser(argparse.ArgumentParser):
 
     def error(self, message: str) -> NoReturn:
         """Print a one-line usage error and exit with status 2."""
+        for option, variable in self._from_environment.items():
+            message = message.replace(f"argument {option}:", f"environment variable {variable}:", 1)
         self.exit(_help.usage_error(self.name, message))
 
     def format_help(self) -> str:

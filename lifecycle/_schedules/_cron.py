@@ -22,7 +22,7 @@ from lifecycle._errors import CronUnavailable, InvalidSchedule
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._validation import is_number
 
-from ._cron_syntax import expand, warn_about_steps
+from ._cron_syntax import expand, warn_about_steps, warn_about_weekday_numbers
 from ._trigger import Now, Tick, TriggerResult, TriggerState, offset
 
 MAX_POLL_INTERVAL = 30.0
@@ -51,8 +51,8 @@ class Cron:
     """A trigger that fires when the time in `zone` matches a cron expression: five fields, or six with seconds first.
 
     The crontab shorthands, such as `@daily`, work too, and a range can wrap around, as in `FRI-MON`. A step that is
-    larger than its field, such as `*/90` for minutes, matches only the first value and logs a warning. `zone` is an
-    IANA name, in any letter case, or any `tzinfo`.
+    larger than its field, such as `*/90` for minutes, matches only the first value and logs a warning. Either day
+    field can be `?`, which means `*`. `zone` is an IANA name, in any letter case, or any `tzinfo`.
 
     Across daylight saving time changes, a job with a fixed minute and hour runs once: a skipped time runs right after
     the gap, and a repeated time runs on its first occurrence. A job whose minute or hour starts with `*` follows
@@ -93,6 +93,7 @@ class Cron:
         if next(_matches(self.expression, datetime(2000, 1, 1)), None) is None:
             raise InvalidSchedule("Cron", "the expression never matches")
         warn_about_steps(self.expression)
+        warn_about_weekday_numbers(self.expression)
         time_of_day = expand(self.expression).split()[-5:-3]  # minute and hour
         object.__setattr__(self, "_fixed", not any(field.startswith("*") for field in time_of_day))
         if self.jitter > 1 and self.jitter > (interval := _shortest_interval(self.expression)):

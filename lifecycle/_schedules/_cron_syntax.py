@@ -39,14 +39,23 @@ _log: Final = get_logger("tenure.lifecycle")
 
 
 def expand(expression: str) -> str:
-    """Replace a crontab shorthand with its five fields, and each range that wraps around with its values."""
+    """Replace a shorthand with its five fields, `?` with `*`, and each range that wraps around with its values."""
     word = expression.strip().lower()
     if word.startswith("@") and word not in _SHORTHANDS:
         raise InvalidSchedule("Cron", f"unknown shorthand; use one of {', '.join(_SHORTHANDS)}")
     if len(parts := word.upper().split()) not in (5, 6):
         return _SHORTHANDS.get(word, expression)
     fields = zip(_FIELDS[-len(parts) :], parts, strict=True)
-    return " ".join(",".join(_unwrap(field, term) for term in part.split(",")) for field, part in fields)
+    return " ".join(_expand_field(field, part) for field, part in fields)
+
+
+def _expand_field(field: _Field, part: str) -> str:
+    if "?" not in part:
+        return ",".join(_unwrap(field, term) for term in part.split(","))
+    if part == "?" and field.name in ("day-of-month", "day-of-week"):
+        return "*"  # Quartz's "no specific value". As with `*`, the other day field alone decides.
+    problem = f"the {field.name} field has a `?`, which can only be the whole day-of-month or day-of-week field"
+    raise InvalidSchedule("Cron", f"{problem}; use `*` for every value, and leave out a field for the year")
 
 
 def _unwrap(field: _Field, term: str) -> str:
@@ -78,3 +87,13 @@ def warn_about_steps(expression: str) -> None:
                     "'30 1-23/3 * * *' for every 90 minutes."
                 )
                 _log.warning(text, expression, term, field.name, first, field.cycle, first)
+
+
+def warn_about_weekday_numbers(expression: str) -> None:
+    """Log how weekdays are numbered if a valid expression may come from Quartz, whose numbers are higher by one."""
+    if "?" in expression and re.search(r"(?:^|[,-])[0-9]", expression.split()[-1]):
+        text = (
+            "In the cron expression %r, day-of-week 1 is Monday, as in crontab and Spring, but in Quartz it is Sunday. "
+            "Use names, such as MON-FRI, which mean the same everywhere."
+        )
+        _log.warning(text, expression)

@@ -221,6 +221,29 @@ def test_a_cron_range_can_wrap_around(expression, same):
     assert ticks(expression) == ticks(same)
 
 
+@pytest.mark.parametrize(
+    "expression", ["0 0 12 * * ?", "0 15 10 ? * MON-FRI", "0 0 9 15 * ?", "0 9 ? * FRI#3", "0 9 L * ?", "0 9 ? * ?"]
+)
+def test_a_question_mark_in_a_day_field_means_every_day(expression, caplog):
+    assert ticks(expression) == ticks(expression.replace("?", "*"))
+    assert caplog.messages == []
+
+
+@pytest.mark.parametrize("days", ["2", "2-6", "SUN,3", "6#3"])
+def test_a_question_mark_beside_weekday_numbers_warns(days, caplog):
+    assert ticks(f"0 0 9 ? * {days}") == ticks(f"0 0 9 * * {days}")
+    assert ["in Quartz it is Sunday" in message for message in caplog.messages] == [True]
+
+
+@pytest.mark.parametrize(
+    ("expression", "field"),
+    [("? 9 * * *", "minute"), ("0 12 * * ? *", "month"), ("0 9 1,? * *", "day-of-month"), ("? * * * * *", "second")],
+)
+def test_any_other_question_mark_is_refused(expression, field):
+    with pytest.raises(InvalidSchedule, match=f"the {field} field has a `[?]`"):
+        Cron(expression)
+
+
 @pytest.mark.parametrize("expression", ["0 9 * * 8-1", "0 9 * 12-0 *", "0 9 28-3/2 * *", "0 9 * * FRI-MON/0"])
 def test_other_reversed_cron_ranges_are_refused(expression):
     with pytest.raises(InvalidSchedule, match="cannot parse"):

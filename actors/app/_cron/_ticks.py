@@ -131,7 +131,8 @@ def tick_id(job: str, tick: float) -> str:
 
 
 def _schedule(cron: Cron) -> str:
-    return f"{cron.expression} {zone_name(cron.zone)}"
+    # Release 0.6.0 needs `*` for `?`, and would not catch up after a rollback if the record had another expression.
+    return f"{cron.expression.replace('?', '*')} {zone_name(cron.zone)}"
 
 
 def plan(

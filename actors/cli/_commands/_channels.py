@@ -216,12 +216,12 @@ def _execute(options: _Options, *, is_app: bool) -> int:
     if options.dead_letters:
         return trio.run(_list_dead_letters, url, found[0].id, payload, cluster, options.limit, options.as_json)
     if options.actions:
-        return _run_action(options, found[0].id, cluster)
+        return _run_action(options, found[0], cluster)
     _print_channels(options, found, cluster, is_app=is_app)
     return 1 if any(one.damaged for one in found) else 0
 
 
-def _run_action(options: _Options, channel: int, cluster: str) -> int:
+def _run_action(options: _Options, channel: ChannelSnapshot, cluster: str) -> int:
     """Apply the action to a channel, or to each dead letter that `--id` names. Return the worst exit status."""
     import trio
 
@@ -277,7 +277,7 @@ async def _list_dead_letters(
 
 async def _change(
     url: str,
-    channel: int,
+    found: ChannelSnapshot,
     payload: str | None,
     cluster: str,
     action: str,
@@ -285,31 +285,33 @@ async def _change(
     letter_id: str | None,
 ) -> int:
     """Apply one action to a channel, print the result and return the exit status."""
+    from actors.cli._format import printable
     from actors.mq import open_channels
     from actors.mq._job_queues._conversion import QUEUE_ID_BASE
 
+    channel, shown = found.id, printable(found.name or str(found.id))
     async with open_channels(url, payload=payload, cluster=cluster) as client:
         if action == "delete":
             await client.delete(channel)
-            print(f"Deleted channel {channel}.")
+            print(f"Deleted channel {shown}.")
         elif action == "set":
             await client.configure(channel, **settings)
-            print(f"Channel {channel} now has {', '.join(f'{name}={value}' for name, value in settings.items())}.")
+            print(f"Channel {shown} now has {', '.join(f'{name}={value}' for name, value in settings.items())}.")
         elif action == "retention":
             if channel < QUEUE_ID_BASE:  # A job queue never expires.
                 await (await client.open_producer(channel, **settings)).aclose()
-            print(f"Channel {channel} now has a retention of at least {settings['retention']:.0f} s.")
+            print(f"Channel {shown} now has a retention of at least {settings['retention']:.0f} s.")
         elif action == "redrive":
             letters = (await client.channel(channel)).dead_letters.messages if letter_id is None else 1
             moved = await client.redrive(channel, id=letter_id)
-            print(f"Dead letters moved back into channel {channel}: {moved}.")
+            print(f"Dead letters moved back into channel {shown}: {moved}.")
             if moved < letters:
                 return fail(
                     "channels", f"{letters - moved} were not moved: the channel is full, or they are corrupt", 1
                 )
         else:
             count = await client.purge(channel, dead_letters=action != "purge", id=letter_id)
-            print(f"{'Messages' if action == 'purge' else 'Dead letters'} deleted from channel {channel}: {count}.")
+            print(f"{'Messages' if action == 'purge' else 'Dead letters'} deleted from channel {shown}: {count}.")
     return 0
 
 

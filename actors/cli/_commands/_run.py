@@ -13,6 +13,8 @@ from lifecycle._util._parse import LOG_LEVELS, merge_selections, parse_log_level
 from lifecycle._util._tracebacks import with_traceback_text
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from actors.page import PageSettings
     from lifecycle import RuntimeConfig, ServiceContext, ShutdownReport
 
@@ -97,10 +99,12 @@ def parser() -> Parser:
 
 def run(arguments: list[str]) -> int:
     """Run `tenure run` and return its exit status."""
-    return _execute(**vars(parser().parse(arguments)))
+    command = parser()
+    return _execute(command.source_of, **vars(command.parse(arguments)))
 
 
 def _execute(
+    source_of: Callable[[str], str],
     *,
     topology: str,
     jobs: list[str] | None,
@@ -128,7 +132,8 @@ def _execute(
         sink = reporter.emit
         config = RuntimeConfig(name=found.name, shutdown_within=within, drain_delay=drain_delay, report_sink=sink)
         if config.mistakes():
-            raise UsageError(f"Invalid --within or --drain-delay: {'; '.join(config.mistakes())}")
+            names = f"{source_of('--within')} or {source_of('--drain-delay')}"
+            raise UsageError(f"Invalid {names}: {'; '.join(config.mistakes())}")
         configure_logging(log_level if log_level_file is None else read_level(log_level_file))
         if report is not None:
             report.open("a").close()
@@ -136,10 +141,9 @@ def _execute(
             from ._run_dashboard import dashboard_settings
 
             if found.takes_context:
-                raise UsageError(
-                    f"{topology}: --page requires a function that takes a `System`, not a `ServiceContext`"
-                )
-            dashboard = dashboard_settings(page, admin_token_file)
+                problem = "requires a function that takes a `System`, not a `ServiceContext`"
+                raise UsageError(f"{topology}: {source_of('--page')} {problem}")
+            dashboard = dashboard_settings(page, source_of("--page"), admin_token_file)
     except OSError as error:
         return fail("run", f"{report} cannot be written: {error.strerror or error}", 2)
     return _run(found, config, log_level_file, dashboard, reporter)

@@ -29,11 +29,11 @@ class DashboardUnavailable(UsageError):
     """The dashboard address is invalid, or the dashboard failed to start."""
 
 
-def dashboard_settings(address: str, admin_token_file: Path | None) -> PageSettings:
-    """Build settings from PORT, localhost:PORT or IP:PORT. Raises `DashboardUnavailable`."""
+def dashboard_settings(address: str, source: str, admin_token_file: Path | None) -> PageSettings:
+    """Build settings from PORT, localhost:PORT or IP:PORT. Raises `DashboardUnavailable`, which names `source`."""
     parts = split_host_port(address.strip() if ":" in address else f":{address}")
     if parts is None or not is_ip_address(host := resolve_localhost(parts[0]) or "127.0.0.1"):
-        raise DashboardUnavailable(f"Invalid --page {address!r}. Use PORT or IP:PORT, such as 127.0.0.1:9100.")
+        raise DashboardUnavailable(f"Invalid {source} {address!r}. Use PORT or IP:PORT, such as 127.0.0.1:9100.")
     return PageSettings(host=host, port=parts[1], admin_token_file=admin_token_file)
 
 

@@ -233,6 +233,18 @@ async def test_a_rollback_runs_no_tick_from_the_time_of_the_other_expression(sim
     assert sorted(old.ticks + new.ticks) == before
 
 
+@pytest.mark.parametrize(("before", "after"), [("2 0 * * ?", "2 0 * * *"), ("2 0 * * *", "2 0 ? * *")])
+async def test_a_question_mark_is_no_change_of_the_expression(simulation, before, after):
+    old, new = Schedule(before), Schedule(after)
+    host = await start(simulation, "old", old.app)
+    await trio.sleep(5)
+    await host.stop()
+    await trio.sleep_until(200)
+    await start(simulation, "new", new.app)
+    await trio.sleep(5)
+    assert (old.ticks, new.ticks) == ([], [120])
+
+
 async def test_an_expression_that_was_withdrawn_runs_no_past_tick_when_it_returns(simulation):
     old, new = Schedule("0 12 * * *"), Schedule("5 0 * * *")
     await start(simulation, "old", old.app)

@@ -12,7 +12,7 @@ from types import ModuleType
 import pytest
 import trio
 
-from actors import Request, handles
+from actors import InvalidSetting, Request, handles
 from actors.app import App
 from actors.cli import main
 from actors.cli._registry import COMMANDS
@@ -78,7 +78,8 @@ async def test_channels_uses_the_apps_store_and_cluster(shop, tenure):
     assert await tenure("channels sqlite:app.db --json") == []
 
     await tenure("channels shop:app --payload shop:app --copy-to shop:moved --copy-payload-to shop:moved")
-    assert "deleted from channel" in await tenure("channels shop:app charge --purge")
+    assert await tenure("channels shop:app charge --set capacity=5") == "Channel charge now has capacity=5.\n"
+    assert await tenure("channels shop:app charge --purge") == "Messages deleted from channel charge: 1.\n"
     assert [each["backlog"] for each in await tenure("jobs shop:app --json")] == [0]
     assert [each["backlog"] for each in await tenure("jobs shop:app --store shop:moved --json")] == [1]
     assert "moved.db tenure run shop:app" in await tenure("jobs shop:app --store shop:moved")
@@ -156,3 +157,29 @@ def test_what_the_module_prints_stays_out_of_the_output(tmp_path):
     (tmp_path / "loud.py").write_text("from actors.app import App\nprint('hello')\napp = App('loud', 'sqlite:loud.db')")
     status, output, errors = python("-m", "actors.cli", "migrate", "loud:app", "--json", folder=tmp_path)
     assert (status, json.loads(output)["store"], errors) == (0, f"sqlite:{tmp_path}/loud.db", "hello\n")
+
+
+@pytest.mark.parametrize(
+    ("variable", "option", "value"),
+    [
+        ("TENURE_PAGE", "--page", "nowhere"),
+        ("TENURE_LOG_LEVEL", "--log-level", "loud"),
+        ("TENURE_SHUTDOWN_TIMEOUT_SECONDS", "--within", "soon"),
+        ("TENURE_DRAIN_DELAY_SECONDS", "--drain-delay", "-1"),
+        ("TENURE_DRAIN_DELAY_SECONDS", "--drain-delay", "500"),
+    ],
+)
+async def test_an_invalid_value_is_blamed_on_its_source(shop, tenure, monkeypatch, variable, option, value):
+    monkeypatch.setattr("actors.cli._commands._log_level.configure_logging", lambda level: None)
+    monkeypatch.setenv(variable, value)
+    error = await tenure("run shop:app", status=2)
+    assert (variable in error, option in error) == (True, False)
+    error = await tenure(f"run shop:app {option}={value}", status=2)
+    assert (variable in error, option in error) == (False, True)
+
+
+async def test_an_unknown_job_in_the_environment_names_the_variable(shop, monkeypatch):
+    monkeypatch.setenv("TENURE_JOBS", "chrage")
+    with pytest.raises(InvalidSetting, match=r"no job named 'chrage' \(from TENURE_JOBS\)"):
+        async with shop.app.open():
+            pass

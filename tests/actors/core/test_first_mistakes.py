@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import inspect
 import re
 import time
+from functools import partial
 
 import pytest
 import trio
 
 from actors import Actor, Child, MessageRefused, Request, StartFailed, handles, one_for_one, open_system
+from actors.node import in_process
 from leases import open_leases
 
 
@@ -33,6 +36,37 @@ async def test_keyword_arguments_name_partial(actor_system):
         await actor_system.pool(Greeter, size=1, greeting="hi")
     with pytest.raises(TypeError, match=hint):
         Child(Greeter, greeting="hi")
+
+
+def options_of(function):
+    parameters = inspect.signature(function).parameters.values()
+    return {one.name for one in parameters if one.kind is one.KEYWORD_ONLY or one.default is not one.empty}
+
+
+async def test_an_option_of_a_related_call_names_that_call(actor_system):
+    async def child(body, **options):
+        return Child(body, **options)
+
+    calls = {
+        actor_system.spawn: partial(actor_system.spawn, Greeter),
+        actor_system.pool: partial(actor_system.pool, Greeter, size=1),
+        actor_system.supervise: partial(actor_system.supervise, one_for_one(), Child(Greeter)),
+        Child: partial(child, Greeter),
+    }
+    related = {function.__name__: options_of(function) for function in (*calls, one_for_one, in_process)}
+    for function, call in calls.items():
+        for option in set().union(*related.values()) - options_of(function):
+            owners = "|".join(name for name, options in related.items() if option in options)
+            with pytest.raises(TypeError, match=rf"'{option}'\. It belongs to .*({owners})\("):
+                await call(**{option: None})
+
+
+async def test_an_option_that_the_actor_takes_names_partial(actor_system):
+    async def batcher(inbox, size):
+        pass
+
+    with pytest.raises(TypeError, match=r"partial\(batcher, size=\.\.\.\)"):
+        await actor_system.spawn(batcher, size=3)
 
 
 async def test_sending_a_class_asks_for_an_instance(actor_system, caplog):
