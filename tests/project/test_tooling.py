@@ -136,6 +136,15 @@ def test_make_keeps_an_environment_that_the_user_has_created(tmp_path, options):
     assert run(tmp_path / ".venv/bin/python", "-c", "import installed, pip", cwd=tmp_path).returncode == 0
 
 
+def test_ruff_skips_what_make_creates_in_a_copy_without_git(tmp_path):
+    copy(tmp_path, "pyproject.toml")
+    for folder in ".venv", ".servers", ".bench", ".hypothesis", "build", "dist", "actors":
+        (tmp_path / folder).mkdir()
+        (tmp_path / folder / "module.py").touch()
+    shown = run(sys.executable, "-m", "ruff", "check", "--show-files", ".", cwd=tmp_path).stdout.splitlines()
+    assert [Path(line).parent.name for line in shown if line.endswith(".py")] == ["actors"]
+
+
 def test_make_refuses_an_environment_with_an_old_python_and_keeps_it(tmp_path):
     old = copy(tmp_path, "Makefile") / ".venv/bin/python"
     old.parent.mkdir(parents=True)

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import json
-from typing import final
+import re
+from typing import Final, final
 
 import attrs
 import h11
 
 from lifecycle._util._contents import class_only
 from lifecycle._util._released_name import released_as
+
+_ABSOLUTE_TARGET: Final = re.compile(rb"https?://([^/?#]*)/?(.*)", re.IGNORECASE)
 
 
 @attrs.frozen
@@ -123,8 +126,15 @@ class HttpExchange:
     def _request(self) -> HttpRequest:
         head = self._head
         assert head is not None, "h11 emits Request before EndOfMessage"
-        path, _, query = head.target.decode("latin-1").partition("?")
-        return HttpRequest(head.method.decode("ascii"), path, tuple(head.headers), bytes(self._body), query)
+        target, headers = head.target, tuple(head.headers)
+        if absolute := _ABSOLUTE_TARGET.fullmatch(target):
+            authority, target = absolute[1], b"/" + absolute[2]
+            if not authority or b"@" in authority:  # A user name could disguise the host.
+                raise HttpRefused(400)
+            # The target overrides `Host` (RFC 9112, section 3.2.2), so the site's checks must see only its authority.
+            headers = ((b"host", authority), *(header for header in headers if header[0] != b"host"))
+        path, _, query = target.decode("latin-1").partition("?")
+        return HttpRequest(head.method.decode("ascii"), path, headers, bytes(self._body), query)
 
     def proceed(self) -> bytes:
         """Return a `100 Continue` response if the client is waiting for one, or empty bytes."""

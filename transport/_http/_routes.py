@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, final
+from typing import TYPE_CHECKING, Final, final
 
 from lifecycle._util._error_observers import report_caught
 from lifecycle._util._logs import get_logger
@@ -19,12 +19,15 @@ HttpPage = Callable[[], tuple[int, str, bytes]]
 It must not block. An exception is logged and produces status 500.
 """
 
+_READS: Final = ("GET", "HEAD", "OPTIONS")
+"""HAProxy's health check sends OPTIONS by default, so that must have the status of GET."""
+
 _log = get_logger("tenure.transport")
 
 
 @final
 class HttpRoutes:
-    """A routing table of handlers for GET and HEAD, and of actions, which handle POST."""
+    """A routing table of handlers for GET, HEAD and OPTIONS, and of actions, which handle POST."""
 
     def __init__(self, handlers: Mapping[str, HttpPage], actions: Mapping[str, HttpPage]) -> None:
         self._handlers = dict(handlers)
@@ -39,10 +42,10 @@ class HttpRoutes:
         handler, action = self._handlers.get(request.path), self._actions.get(request.path)
         if handler is None and action is None:
             return error_response(404)
-        if handler is not None and request.method in ("GET", "HEAD"):
+        if handler is not None and request.method in _READS:
             return await self._call_handler(handler, request.path)
         if action is None or request.method != "POST":
-            allowed = [*(("GET", "HEAD") if handler is not None else ()), *(("POST",) if action is not None else ())]
+            allowed = [*(_READS if handler is not None else ()), *(("POST",) if action is not None else ())]
             return error_response(405, (("Allow", ", ".join(allowed)),))
         if token is None:
             return error_response(403)

@@ -53,7 +53,7 @@ class HttpServer:
 
     Args:
         settings: The address and limits.
-        pages: GET and HEAD handlers, by path.
+        pages: GET handlers, by path. They also answer HEAD and OPTIONS.
         actions: POST handlers, by path. Requests need `Authorization: Bearer` with the admin token.
         site: A web application with files, async handlers and WebSockets.
         admin_token_file: The file that holds the admin token. Without it, every POST is rejected.

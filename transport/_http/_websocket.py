@@ -1,6 +1,6 @@
 """Text WebSockets for browsers, on the HTTP server's port.
 
-The reading task never writes, so it cannot block on the writer. Pongs are sent with the next message.
+The reading task answers a ping before it reads on, so a client that ignores the pongs cannot make them pile up.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final, final
 
 import trio
 from wsproto.connection import Connection, ConnectionState, ConnectionType
-from wsproto.events import CloseConnection, Ping, TextMessage
+from wsproto.events import CloseConnection, Ping, Pong, TextMessage
 from wsproto.utilities import LocalProtocolError, generate_accept_token
 
 from transport._errors import SocketClosed
@@ -26,9 +26,6 @@ MAX_MESSAGE_LENGTH: Final = 65536
 
 MAX_FRAGMENTS: Final = 64
 """Maximum fragments in a received message."""
-
-MAX_PENDING_PONGS: Final = 16
-"""Maximum unanswered pings before the connection is closed."""
 
 CLOSE_TIMEOUT: Final = 1.0
 MAX_DRAIN_BYTES: Final = 262144
@@ -67,7 +64,7 @@ class HttpSocket:
         self._frames = Connection(ConnectionType.SERVER, trailing_data=trailing)
         self._timeout = write_timeout
         self._events: deque[Event] = deque(self._frames.events())
-        self._pongs: list[bytes] = []
+        self._writing = trio.Lock()
         self._parts: list[str] = []
         self._size = 0
         self._end: SocketClosed | None = None
@@ -79,10 +76,13 @@ class HttpSocket:
         """Return the next text message.
 
         Raises `SocketClosed` if the connection closes or the client violates the protocol; `close` reports the
-        violation to the client. Canceling loses no data.
+        violation to the client. It answers pings meanwhile, which can take as long as `send`. Canceling loses no data.
         """
         while self._end is None:
             while self._events:
+                # A ping needs no answer if the client's close frame has arrived behind it.
+                if isinstance(ping := self._events[0], Ping) and self._frames.state is ConnectionState.OPEN:
+                    await self._write(self._encoded(ping.response()))
                 message = self._take(self._events.popleft())
                 if message is not None:
                     return message
@@ -107,13 +107,9 @@ class HttpSocket:
                 self._parts.clear()
                 self._size = 0
                 return message
-        elif isinstance(event, Ping):
-            self._pongs.append(self._frames.send(event.response()))
-            if len(self._pongs) > MAX_PENDING_PONGS:
-                raise self._ended(1008, "too many pings")
         elif isinstance(event, CloseConnection):
             raise self._ended(int(event.code), event.reason or "closed")
-        else:
+        elif not isinstance(event, Ping | Pong):
             raise self._ended(1003, "only text messages are supported")
         return None
 
@@ -125,8 +121,7 @@ class HttpSocket:
         """
         if self._end is not None:
             raise self._end
-        pongs, self._pongs = self._pongs, []
-        await self._write([*pongs, self._encoded(TextMessage(data=text))])
+        await self._write(self._encoded(TextMessage(data=text)))
 
     async def close(self, code: int, reason: str) -> None:
         """Send a close frame if possible, and wait up to one second for the client's.
@@ -138,7 +133,7 @@ class HttpSocket:
         if code == ABNORMAL:
             return
         try:
-            await self._write([self._encoded(CloseConnection(code=code, reason=reason[:100]))])
+            await self._write(self._encoded(CloseConnection(code=code, reason=reason[:100])))
         except SocketClosed:
             return  # The connection is already broken.
         with trio.move_on_after(CLOSE_TIMEOUT):
@@ -163,16 +158,18 @@ class HttpSocket:
         except LocalProtocolError as exc:  # The client's close frame has arrived but is not processed yet.
             raise SocketClosed(ABNORMAL, "closed by the client") from exc
 
-    async def _write(self, frames: list[bytes]) -> None:
-        await trio.lowlevel.checkpoint_if_cancelled()
-        # Shielded because a partial frame would corrupt the rest of the stream.
-        with trio.CancelScope(shield=True, deadline=trio.current_time() + self._timeout):
-            try:
-                await self._stream.send_all(b"".join(frames))
-            except (trio.BrokenResourceError, trio.ClosedResourceError) as exc:
-                raise self._ended(ABNORMAL, "the connection broke") from exc
-            return
-        raise self._ended(ABNORMAL, "write timed out")
+    async def _write(self, frame: bytes) -> None:
+        async with self._writing:
+            if self._end is not None and self._end.code == ABNORMAL:  # The other task may have left a partial frame.
+                raise self._end
+            # Shielded because a partial frame would corrupt the rest of the stream.
+            with trio.CancelScope(shield=True, deadline=trio.current_time() + self._timeout):
+                try:
+                    await self._stream.send_all(frame)
+                except (trio.BrokenResourceError, trio.ClosedResourceError) as exc:
+                    raise self._ended(ABNORMAL, "the connection broke") from exc
+                return
+            raise self._ended(ABNORMAL, "write timed out")
 
     def _ended(self, code: int, reason: str) -> SocketClosed:
         self._end = SocketClosed(code, reason)

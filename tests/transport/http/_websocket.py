@@ -39,10 +39,18 @@ class Websocket:
         """Send a message."""
         await self.send(TextMessage(data=message) if isinstance(message, str) else BytesMessage(data=message))
 
-    async def send(self, event: Event) -> None:
-        """Send an event, unless the server has closed the connection."""
+    async def send(self, event: Event, *more: Event) -> None:
+        """Send events in one write, unless the server has closed the connection."""
         if self._frames.state is ConnectionState.OPEN or isinstance(event, CloseConnection):
-            await self._stream.send_all(self._frames.send(event))
+            await self._stream.send_all(b"".join(map(self._frames.send, (event, *more))))
+
+    async def next_event(self) -> Event:
+        """Receive the next event of any kind."""
+        with trio.fail_after(20):
+            while not self._events:
+                self._frames.receive_data(bytes(await self._stream.receive_some(65536)) or None)
+                self._events.extend(self._frames.events())
+        return self._events.popleft()
 
     async def hear(self) -> str:
         """Receive the next message, or raise `Closed`."""

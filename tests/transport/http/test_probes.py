@@ -15,7 +15,7 @@ import trio.testing
 
 from actors.testing import eventually
 from lifecycle import RuntimeConfig, ServiceContext, ServiceLifecycle, open_runtime
-from tests.transport.http._client import Reply, ask, connect, read_all, request
+from tests.transport.http._client import Reply, ask, connect, read_all, request, talk
 from transport import AdminTokenRefused, HttpSettings, HttpSettingsInvalid, ListenFailed, ProbeServer, TransportError
 
 QUIET = RuntimeConfig(signals=False, shutdown_within=10)
@@ -81,6 +81,19 @@ async def test_liveness_is_200_until_the_service_has_failed() -> None:
         assert b"planted" not in dead.body
 
 
+async def test_the_default_check_of_haproxy_gets_the_status_of_get() -> None:
+    async def statuses():
+        checks = (f"OPTIONS {path} HTTP/1.0\r\n\r\n".encode() for path in ("/livez", "/readyz"))
+        return [Reply.of(await talk(probe, check)).status for check in checks]
+
+    async with serving() as (_, service, probe):
+        assert await statuses() == [200, 503]
+        service.mark_ready()
+        assert await statuses() == [200, 200]
+        service.mark_failed("planted")
+        assert await statuses() == [503, 503]
+
+
 @pytest.mark.row("runtime:R127")
 async def test_drainz_requests_shutdown_once_and_responds(token: Path) -> None:
     async with serving(token) as (context, service, probe):
@@ -118,7 +131,7 @@ async def test_probes_reject_other_methods_and_paths(token: Path) -> None:
     async with serving(token) as (_, _, probe):
         for path in ("/livez", "/readyz"):
             reply = await ask(probe, "POST", path, BEARER)
-            assert (reply.status, reply.headers["allow"]) == (405, "GET, HEAD")
+            assert (reply.status, reply.headers["allow"]) == (405, "GET, HEAD, OPTIONS")
         for path in ("/", "/livez/", "/LIVEZ", "/%6civez", "//livez", "/metrics"):
             assert (await ask(probe, "GET", path)).status == 404
 

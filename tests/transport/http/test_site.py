@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 import trio
-from wsproto.events import CloseConnection
+from wsproto.events import CloseConnection, Ping, Pong
 
 from actors.testing import eventually
 from tests.transport.http._client import Reply, talk
@@ -233,26 +233,73 @@ async def test_websocket_violation_sends_close_code() -> None:
             await socket.say(b"bytes")
             assert await closed(socket) == (1003, "only text messages are supported")
         async with websocket(server, "/talk", "test.v1") as socket:
-            for _ in range(100):
-                await socket.ping(b"there?")
-            assert await closed(socket) == (1008, "too many pings")
-        async with websocket(server, "/talk", "test.v1") as socket:
             await socket.send(CloseConnection(code=4000, reason="enough"))
             assert await closed(socket) == (4000, "enough")
         async with websocket(server, "/talk", "test.v1"):
             pass
-        await eventually(lambda: len(app.closed) == 5)
-        assert [error.code for error in app.closed] == [1009, 1003, 1008, 4000, 1006]
-        assert "enough" in str(app.closed[3])
+        await eventually(lambda: len(app.closed) == 4)
+        assert [error.code for error in app.closed] == [1009, 1003, 4000, 1006]
+        assert "enough" in str(app.closed[2])
         await eventually(lambda: server.connections == 0)
 
 
-async def test_a_ping_is_answered_with_the_next_message() -> None:
+async def test_a_ping_is_answered_at_once_and_a_pong_is_ignored() -> None:
     async with serving(App()) as server, websocket(server, "/talk", "test.v1") as socket:
-        await socket.ping(b"there?")
-        await socket.say("a")
-        assert await socket.hear() == "a!"
-        assert socket.pongs == [b"there?"]
+        await socket.send(Pong(b"unasked"))
+        for number in range(20):
+            await socket.ping(b"%d" % number)
+            assert await socket.next_event() == Pong(b"%d" % number)
+
+
+async def test_pongs_and_the_messages_of_another_task_share_the_connection() -> None:
+    class Streaming(App):
+        async def repeat(self, socket):
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(socket.receive)
+                for _ in range(30):
+                    await socket.send("x" * 300_000)
+
+    async with (
+        serving(Streaming(), write_timeout=20) as server,
+        websocket(server, "/talk", "test.v1") as socket,
+    ):
+        await socket.send(*(Ping(b"%d" % number) for number in range(10)))
+        assert {await socket.hear() for _ in range(30)} == {"x" * 300_000}
+        assert socket.pongs == [b"%d" % number for number in range(10)]
+        await socket.say("done")
+        assert await closed(socket) == (1000, "done")
+
+
+async def test_a_ping_may_arrive_with_a_close(caplog) -> None:
+    async with serving(App()) as server, websocket(server, "/talk", "test.v1") as socket:
+        await socket.send(Ping(b"there?"), CloseConnection(code=1000, reason="bye"))
+        assert await closed(socket) == (1000, "bye")
+    assert caplog.messages == []
+
+
+@pytest.mark.parametrize(
+    ("target", "host", "origin", "status"),
+    [
+        ("http://localhost/echo?a=1", "other.test", None, 200),
+        ("HTTPS://[::1]:80/echo?a=1", "localhost", "https://[::1]:80", 200),
+        ("http://other.test/echo", "localhost", None, 421),
+        ("http://localhost/echo", "other.test", "http://other.test", 403),
+        ("http://other.test@localhost/echo", "localhost", None, 400),
+        ("http:///echo", "localhost", None, 400),
+        ("ftp://localhost/echo", "localhost", None, 404),
+    ],
+)
+async def test_an_absolute_target_replaces_the_host_header(target, host, origin, status) -> None:
+    async with serving(App()) as server:
+        reply = await ask(server, target, *([f"Origin: {origin}"] if origin else []), host=host)
+    assert reply.status == status
+    assert (reply.body == b"/echo?a=1 ") == (status == 200)
+
+
+@pytest.mark.parametrize(("rest", "body"), [("", b"<p>hello"), ("?a=/b", b"<p>hello"), ("/livez", b"live")])
+async def test_an_absolute_target_reaches_files_and_pages(rest, body) -> None:
+    async with serving(App()) as server:
+        assert (await ask(server, f"http://localhost:1{rest}")).body == body
 
 
 async def test_shutdown_and_handler_error_send_close_codes() -> None:
