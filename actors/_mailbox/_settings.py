@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any, Literal
+from typing import TYPE_CHECKING, Any, Final, Literal, get_args
 
 import attrs
 
@@ -18,7 +18,8 @@ if TYPE_CHECKING:
     from lifecycle import Budget
     from lifecycle._util._queue_policies import Coalesce, DropStale
 
-_NAMED_POLICIES = ("wait", "reject", "drop_newest", "drop_oldest")
+NamedPolicy = Literal["wait", "reject", "drop_newest", "drop_oldest"]
+NAMED_POLICIES: Final[tuple[NamedPolicy, ...]] = get_args(NamedPolicy)
 
 
 @attrs.frozen
@@ -58,7 +59,7 @@ def drop_stale(age: float | timedelta) -> DropStalePolicy:
     return DropStalePolicy(age)
 
 
-Policy = Literal["wait", "reject", "drop_newest", "drop_oldest"] | CoalescePolicy | DropStalePolicy
+Policy = NamedPolicy | CoalescePolicy | DropStalePolicy
 
 
 @attrs.frozen
@@ -120,7 +121,7 @@ class Mailbox:
         _check_limit("limit", self.limit)
         _check_limit("control_limit", self.control_limit)
         _check_budget(self.budget, self.size)
-        if not isinstance(self.policy, (CoalescePolicy, DropStalePolicy)) and self.policy not in _NAMED_POLICIES:
+        if not isinstance(self.policy, (CoalescePolicy, DropStalePolicy)) and self.policy not in NAMED_POLICIES:
             object.__setattr__(self, "policy", _from_queue_policy(self.policy, self.budget))
 
     @property
@@ -144,7 +145,7 @@ def _from_queue_policy(policy: object, budget: Budget | None) -> CoalescePolicy 
         if age is None:
             raise InvalidMailbox("drop_stale() requires an age, or a mailbox budget with max_age")
         return DropStalePolicy(age)
-    names = ", ".join(_NAMED_POLICIES)
+    names = ", ".join(NAMED_POLICIES)
     raise InvalidMailbox(f"Mailbox policy must be one of {names}, coalesce(key) or drop_stale(age) (got {policy!r})")
 
 

@@ -7,8 +7,9 @@ import random
 import pytest
 import trio
 
-from actors import ActorStopped, Backoff, Group, Mailbox, MailboxFull, coalesce, drop_stale, one_for_one
+from actors import ActorStopped, Backoff, Group, Mailbox, MailboxFull, one_for_one
 from lifecycle import Budget
+from tests.actors._policies import policies
 
 from ._systems import Ask, AskSlowly, Break, Doer, Note, Recorder, busy, outcome_of
 from ._trees import calls, settled, sleeps
@@ -17,7 +18,7 @@ ROUTERS = [Group.round_robin, Group.least_loaded, lambda group: group.at_random(
 
 
 @pytest.mark.parametrize("budget", [False, True])
-@pytest.mark.parametrize("policy", ["wait", "reject", "drop_newest", "drop_oldest", coalesce(id), drop_stale(0.6)])
+@pytest.mark.parametrize("policy", policies(age=0.6).values())
 async def test_timers_fire_under_backpressure(actor_system, policy, budget):
     ticks = []
     mailbox = Mailbox(100, policy, budget=Budget.root("mail", count=4, bytes=1000)) if budget else Mailbox(3, policy)

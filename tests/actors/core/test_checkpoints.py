@@ -9,7 +9,8 @@ import pytest
 import trio
 from trio.testing import assert_checkpoints, assert_no_checkpoints, wait_all_tasks_blocked
 
-from actors import Inbox, Mailbox, System, coalesce
+from actors import Inbox, Mailbox, System
+from tests.actors._policies import LOSSLESS, policies
 from tests.actors._systems import Ask, AskSlowly, Note, Recorder, cell_of, outcome_of
 
 SLICE = 64
@@ -47,7 +48,7 @@ async def test_send_checks_cancellation_and_yields_only_when_full(system: System
     assert log == list(range(6))
 
 
-@pytest.mark.parametrize("policy", ["drop_oldest", "drop_newest", coalesce(type)], ids=["oldest", "newest", "coalesce"])
+@pytest.mark.parametrize("policy", policies(type, without=(*LOSSLESS, "drop_stale")).values())
 async def test_send_loop_into_a_dropping_mailbox_yields(system: System, policy: Any) -> None:
     log: list[int] = []
     target = await system.spawn(Recorder, log, mailbox=Mailbox(1, policy))

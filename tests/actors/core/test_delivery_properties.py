@@ -25,8 +25,6 @@ from actors import (
     NoReply,
     Ref,
     System,
-    coalesce,
-    drop_stale,
     handles,
     one_for_all,
     one_for_one,
@@ -45,6 +43,7 @@ from tests.actors._outcome_recorder import (
     Target,
     function_target,
 )
+from tests.actors._policies import policies
 from tests.actors._systems import Crash, Do, Doer, cell_of
 
 if TYPE_CHECKING:
@@ -91,9 +90,7 @@ OTHER = st.builds(
     patience=st.sampled_from([None, 0, 0.1, 0.1, 0.5, 1.0, 1.5]),
 )
 OPS = BURST | OTHER
-POLICIES = st.sampled_from(
-    ["wait", "wait", "reject", "drop_newest", "drop_oldest", coalesce(lambda msg: msg.n % 3), drop_stale(0.7)]
-)
+POLICIES = st.sampled_from(["wait", *policies(lambda msg: msg.n % 3, 0.7).values()])  # The default twice as often.
 PLANS = st.builds(
     Plan,
     senders=st.lists(st.lists(OPS, min_size=1, max_size=20), min_size=1, max_size=4),

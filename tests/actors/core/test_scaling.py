@@ -10,6 +10,7 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 
 from actors import Actor, Child, Mailbox, Terminated, handles, one_for_one, open_system
+from tests.actors._policies import policies
 from tests.actors._systems import Do, Doer, DoNow, Note, Recorder
 
 SIZE = 100
@@ -130,7 +131,7 @@ async def test_many_watchers_unwatch_in_linear_time(autojump_clock):
     await assert_linear(scenario)
 
 
-@pytest.mark.parametrize("policy", ["wait", "drop_oldest", "drop_newest"])
+@pytest.mark.parametrize("policy", policies(type, without=("reject", "drop_stale")).values())
 @pytest.mark.parametrize("is_actor", [False, True])
 async def test_send_loop_lets_other_tasks_run(system, policy, is_actor):
     sent, turns = [0], []

@@ -21,6 +21,7 @@ from actors import (
     drop_stale,
     handles,
 )
+from tests.actors._policies import policies
 from tests.actors._systems import (
     Ask,
     Break,
@@ -36,7 +37,7 @@ from tests.actors._systems import (
     supervised,
 )
 
-DROPPING: list[Any] = ["drop_newest", "drop_oldest", coalesce(lambda msg: msg.n), drop_stale(1000)]
+POLICIES = policies(lambda msg: msg.n)
 
 
 async def test_the_default_mailbox_holds_1000_messages_and_waits(system: System) -> None:
@@ -95,7 +96,7 @@ async def test_reject_policy_raises_in_tell_send_and_ask(system: System) -> None
     assert log == [0]
 
 
-@pytest.mark.parametrize("policy", ["wait", "reject", *DROPPING])
+@pytest.mark.parametrize("policy", POLICIES.values())
 async def test_control_queue_has_its_own_limit(system: System, policy: Any) -> None:
     log: list[int] = []
     target = await system.spawn(Recorder, log, mailbox=Mailbox(limit=1, policy=policy, control_limit=2))
@@ -169,7 +170,7 @@ async def test_a_cancelled_send_leaves_nothing(system: System) -> None:
     assert log == [0]
 
 
-@pytest.mark.parametrize("policy", ["wait", "reject", "drop_oldest", *DROPPING[2:]])
+@pytest.mark.parametrize("policy", POLICIES.values())
 async def test_abandoned_asks_release_mailbox_space(system: System, policy: Any) -> None:
     log: list[int] = []
     target = await system.spawn(Recorder, log, mailbox=Mailbox(limit=3, policy=policy))
@@ -182,7 +183,8 @@ async def test_abandoned_asks_release_mailbox_space(system: System, policy: Any)
         nursery.cancel_scope.cancel()
     target.tell(Note(4))
     target.tell(Note(5))
-    target.tell(Note(4)) if policy == DROPPING[2] else None  # the queued message is still found at its position
+    if policy == POLICIES["coalesce"]:
+        target.tell(Note(4))  # the queued message is still found at its position
     release.set()
     await wait_all_tasks_blocked()
     assert log == [1, 4, 5]

@@ -22,9 +22,10 @@ from actors import (
     drop_stale,
     handles,
 )
+from tests.actors._policies import LOSSLESS, policies
 from tests.actors._systems import Ask, Note, Recorder, Urgent, busy, cell_of, outcome_of
 
-DROPPING: list[Any] = ["drop_newest", "drop_oldest", coalesce(lambda msg: msg.n), drop_stale(1000)]
+DROPPING = policies(lambda msg: msg.n, without=LOSSLESS)
 
 
 async def test_drop_newest_drops_the_new_message(system: System) -> None:
@@ -181,7 +182,7 @@ async def test_drop_stale_drops_expired_messages(system: System, policy) -> None
     assert system.dead_letters.recent == (DeadLetter(Note(1), None, "/target", "stale"),)
 
 
-@pytest.mark.parametrize("policy", DROPPING)
+@pytest.mark.parametrize("policy", DROPPING.values())
 async def test_a_displaced_ask_raises_and_a_displaced_tell_is_a_dead_letter(system: System, policy: Any) -> None:
     target = await system.spawn(Recorder, [], name="target", mailbox=Mailbox(limit=1, policy=policy))
     release = await busy(target)
@@ -195,22 +196,22 @@ async def test_a_displaced_ask_raises_and_a_displaced_tell_is_a_dead_letter(syst
             target.tell(Note(1))
         nursery.start_soon(ask)
         await wait_all_tasks_blocked()
-        if policy == DROPPING[3]:
+        if policy == DROPPING["drop_stale"]:
             await trio.sleep(1001)
         if policy != "drop_newest":
             target.tell(Note(1))
-        if policy == DROPPING[3]:
+        if policy == DROPPING["drop_stale"]:
             await trio.sleep(1001)
         target.tell(Note(1))
         release.set()
     (error,) = outcomes
     assert isinstance(error, MessageDropped)
     assert error.path == "/target"
-    reason = "stale" if policy == DROPPING[3] else "displaced"
+    reason = "stale" if policy == DROPPING["drop_stale"] else "displaced"
     assert system.dead_letters.recent == (DeadLetter(Note(1), None, "/target", reason),)
 
 
-@pytest.mark.parametrize("policy", DROPPING)
+@pytest.mark.parametrize("policy", DROPPING.values())
 async def test_the_dropping_policies_never_wait(system: System, policy: Any) -> None:
     target = await system.spawn(Recorder, [], mailbox=Mailbox(limit=1, policy=policy))
     release = await busy(target)

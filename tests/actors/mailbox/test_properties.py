@@ -10,10 +10,11 @@ import trio
 from hypothesis import given, settings, strategies as st
 from trio.testing import wait_all_tasks_blocked
 
-from actors import Actor, Mailbox, MailboxFull, MessageDropped, Request, coalesce, drop_stale, handles, open_system
+from actors import Actor, Mailbox, MailboxFull, MessageDropped, Request, handles, open_system
 from actors._core._deferred import deferred_of
 from actors.testing import run_virtual
 from tests._scale import scaled
+from tests.actors._policies import policies
 from tests.actors._systems import Hold, cell_of
 
 AGE = 2.0
@@ -129,14 +130,7 @@ class Model:
             taken.append(self.queue.pop(0))
 
 
-POLICIES: dict[str, Any] = {
-    "wait": "wait",
-    "reject": "reject",
-    "drop_newest": "drop_newest",
-    "drop_oldest": "drop_oldest",
-    "coalesce": coalesce(lambda msg: msg.key),
-    "drop_stale": drop_stale(AGE),
-}
+POLICIES = policies(lambda msg: msg.key, AGE)
 
 KEY = st.integers(0, 3)
 STEPS = (

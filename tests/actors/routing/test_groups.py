@@ -11,6 +11,7 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 
 from actors import Backoff, Group, Mailbox, NoMembers, Ref, System, Topic, one_for_one
+from tests.actors._policies import policies
 from tests.actors._systems import Ask, AskSlowly, Break, Doer, DoNow, Note, Recorder, Said, busy, outcome_of, supervised
 
 
@@ -100,7 +101,7 @@ async def test_broadcast_tells_every_member_and_counts_those_that_accept(system:
     assert logs == [[1], [0], [1]]
 
 
-@pytest.mark.parametrize("policy", ["wait", "reject", "drop_newest", "drop_oldest"])
+@pytest.mark.parametrize("policy", policies(lambda msg: msg.n).values())
 async def test_a_message_that_the_mailbox_drops_at_once_is_not_accepted(system: System, policy: Any) -> None:
     group, refs, _ = await members(system, 1, mailbox=Mailbox(limit=1, policy=policy))
     release = await busy(refs[0])

@@ -14,6 +14,7 @@ from actors import Actor, Inbox, Mailbox, Ref, Terminated, handles
 from actors.node import in_process
 from actors.testing import eventually, open_test_system
 from tests._scale import scaled
+from tests.actors._policies import policies
 from tests.actors.node._pair import open_pair
 from tests.actors.node._ref_actors import Line, produce
 from transport.link import LinkSettings
@@ -194,7 +195,7 @@ async def stay(inbox: Inbox[Line], collector: Ref[Line]) -> None:
         pass
 
 
-@pytest.mark.parametrize("policy", ["drop_newest", "drop_oldest", "reject"])
+@pytest.mark.parametrize("policy", policies(without=("wait",)).values())
 async def test_the_notice_is_never_dropped(autojump_clock, policy):
     async with open_worker(10, mailbox=Mailbox(limit=2, policy=policy)) as (_, collector, _, remote):
         collector.context.watch(remote)
