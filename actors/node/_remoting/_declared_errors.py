@@ -14,9 +14,11 @@ from __future__ import annotations
 
 import builtins
 import reprlib
+from collections import Counter, OrderedDict, defaultdict
 from contextlib import suppress
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
+from enum import Enum
 from functools import lru_cache, partial
 from typing import TYPE_CHECKING, Any, Final, cast, get_type_hints
 from uuid import UUID
@@ -25,7 +27,8 @@ from actors._core._raises import declared_for
 from actors.node._errors import NodeError
 from lifecycle._util._struct import Struct
 from lifecycle._util._text import encodable, try_format
-from transport.wire._values import ValueCodec
+from transport.wire._builtins import SEQUENCES, builtin_scalar, type_of
+from transport.wire._values import ValueCodec, check_size
 
 from ._wire_names import wire_name
 
@@ -37,6 +40,13 @@ _TEXT: Final = "__tenure_text__"
 MAX_VALUE_BYTES: Final = 8192
 MAX_BYTES: Final = 32768
 """The limit for all values of one exception. An error must fit into a control frame."""
+_OVERHEAD_BYTES: Final = 32
+"""An upper bound for what the wire form adds to the data of a value."""
+
+# The limits for an exception that exceeds `MAX_BYTES`.
+MAX_ARGS: Final = 100
+MAX_NOTE_BYTES: Final = 4000
+"""For its own notes together, and again for the note that names the dropped values."""
 
 _STANDARD_TYPES: Final[dict[str, Any]] = {
     cls.__name__: cls for cls in (tuple, set, frozenset, UUID, Decimal, datetime, date, time, timedelta)
@@ -61,7 +71,7 @@ class DeclaredError(Struct, frozen=True):
     classes: tuple[str, ...]
     """The wire names of its class and of the bases below `Exception`, most specific first."""
     args: tuple[EncodedValue, ...] | None = None
-    """None if the values are too large to send."""
+    """Versions up to 0.6.0 send None if the values exceed `MAX_BYTES`."""
     attributes: dict[str, EncodedValue] | None = None
 
 
@@ -80,8 +90,47 @@ def encode_declared(error: BaseException, message: object) -> DeclaredError | No
         EncodedValue("attribute", names[id(value)].encode()) if id(value) in names else _encode_value(value, None)
         for value in _builtin_base(cls).__reduce__(error)[1]  # Unlike `args`, this has the file name of an `OSError`.
     )
-    size = sum(len(value.data) + 32 for value in (*args, *attributes.values())) + sum(map(len, attributes))
-    return DeclaredError(classes, args, attributes) if size <= MAX_BYTES else DeclaredError(classes)
+    if sum(map(_size, args)) + sum(map(_size, attributes.values(), attributes)) > MAX_BYTES:
+        args, attributes = _keep_what_fits(args, attributes)
+    return DeclaredError(classes, args, attributes)
+
+
+def _size(value: EncodedValue, name: str = "") -> int:
+    return len(value.data) + len(name.encode()) + _OVERHEAD_BYTES
+
+
+def _keep_what_fits(
+    all_args: tuple[EncodedValue, ...], all_attributes: dict[str, EncodedValue]
+) -> tuple[tuple[EncodedValue, ...], dict[str, EncodedValue]]:
+    """Drop the largest values, and name them in a note. A dropped argument becomes "...", so the others stay in place.
+
+    The note is an attribute like any other, so every release that reads declared exceptions shows it.
+    """
+    args, attributes, placeholder = list(all_args[:MAX_ARGS]), dict(all_attributes), _encode_value("...", None)
+    dropped = [f"args[{MAX_ARGS}:]"] if len(all_args) > MAX_ARGS else []
+    notes: list[object] = []
+    if (own := attributes.pop("__notes__", None)) is not None:
+        if len(own.data) <= MAX_NOTE_BYTES and isinstance(decoded := _decode_value(own, Any), list):
+            notes = cast("list[object]", decoded)
+        else:
+            dropped.append("__notes__")
+
+    sizes: dict[int | str, int] = {index: _size(arg) for index, arg in enumerate(args)}
+    sizes |= {name: _size(value, name) for name, value in attributes.items()}
+    room = MAX_BYTES - _size(_encode_value(notes, None), "__notes__") - MAX_NOTE_BYTES - len(args) * _size(placeholder)
+    too_large = {key for key in sorted(sizes, key=sizes.__getitem__) if (room := room - sizes[key]) < 0}
+
+    for index, arg in enumerate(args):
+        if index in too_large or (arg.kind == "attribute" and arg.data.decode() in too_large):
+            args[index] = placeholder
+            dropped.append(f"args[{index}]")
+    dropped += (name for name in attributes if name in too_large)
+    note = (
+        f"The exception exceeds {MAX_BYTES} bytes, so {len(dropped)} of its values were dropped: {', '.join(dropped)}"
+    )
+    notes.append(note.encode()[:MAX_NOTE_BYTES].decode(errors="ignore"))
+    kept = {name: value for name, value in attributes.items() if name not in too_large}
+    return tuple(args), kept | {"__notes__": _encode_value(notes, None)}
 
 
 def decode_declared(encoded: DeclaredError, text: str, message: object) -> Exception | None:
@@ -188,9 +237,20 @@ def _encode_value(value: object, annotation: Any) -> EncodedValue:
     cls = type(value)
     kind = cls.__name__ if _STANDARD_TYPES.get(cls.__name__) is cls else "plain"
     with suppress(Exception):
-        return EncodedValue(kind, _codec(_STANDARD_TYPES.get(kind, Any)).encode(value))
+        check_size(value, MAX_VALUE_BYTES)  # Before it is copied.
+        return EncodedValue(kind, _codec(_STANDARD_TYPES.get(kind, Any)).encode(_without_enums(value)))
     text = try_format(_shortened.repr, value) or cls.__qualname__
     return EncodedValue("repr", _codec(Any).encode(encodable(text, MAX_VALUE_BYTES // 8)))
+
+
+def _without_enums(value: Any) -> Any:
+    """Replace the enum members that equal a number or a string, as those of `HTTPStatus` do, at any depth."""
+    cls = type_of(value)
+    if Enum in cls.__mro__:
+        return builtin_scalar(value)
+    if cls in (dict, defaultdict, OrderedDict, Counter):
+        return {_without_enums(key): _without_enums(item) for key, item in value.items()}
+    return type_of(value)(map(_without_enums, value)) if cls in SEQUENCES else value
 
 
 def _decode_value(value: EncodedValue, annotation: Any) -> object:

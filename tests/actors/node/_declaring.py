@@ -7,6 +7,7 @@ import json
 import threading
 import time
 from dataclasses import dataclass
+from http import HTTPMethod, HTTPStatus
 from pathlib import Path
 from uuid import UUID
 
@@ -60,6 +61,16 @@ def carrying(**attributes):
     return error
 
 
+def noted(error):
+    error.add_note("from the shop")
+    return error
+
+
+def with_last_argument(error):
+    error.page, error.code = error.args[-2:]
+    return error
+
+
 def raised_by(fn):
     try:
         fn()
@@ -76,12 +87,23 @@ EXACT = {
     "unicode": lambda: raised_by(b"\xff".decode),
     "constructor": lambda: OutOfStock("tea", left=2),
     "dataclass": lambda: Closed((9, 17)),
+    "int enum": lambda: ShopError(HTTPStatus.GONE),
+    "enums": lambda: carrying(
+        status=HTTPStatus.GONE,
+        method=HTTPMethod.PUT,
+        tried=(HTTPStatus.GONE, 1),
+        allowed={HTTPMethod.PUT},
+        by_method={HTTPMethod.PUT: [HTTPStatus.GONE]},
+    ),
 }
 ERRORS = EXACT | {
     "attrs": lambda: Declined(Reason.SOLD_OUT, UUID(int=7)),
     "lock": lambda: carrying(lock=threading.Lock(), code=3),
     "long": lambda: KeyError("x" * 1_000_000),
     "many": lambda: carrying(**{f"field{number}": "x" * 1000 for number in range(100)}),
+    "large": lambda: noted(carrying(code=3, **{f"page{number}": "x" * (8000 + number) for number in range(5)})),
+    "large arguments": lambda: with_last_argument(ShopError(*("x" * (8000 + number) for number in range(5)), 3)),
+    "many arguments": lambda: ShopError(*range(10_000)),
     "surrogate": lambda: KeyError("\ud800"),
     "pydantic": lambda: raised_by(lambda: pydantic.TypeAdapter(int).validate_python("x")),
     "unprintable": UnprintableError,

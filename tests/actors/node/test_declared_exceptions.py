@@ -72,6 +72,23 @@ async def test_exception_keeps_its_class_if_its_values_cannot_be_sent(autojump_c
     assert "valid integer" in str(errors["pydantic"])
 
 
+async def test_large_exception_keeps_what_fits_and_names_the_rest(autojump_clock):
+    async with open_pair() as pair:
+        ref = await exported_shop(pair)
+        names = ["large", "large arguments", "many arguments", "many"]
+        large, arguments, numbers, many = [await outcome_of(ref.ask, Raise(name)) for name in names]
+    assert (str(large), large.code, large.page2, hasattr(large, "page3")) == ("with attributes", 3, "x" * 8002, False)
+    assert large.__notes__[0] == "from the shop"
+    assert large.__notes__[1].endswith("dropped: page3, page4")
+    assert arguments.args == ("x" * 8000, "x" * 8001, "x" * 8002, "...", "...", 3)
+    assert arguments.code == 3
+    assert arguments.__notes__[0].endswith("dropped: args[3], args[4], page")
+    assert numbers.args == tuple(range(100))
+    assert numbers.__notes__[0].endswith("dropped: args[100:]")
+    dropped = many.__notes__[0].partition("dropped: ")[2].split(", ")
+    assert {*vars(many), *dropped} == {"__notes__", *(f"field{number}" for number in range(100))}
+
+
 async def test_copy_has_its_text_even_if_its_class_cannot_format_it(autojump_clock):
     async with open_pair() as pair:
         ref = await exported_shop(pair)
