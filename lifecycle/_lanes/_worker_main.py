@@ -1,13 +1,14 @@
 """The main program of a process lane worker, which runs one call at a time.
 
 It is run by file path and does not import the package, so it starts quickly. Messages are length-prefixed. The first
-carries `sys.path`, and each later one is a call. The worker writes `BEGUN` before a call and one reply after it.
-An empty message ends the worker.
+carries `sys.path` and `sys.argv`, and each later one is a call. The worker writes `BEGUN` before a call and one reply
+after it. An empty message ends the worker.
 """
 
 from __future__ import annotations
 
 import fcntl
+import io
 import os
 import pickle
 import select
@@ -40,13 +41,23 @@ def main(requests_fd: int, replies_fd: int, lifeline_fd: int) -> None:
         os.set_inheritable(fd, False)
     _exit_with_parent(lifeline_fd)
     os.register_at_fork(after_in_child=lambda: _close_in_child(requests_fd, replies_fd))
-    sys.path[:] = pickle.loads(_receive_message(requests_fd))
+    if (reconfigure := getattr(sys.stdout, "reconfigure", None)) is not None:  # There may be no standard output.
+        reconfigure(line_buffering=True)  # Buffered output would be lost on a kill.
+    _restore_path_and_arguments(_receive_message(requests_fd))
     while request := _receive_message(requests_fd):
         os.write(replies_fd, BEGUN)
         answer = _run_call(request)
         if _forked:
             return
         _send(replies_fd, HEADER.pack(len(answer)) + answer)
+
+
+def _restore_path_and_arguments(message: bytes) -> None:
+    """They are two pickles, because an upgrade can replace this file under a parent that sends only the first."""
+    pickles = io.BytesIO(message)
+    sys.path[:] = pickle.load(pickles)
+    if pickles.tell() < len(message):
+        sys.argv[:] = pickle.load(pickles)
 
 
 def _close_in_child(*fds: int) -> None:

@@ -7,14 +7,12 @@ from __future__ import annotations
 
 import os
 import pickle
-import subprocess
-import sys
 from pathlib import Path
 from typing import final
 
 import trio
 
-from lifecycle._util._child_process import ChildProcess
+from lifecycle._util._child_process import ChildProcess, arguments, module_path, python_command
 from lifecycle._util._fork import close_in_child
 
 from ._worker_main import BEGUN, HEADER
@@ -49,7 +47,7 @@ class WorkerProcess:
     def __init__(self, process: ChildProcess, requests_fd: int, replies_fd: int, lifeline_fd: int) -> None:
         self.process = process
         self.path_sent = False
-        """Whether `sys.path` has been sent to the worker."""
+        """Whether `sys.path` and `sys.argv` have been sent to the worker."""
         self.began = False
         """Whether the worker acknowledged the latest call. If it died before that, the call did not run."""
         self._requests = close_in_child(trio.lowlevel.FdStream(requests_fd))
@@ -71,9 +69,7 @@ class WorkerProcess:
             their_requests, requests, replies, their_replies, their_lifeline, lifeline = owned[-6:]
             theirs = (their_requests, their_replies, their_lifeline)
             owned = [requests, replies, lifeline]  # ChildProcess.start closes the others
-            # -P keeps the script's directory out of sys.path.
-            command = [sys.executable, *_interpreter_options(), "-P", str(_PROGRAM), *map(str, theirs)]
-            process = await ChildProcess.start(command, (*theirs, *inherited))
+            process = await ChildProcess.start(python_command(_PROGRAM, *theirs), (*theirs, *inherited))
         except BaseException:
             for fd in owned:
                 os.close(fd)
@@ -90,7 +86,7 @@ class WorkerProcess:
         self.began = False
         if not self.path_sent:
             self.path_sent = True
-            self._add(pickle.dumps(sys.path))
+            self._add(pickle.dumps(module_path()) + pickle.dumps(arguments()))
         self._add(request)
 
     async def reply(self, limit: int) -> bytes:
@@ -149,13 +145,6 @@ class WorkerProcess:
             await self._replies.aclose()
             await self._lifeline.aclose()
         return status
-
-
-def _interpreter_options() -> list[str]:
-    """Return this interpreter's options, such as -O, -W and -X. The function of `multiprocessing` omits most of -X."""
-    options: list[str] = vars(subprocess)["_args_from_interpreter_flags"]()
-    extra: dict[str, object] = vars(sys)["_xoptions"]
-    return [*options, *(f"-X{name}" if value is True else f"-X{name}={value}" for name, value in extra.items())]
 
 
 def encode_call(module: str, qualname: str, args: tuple[object, ...]) -> bytes:

@@ -1,10 +1,14 @@
-"""Child processes that run in their own session and are killed as a process group."""
+"""Child processes that run in their own session and are killed as a process group.
+
+Every child that runs the program's code starts with `python_command`, and restores `module_path` and `arguments`.
+"""
 
 from __future__ import annotations
 
 import os
 import signal
 import subprocess
+import sys
 from typing import TYPE_CHECKING, final
 
 import trio
@@ -13,6 +17,28 @@ from ._thread_limit import on_thread_limit
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
+    from pathlib import Path
+
+
+def python_command(script: Path, *fds: int) -> list[str]:
+    """Return the command that runs `script` with this interpreter's options, such as -O, -W and -X."""
+    options: list[str] = vars(subprocess)["_args_from_interpreter_flags"]()  # It omits most of -X.
+    extra: dict[str, object] = vars(sys)["_xoptions"]
+    options += (f"-X{name}" if value is True else f"-X{name}={value}" for name, value in extra.items())
+    # -P keeps the script's directory out of sys.path.
+    return [sys.executable, *options, "-P", str(script), *map(str, fds)]
+
+
+def module_path() -> list[str]:
+    """Return `sys.path` for a child, without the entries that imports ignore because they are not strings."""
+    entries: list[object] = [*sys.path]
+    return [str.__str__(entry) for entry in entries if isinstance(entry, str)]
+
+
+def arguments() -> list[str]:
+    """Return `sys.argv` for a child. Programs also put paths and numbers there, which become strings."""
+    items: list[object] = [*sys.argv]
+    return [os.fsdecode(item) if isinstance(item, bytes) else str.__str__(str(item)) for item in items]
 
 
 @final

@@ -16,7 +16,6 @@ from __future__ import annotations
 import os
 import pickle
 import socket
-import sys
 from collections import deque
 from contextlib import ExitStack, suppress
 from math import inf
@@ -29,6 +28,7 @@ from actors._errors import InvalidSetting
 from leases.sqlite._url import SqliteUrl
 from lifecycle._lanes._worker_process import RemoteTraceback, ReplyTooLarge, WorkerProcess, encode_call
 from lifecycle._util._background import running
+from lifecycle._util._child_process import arguments
 from lifecycle._util._parse import backend_of
 from lifecycle._util._text import describe_error
 
@@ -127,7 +127,7 @@ class ChildPool:
         if backend_of(store := app.url) == "sqlite":  # A job may change its working directory.
             url = SqliteUrl.parse(store)
             store = f"sqlite:{url.path}?timeout={url.timeout}"
-        self._setup = Setup(imports.key, imports.for_child(), imports.script, store, [*sys.argv], _child.PROTOCOL)
+        self._setup = Setup(imports.key, imports.for_child(), imports.script, store, arguments(), _child.PROTOCOL)
         self._first: Contents | None = None
         """What the first child has found. The worker's own options can depend on more than the code."""
         self._log_threads = trio.CapacityLimiter(MAX_LOG_THREADS)
