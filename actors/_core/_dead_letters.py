@@ -70,13 +70,19 @@ class DeadLetters:
 
     def add(self, recipient: Cell | str, message: object, sender: Cell | None, reason: DeadReason) -> None:
         """Record a dead letter. `recipient` is a path if the actor no longer exists. Never raises."""
+        if reason == "refused":
+            self._warn(recipient if isinstance(recipient, str) else recipient.path, type(message))
+        self.add_without_advice_(recipient, message, sender, reason)
+
+    def add_without_advice_(
+        self, recipient: Cell | str, message: object, sender: Cell | None, reason: DeadReason
+    ) -> None:
+        """Like `add`, for a caller that logs the cause itself."""
         path = recipient if isinstance(recipient, str) else recipient.path
         self._by_reason[reason] += 1
         letter = DeadLetter(message, sender.ref if sender is not None else None, path, reason)
         self._recent.append(letter)
         _log.debug("dead letter (%s): %s to %s", reason, type(message).__qualname__, path)
-        if reason == "refused":
-            self._warn(path, type(message))
         if isinstance(message, DeadLetter):
             return  # avoid an infinite loop
         for ref in tuple(self._subscribers):

@@ -1,4 +1,4 @@
-"""The entry script of a child process: set `sys.path`, and tie the process's lifetime to its parent.
+"""The entry script of a child process: set `sys.path` and `sys.argv`, and tie the process's lifetime to its parent.
 
 It is run by file path because the package may not be importable yet. The parent writes one line of JSON (`Setup` in
 `_main`) to the lifeline pipe and keeps it open, so end-of-file means that the parent has exited.
@@ -23,6 +23,7 @@ def main(link: int, lifeline: int) -> None:
     os.set_inheritable(link, False)
     os.set_inheritable(lifeline, False)
     sys.path[:] = setup.pop("path")
+    sys.argv[:] = setup.pop("argv", sys.argv)
     _set_process_name(setup["name"])
     from actors.node._process._main import run
 
@@ -45,7 +46,7 @@ def _ignore_signal(number: int, frame: object) -> None:
 def _read_line(fd: int) -> bytes:
     found = bytearray()
     while not found.endswith(b"\n"):
-        part = os.read(fd, 1)
+        part = os.read(fd, 65536)  # Nothing follows the line.
         if not part:
             sys.exit(0)
         found += part

@@ -39,8 +39,9 @@ def in_process(
 
     Pass the result to `spawn`, `Child`, `pool` or `Supervisor`: `await system.pool(in_process(Square), 3, size=4)`. The
     ref, mailbox, supervision and watches stay in the parent and survive the child. Arguments, messages and replies are
-    copied, so they must be serializable. The child's `context.ref` arrives elsewhere as the ref that `spawn` returned.
-    After a kill, the managers from its `context.enter` have one second to exit.
+    copied, so they must be serializable. A message can also be a plain value, such as a `str` or a `list[int]`. The
+    child's `context.ref` arrives elsewhere as the ref that `spawn` returned. After a kill, the managers from its
+    `context.enter` have one second to exit.
 
     Example::
 

@@ -2,24 +2,24 @@
 
 from __future__ import annotations
 
-import logging
 import os
 import socket
 import sys
-from contextlib import suppress
-from typing import TYPE_CHECKING, Final, TypedDict
+from typing import TYPE_CHECKING, Final, NotRequired, TypedDict
 
 import trio
 
 from actors._core._open_system import open_system
 from actors.node._keeper import NodeActor
 from actors.node._node import Node
+from actors.node._remoting._process_codec import ProcessCodec
 from actors.node._settings import NodeSettings
 from lifecycle._util._fork import close_in_child
 from transport.link import LinkSettings
 from transport.wire._messages import MAX_FIELD_BYTES, Messages
 
 from ._controller import ProcessController
+from ._logging import LogSetup, configure_logging
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -43,16 +43,14 @@ The socket closes as soon as the child dies, since no other process holds it.
 
 
 class Setup(TypedDict):
-    """The configuration that the child receives, along with `sys.path`, before the link exists."""
+    """The configuration that the child receives, along with `sys.path` and `sys.argv`, before the link exists."""
 
     name: str
     """The actor's name."""
     within: float
     """The default shutdown timeout in seconds."""
-    level: int
-    """The level of the parent's root logger."""
-    format: str | None
-    """The format of that logger's first handler, or None if it has no handler."""
+    logging: NotRequired[LogSetup]
+    """Absent if an upgrade has replaced Tenure under a parent of 0.6.0 or earlier."""
 
 
 def node_name(pid: int) -> str:
@@ -64,7 +62,9 @@ def private_node(name: str, grants: Mapping[str, tuple[Grant, ...]], *, imports:
     """Create one end of the link between a parent and its child."""
     settings = NodeSettings(name, grants=grants, patience=0, links=LINKS, imports=imports)
     # The default limit protects a node from crafted input, which the program's own process does not send.
-    return Node(settings, messages=Messages(longest=MAX_FIELD_BYTES))
+    node = Node(settings, messages=Messages(longest=MAX_FIELD_BYTES))
+    node.home_.message_types.codec = ProcessCodec(node.home_.message_types)
+    return node
 
 
 def run(link: int, setup: Setup) -> None:
@@ -72,12 +72,8 @@ def run(link: int, setup: Setup) -> None:
     for stream in (sys.stdout, sys.stderr):
         text: TextIOWrapper = stream  # type: ignore[assignment]  # pyright: ignore[reportAssignmentType]  # nothing has replaced it yet
         text.reconfigure(line_buffering=True)  # Buffered output would be lost on a kill.
-    if setup["format"] is not None:
-        logging.basicConfig(level=setup["level"])
-        for style in ("%", "$", "{"):
-            with suppress(ValueError):  # The format is written in another style.
-                logging.root.handlers[0].setFormatter(logging.Formatter(setup["format"], style=style))
-                break
+    if "logging" in setup:
+        configure_logging(setup["logging"])
     trio.run(_main, socket.socket(fileno=link), setup)
 
 

@@ -23,6 +23,7 @@ from ._error_codec import decode_error, decode_exit, pack, read_error, read_exit
 from ._message_refs import is_granted
 from ._remote_cell import WINDOW, RemoteAsk, RemoteCell, cost_of, path_in
 from ._trace import ReceivedHeaders, traced_item
+from ._unsendable import count_as_lost, note_unsendable
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -158,7 +159,7 @@ class FrameDispatcher:
     def __init__(self, link: Link, session: PeerSession) -> None:
         self.link: Link = link
         self._session = session
-        self._messages = session.local.message_types.messages
+        self._messages = session.local.message_types.codec
         self._known = NamesReceived()
         self._refs = session.refs_received
         self._recipients: dict[str, InboundTarget] = {}
@@ -281,6 +282,8 @@ class FrameDispatcher:
             note_late(local.system, recipient, sender)
         if isinstance(error, Refused):
             local.warn_undecodable(self._session.node, path, error)
+            if local.proxy is not None:
+                count_as_lost(local.proxy)
             # Dead letters are retained. A copy has no traceback, which would keep the frame's body alive.
             message, reason = copy(error), "undecodable"
         if isinstance(recipient, str):
@@ -322,6 +325,8 @@ class FrameDispatcher:
             message, sender, ask = item
             if ask is not None:
                 ask.fail(error)
+            elif isinstance(error, NotSerializable) and (proxy := self._session.local.proxy) is not None:
+                note_unsendable(proxy, cell, message, sender, error)  # A child process sent it to another node's actor.
             else:
                 cell.dead_letter(message, sender, "full" if isinstance(error, MailboxFull) else "refused")
         recipient.taken(cost)

@@ -30,6 +30,7 @@ from actors._core._ref import Ref
 from transport.wire import Operation
 from transport.wire._custom import reference_type
 
+from ._process_codec import is_plain_value
 from ._remote_cell import RemoteCell
 
 if TYPE_CHECKING:
@@ -102,4 +103,7 @@ def is_granted(session: PeerSession, entry: ExportEntry | None, message: object)
     """Return whether the peer has received a ref through which it may send `message` to the actor."""
     if entry is None or entry.is_restricted:
         return False
-    return not session.granted.get(entry.address, frozenset()).isdisjoint(type(message).__mro__)
+    granted = session.granted.get(entry.address, frozenset())
+    # Only a child process or its parent sends plain values. A `Ref[float]` or a `Ref[Sequence[str]]` does not name
+    # their classes, so the recipient decides, as it does within one process.
+    return not granted.isdisjoint(type(message).__mro__) or (bool(granted) and is_plain_value(message))

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, final
 
 from actors._core._actor import Actor, is_actor
 from actors._core._body import inbox_protocol, original, takes_inbox
-from actors._core._handlers import message_annotations
+from actors._core._handlers import message_annotations, supertypes
 from actors._core._message import Request
 from actors.node._errors import NotSerializable
 from lifecycle._util import _annotations
@@ -17,6 +17,7 @@ from lifecycle._util._annotations import base_arguments, runtime_class, union_me
 from lifecycle._util._callables import call_target, layers
 from transport.wire import ClassNotAdded, ClassUnfit
 from transport.wire._custom import REGISTERED
+from transport.wire._type_check import is_typed_dict
 
 from ._wire_names import wire_name
 
@@ -24,6 +25,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from transport.wire import Messages
+
+    from ._process_codec import ProcessCodec
 
 
 _NOT_EVALUATED = "the annotation cannot be evaluated at run time ({})"
@@ -39,6 +42,8 @@ class MessageTypeRegistry:
 
     def __init__(self, messages: Messages) -> None:
         self.messages = messages
+        self.codec: Messages | ProcessCodec = messages
+        """What serializes messages and replies on the node's links."""
         self._unsupported: dict[Any, ClassUnfit] = {}
         self._custom_types = len(REGISTERED)
         self._ref_types: dict[int, tuple[object, frozenset[type[object]]]] = {}
@@ -62,6 +67,12 @@ class MessageTypeRegistry:
                 self._add(cls)
             self._add(kind)
         return frozenset(runtime_class(kind) or kind for kind in kinds)
+
+    def add_if_declared(self, specimen: object, message: object) -> None:
+        """Register the class of a message that the actor accepts without naming it, such as a subclass."""
+        cls = type(message)
+        if cls not in self.messages and cls not in self._unsupported and declares(specimen, message):
+            self.add([cls])
 
     def taken_by(self, ref_type: object) -> frozenset[type[object]]:
         """Register the `M` of `Ref[M]`, and return its classes. `object` stands for an `M` that names no class."""
@@ -113,6 +124,22 @@ def messages_of(specimen: Any) -> list[Any]:
     protocols = [protocol for (protocol,) in base_arguments(actor, Actor, _evaluate_if_possible)]
     table = cls.handlers_
     return [*table.declared, *protocols, *table.sync_handlers, *table.async_handlers]
+
+
+def declares(specimen: object, message: object) -> bool:
+    """Return whether the annotations of an actor allow `message`. An actor without any allows every message."""
+    kinds = [kind for union in messages_of(specimen) for kind in union_members(union)]
+    return not kinds or any(_allows(kind, message) for kind in kinds)
+
+
+def _allows(kind: Any, message: object) -> bool:
+    cls = dict if is_typed_dict(kind) else runtime_class(kind)
+    if cls is None:  # `Any`, a type variable and an undefined name rule nothing out.
+        return typing.get_origin(kind) is not typing.Literal and kind not in (typing.Never, typing.NoReturn)
+    try:
+        return cls in supertypes(type(message)) or isinstance(message, cls)
+    except TypeError:  # A `Protocol` that cannot be checked.
+        return True
 
 
 def _evaluate_if_possible(annotation: object, cls: type[object]) -> object:

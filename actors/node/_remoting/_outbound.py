@@ -54,7 +54,7 @@ class FrameSender:
         self._link = link
         self._session = session
         self._types = session.local.message_types
-        self._messages = session.local.message_types.messages
+        self._messages = session.local.message_types.codec
         self._names = NamesSent(link.press)
         self._refs = session.refs_sent
         self._senders: dict[Cell, int | str] = {}
@@ -157,10 +157,10 @@ class FrameSender:
     def _add_class(self, cell: RemoteCell, message: object) -> bool:
         """Register a class on its first use if the ref arrived in a message. Return whether that happened."""
         cls = type(message)
-        if not cell.adds_classes or cls in self._messages:
+        if not cell.adds_classes or cls in self._types.messages:
             return False
         self._types.add([cls])
-        return cls in self._messages
+        return cls in self._types.messages
 
     def check_portable(self, cell: RemoteCell, message: object) -> None:
         """Raise `NotSerializable` if `message` cannot be serialized or is too large, even on a closed link."""

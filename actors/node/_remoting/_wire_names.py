@@ -32,6 +32,11 @@ _PINNED: Final = {
     (_public_package(module), name): f"{module}.{name}" for module, names in RELEASED.items() for name in names.split()
 }
 
+_UNGUARDED: Final = (
+    "defined in a module that starts the program when another process imports it; put its `trio.run(...)` under"
+    ' `if __name__ == "__main__":`'
+)
+
 
 def type_name(definition: object) -> str:
     """Return the name, without a module, by which `find` and groups identify an actor type; "" if it has none."""
@@ -48,14 +53,16 @@ def wire_name(definition: Any) -> str:
 def import_path(definition: Any) -> str:
     """Return the dotted path by which another process that runs this version can import a class or function."""
     module = defining_module(definition)
-    if module == "__main__":
-        program = sys.modules["__main__"]
-        spec, file = getattr(program, "__spec__", None), getattr(program, "__file__", None)
-        if spec is not None:
-            module = spec.name.removesuffix(".__main__")
-        elif file is not None:  # A script's folder is on the module search path.
-            module = Path(file).stem
-    return f"{module}.{definition.__qualname__}"
+    return f"{main_module_name() if module == '__main__' else module}.{definition.__qualname__}"
+
+
+def main_module_name() -> str:
+    """Return the name by which another process can import this one's `__main__`, or that name if it has no file."""
+    program = sys.modules["__main__"]
+    spec, file = getattr(program, "__spec__", None), getattr(program, "__file__", None)
+    if spec is not None:
+        return str(spec.name).removesuffix(".__main__")
+    return "__main__" if file is None else Path(file).stem  # A script's folder is on the module search path.
 
 
 def resolve(name: str, path: str = "") -> Any:
@@ -98,6 +105,10 @@ def _import(path: str) -> Any:
         except ModuleNotFoundError as error:
             if error.name is not None and path.startswith(f"{error.name}."):
                 continue
+            raise
+        except RuntimeError as error:
+            if "from inside a run()" in str(error):  # Trio has no class for this error.
+                raise NotABody(path, _UNGUARDED) from error
             raise
         try:
             return reduce(getattr, parts[end:], module)

@@ -1,0 +1,29 @@
+"""Report a tell that was accepted, and then could not be copied to or from another process."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from actors._core._recovery import recovery_of
+from lifecycle._util._logs import get_logger
+
+if TYPE_CHECKING:
+    from actors._core._cell import Cell
+    from actors.node._errors import NotSerializable
+
+_log = get_logger("tenure.actors.node")
+
+
+def count_as_lost(proxy: Cell) -> None:
+    """Make the shutdown report unhealthy, because a message to or from the actor of `proxy` is lost."""
+    recovery_of(proxy).add_loss(1, "message", " that could not be serialized")
+
+
+def note_unsendable(proxy: Cell, recipient: Cell, message: object, sender: Cell | None, error: NotSerializable) -> None:
+    """Log and count the loss of a message that `recipient` would have handled, and record its dead letter."""
+    _log.warning("Dropped a queued message: %s", error)
+    count_as_lost(proxy)
+    system = recipient.system
+    if system.census is not None:
+        system.census.dead_letter(recipient)
+    system.dead_letters.add_without_advice_(recipient, message, sender, "refused")
