@@ -264,7 +264,7 @@ class OpenActors:
         self._scopes.pop(cell, None)
         self._scopes_of_temporary_children.pop(cell, None)
         self._closed_at.pop(cell, None)
-        self._reporting_timers.resume(cell)
+        self._reporting_timers.forget(cell)
 
     # -- the work for which actors stay open
 
@@ -361,8 +361,10 @@ class OpenActors:
 
     def accepts_message(self, cell: Cell, sender: Cell | None, task: Task | None = None) -> bool:
         """Return whether the closed mailbox of `cell` accepts what `sender` sends in `task`, or in the running one."""
-        if cell not in self._open or sender is None:
+        if sender is None:
             return False
+        if cell not in self._open:
+            return self._takes_late_report(cell, sender, task)
         origin = origin_of(sender, self._system, task)
         if origin == "outside":
             return False
@@ -380,6 +382,18 @@ class OpenActors:
             return True
         return sender is not cell and self._would_have_stopped(sender)
 
+    def _takes_late_report(self, cell: Cell, sender: Cell, task: Task | None) -> bool:
+        """Return whether an actor that is no longer open takes what a descendant sends from a timer.
+
+        An actor that no handler has used closes after a quarter of the timeout, even in the middle of its backlog. Its
+        children's timers keep running until it has finished (`test_reports_arrive_throughout_a_long_backlog`).
+        """
+        scope = self._scopes.get(cell)
+        if scope is None or scope.policy.is_over or sender is cell or cell not in sender.lineage():
+            return False
+        is_finishing_backlog = cell.is_drained_by_shutdown and can_stay_open(cell) and unfinished_work(cell) > 0
+        return is_finishing_backlog and origin_of(sender, self._system, task) == "tick"
+
     def record_accepted(self, cell: Cell, item: MessageEnvelope) -> None:
         """Record that the mailbox of `cell` accepts a message, and count it as work unless more may come without end.
 
@@ -388,12 +402,12 @@ class OpenActors:
         if not self.is_tracking or timer_of(item) is not None:
             return
         has_closed_temporary_children = self.check_for_new_input(cell, item)
-        _, sender, _ = item
+        message, sender, _ = item
         origin = origin_of(sender, self._system)
         if sender is not None and sender is not cell:
-            self._reporting_timers.resume(cell)
+            self._reporting_timers.record_input(cell, sender)
             if origin == "tick" and self._extends_backlog_of_ancestor(sender, cell):
-                self._reporting_timers.record_report(sender, cell)
+                self._reporting_timers.record_report(sender, cell, message)
         scopes = self._scopes_around(cell)
         if not scopes:
             return
@@ -419,7 +433,7 @@ class OpenActors:
 
     def _extends_backlog_of_ancestor(self, sender: Cell, cell: Cell) -> bool:
         """Return whether `cell` is an ancestor of `sender`, and nothing but its own backlog keeps that one running."""
-        if cell not in self._open or cell not in sender.lineage():
+        if not cell.mailbox.closed or cell not in sender.lineage():
             return False
         is_collected = cell.delegates is not None and cell.delegates.accepts_from(sender)
         return not (is_collected or self._would_have_stopped(sender) or self._scope_that_delays(sender) is not None)
@@ -441,8 +455,7 @@ class OpenActors:
         """Return whether a timer of `owner` must not send the next tick of `series` to `reader` yet."""
         if not self.is_tracking:
             return False
-        ancestor = self._reporting_timers.paused_for(reader, series)
-        if ancestor is not None and ancestor not in self._idle:
+        if any(ancestor not in self._idle for ancestor in self._reporting_timers.paused_for(reader, series)):
             return True
         # The heartbeat of an actor that would have stopped could crash on a connection or an actor that has
         # (`test_idle_actor_does_not_crash_on_what_has_stopped_before_it`). But a late request may need a timer for its

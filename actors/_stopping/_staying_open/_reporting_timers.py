@@ -1,10 +1,15 @@
 """Pause the timers with which children add to the backlog of a draining ancestor.
 
 Refusing such a message would lose a flush, or crash the child. Accepting every one could extend the backlog until the
-deadline. So the message is accepted, and its timer pauses until the child has something new to report.
+deadline. So the message is accepted, and its timer pauses while the ancestor is busy with messages of that class, until
+the child has something new to report.
 
-Only that timer pauses, because the child's other timers may flush a buffer or keep a connection alive
-(`test_other_timers_of_a_reporting_child_keep_running`).
+Rejected:
+
+- Pausing all timers of the child. The others may flush a buffer or keep a connection alive
+  (`test_other_timers_of_a_feeding_child_keep_running`).
+- Pausing whatever the ancestor is busy with. A tick often does its own work and then reports it, which takes the
+  ancestor no time (`test_tick_that_reports_its_own_work_keeps_running`).
 """
 
 from __future__ import annotations
@@ -22,29 +27,41 @@ class ReportingTimers:
     """The timers whose handlers have sent to a draining ancestor since another actor last sent to their actor."""
 
     def __init__(self) -> None:
-        self._ancestors: dict[Cell, dict[object, Cell]] = {}
-        """For each child, the recipient of each series of ticks; see `TickMark.series`."""
+        self._sent: dict[Cell, dict[object, set[tuple[Cell, type[object]]]]] = {}
+        """For each child and each `TickMark.series`, the ancestors with the classes that they were sent."""
 
-    def record_report(self, child: Cell, ancestor: Cell) -> None:
+    def record_report(self, child: Cell, ancestor: Cell, message: object) -> None:
         """Record that the running handler of `child`, which has a timer's message, sends to `ancestor`."""
         tick = None if child.current is None else timer_of(child.current)
         # A flush must still follow the rows that are queued behind this tick
         # (`test_rows_that_are_queued_behind_a_flush_are_flushed_too`).
         if tick is not None and not _has_queued_input(child):
-            self._ancestors.setdefault(child, {})[tick.series] = ancestor
+            self._sent.setdefault(child, {}).setdefault(tick.series, set()).add((ancestor, type(message)))
 
-    def resume(self, child: Cell) -> None:
-        """Let all timers of the child run again."""
-        self._ancestors.pop(child, None)
+    def record_input(self, child: Cell, sender: Cell) -> None:
+        """Resume the timers of `child`, which gets a message from another actor, unless that only answers its own."""
+        # Each acknowledgment would otherwise start the next poll (`test_acknowledgments_do_not_resume_a_poller`).
+        is_answer = sender.current is not None and sender.current[1] is child
+        if not is_answer:
+            self.forget(child)
 
-    def paused_for(self, child: Cell, series: object) -> Cell | None:
-        """Return the ancestor for whose backlog this series of ticks to `child` has to pause, if there is one."""
-        ancestor = self._ancestors.get(child, {}).get(series)
-        return None if ancestor is None or _is_awaited(child, ancestor) else ancestor
+    def forget(self, child: Cell) -> None:
+        """Forget what the timers of `child` have sent."""
+        self._sent.pop(child, None)
+
+    def paused_for(self, child: Cell, series: object) -> list[Cell]:
+        """Return the ancestors for whose backlog this series of ticks to `child` has to pause."""
+        sent = self._sent.get(child, {}).get(series, ())
+        return [ancestor for ancestor, cls in sent if _is_busy_with(ancestor, cls) and not _is_awaited(child, ancestor)]
 
 
 def _has_queued_input(child: Cell) -> bool:
     return any(item[1] is not child and timer_of(item) is None for item in child.undelivered())
+
+
+def _is_busy_with(ancestor: Cell, cls: type[object]) -> bool:
+    item = ancestor.current or next(iter(ancestor.unread()), None)  # No timer fires during a `def` handler.
+    return item is not None and type(item[0]) is cls
 
 
 def _is_awaited(child: Cell, ancestor: Cell) -> bool:

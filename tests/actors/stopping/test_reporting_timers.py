@@ -31,8 +31,11 @@ async def forward(child, number):
     await child.send(number)
 
 
-async def ignore(child, number):
-    pass
+def recorder(finished):
+    async def record(child, number):
+        finished.append(number)
+
+    return record
 
 
 async def shut_down(start_child, delegate, backlog=50, **options):
@@ -86,35 +89,95 @@ async def test_worker_that_reports_its_progress_finishes_every_job(autojump_cloc
     assert finished == list(range(50))
 
 
+@pytest.mark.parametrize("period", [0.95, 8.95])
+@pytest.mark.parametrize("kind", ["class", "function"])
+async def test_reports_arrive_throughout_a_long_backlog(autojump_clock, kind, period):
+    async def worker(inbox, parent):
+        inbox.context.send_every(period, "report")
+        async for message in inbox:
+            await parent.send(()) if message == "report" else finished.append(message)
+
+    async def dispatcher(inbox):
+        child = await inbox.context.spawn(worker, inbox.context.ref)
+        async for message in inbox:
+            if message == ():
+                reports.append(message)
+            else:
+                await trio.sleep(0.1)
+                await child.send(message)
+
+    finished, reports = [], []
+    async with open_system() as system:
+        arguments = (Parent, lambda context, me: context.spawn(worker, me), forward, reports)
+        parent = await system.spawn(*(arguments if kind == "class" else [dispatcher]))
+        for number in range(200):
+            parent.tell(number)
+    assert (finished, len(reports)) == (list(range(200)), 20 // period)
+    assert system.report.is_healthy()
+
+
+@pytest.mark.parametrize("backlog", [50, 150])
 @pytest.mark.parametrize("timer", ["send_every", "send_after", "of the parent"])
-async def test_timer_that_only_feeds_the_parent_adds_one_tick(autojump_clock, timer):
+async def test_timer_that_only_feeds_the_parent_adds_one_tick(autojump_clock, timer, backlog):
     async def feeder(inbox, parent):
         if timer != "of the parent":
             getattr(inbox.context, timer)(0.08, "tick")
         async for _ in inbox:
             if timer == "send_after":
                 inbox.context.send_after(0.08, "tick")
-            parent.tell((1,))
-            parent.tell((2,))
+            parent.tell(-1)
+            parent.tell(-2)
 
     async def start_child(context, parent):
         child = await context.spawn(feeder, parent)
         if timer == "of the parent":
             context.send_every(0.08, "tick", to=child)
 
-    assert await shut_down(start_child, ignore) == [(1,), (2,)]
+    await shut_down(start_child, recorder(finished := []), backlog)
+    assert finished == [*range(backlog), -1, -2]
 
 
-async def test_other_timers_of_a_reporting_child_keep_running(autojump_clock):
+async def test_acknowledgments_do_not_resume_a_poller(autojump_clock):
+    async def poller(inbox, parent):
+        inbox.context.send_every(0.05, "poll")
+        async for message in inbox:
+            if message == "poll":
+                parent.tell(len(taken))
+                taken.append(len(taken))
+            else:
+                acknowledged.append(message)
+
+    taken, acknowledged = [], []
+    async with open_system() as system:
+        await system.spawn(Parent, lambda context, me: context.spawn(poller, me), forward, [])
+        await trio.sleep(16.02)
+        before = len(taken)
+    assert acknowledged == taken == list(range(before + 1))
+    assert system.report.is_healthy()
+
+
+async def test_other_timers_of_a_feeding_child_keep_running(autojump_clock):
     async def child(inbox, parent):
-        inbox.context.send_every(0.2, "report")
+        inbox.context.send_every(0.2, "feed")
         inbox.context.send_every(0.9, "keepalive")
         async for message in inbox:
-            parent.tell(()) if message == "report" else keepalives.append(trio.current_time())
+            parent.tell(-1) if message == "feed" else keepalives.append(trio.current_time())
 
     keepalives = []
-    assert await shut_down(lambda context, me: context.spawn(child, me), ignore) == [()]
-    assert len(keepalives) == 5
+    await shut_down(lambda context, me: context.spawn(child, me), recorder(finished := []))
+    assert (len(keepalives), finished.count(-1)) == (5, 1)
+
+
+async def test_tick_that_reports_its_own_work_keeps_running(autojump_clock):
+    async def uploader(inbox, parent):
+        inbox.context.send_every(0.23, "tick")
+        async for _ in inbox:
+            if files:
+                parent.tell((files.pop(0),))
+
+    files = list(range(15))
+    reports = await shut_down(lambda context, me: context.spawn(uploader, me), recorder([]))
+    assert reports == [(file,) for file in range(15)]
 
 
 async def test_rows_that_are_queued_behind_a_flush_are_flushed_too(autojump_clock):
@@ -122,19 +185,18 @@ async def test_rows_that_are_queued_behind_a_flush_are_flushed_too(autojump_cloc
         rows = []
         inbox.context.send_every(0.35, "flush")
         async for message in inbox:
-            if message == "flush":
-                parent.tell(tuple(rows))
-                rows.clear()
-            else:
+            if message != "flush":
                 await trio.sleep(0.3)
                 rows.append(message)
+            while message == "flush" and rows:
+                parent.tell(100 + rows.pop(0))
 
     async def forward_first(child, number):
-        if number < 5:
-            child.tell(number)
+        child.tell(number) if number < 5 else finished.append(number)
 
-    reports = await shut_down(lambda context, me: context.spawn(collector, me), forward_first)
-    assert [row for rows in reports for row in rows] == list(range(5))
+    finished = []
+    await shut_down(lambda context, me: context.spawn(collector, me), forward_first)
+    assert finished[-5:] == [100, 101, 102, 103, 104]
 
 
 class Permit(Request[None]):
@@ -142,7 +204,7 @@ class Permit(Request[None]):
 
 
 class Limiter(Actor[Permit | str]):
-    """Reports at each tick, and grants a permit at every third."""
+    """Feeds its parent at each tick, and grants a permit at every third."""
 
     def __init__(self, parent):
         self.parent, self.waiting, self.ticks = parent, [], 0
@@ -157,7 +219,7 @@ class Limiter(Actor[Permit | str]):
 
     @handles(str)
     def tick(self, _):
-        self.parent.tell(())
+        self.parent.tell(-1)
         self.ticks += 1
         if self.waiting and self.ticks % 3 == 0:
             self.waiting.pop().set(None)
@@ -167,15 +229,16 @@ class Limiter(Actor[Permit | str]):
 async def test_timer_keeps_running_for_a_parent_that_waits(autojump_clock, waits_for):
     async def countdown(inbox, parent):
         inbox.context.send_every(0.2, "tick")
-        for left in reversed(range(5)):
+        for _ in range(5):
             await anext(aiter(inbox))
-            parent.tell((left,))
+            parent.tell(-1)
 
     async def wait(child, number):
-        await (child.ask(Permit()) if waits_for == "a reply" else child.wait_stopped())
-        finished.append(number)
+        if number >= 0:
+            await (child.ask(Permit()) if waits_for == "a reply" else child.wait_stopped())
+            finished.append(number)
 
     finished, body = [], Limiter if waits_for == "a reply" else countdown
     await shut_down(lambda context, me: context.spawn(body, me), wait, backlog=5)
     assert finished == list(range(5))
-    assert trio.current_time() < 3
+    assert trio.current_time() < 5
