@@ -10,7 +10,6 @@ A Python handler is itself late during a C call, so the watchdog also reports ea
 
 from __future__ import annotations
 
-import atexit
 import signal
 import time
 from itertools import zip_longest
@@ -132,17 +131,11 @@ class RepeatFilter:
 
 
 def _ignore_sigterm_until(until: float) -> None:
-    """Give SIGTERM its default action only from the time `until`."""
+    """Give SIGTERM its default action only from the time `until`. Subprocesses would inherit `SIG_IGN`."""
 
     def handle(number: int, _: FrameType | None) -> None:
         if time.monotonic() >= until:
             signal.signal(number, signal.SIG_DFL)
             signal.raise_signal(number)
 
-    def ignore_during_exit() -> None:
-        # The interpreter removes Python handlers before it unloads the modules, which takes some time.
-        if time.monotonic() < until and signal.getsignal(signal.SIGTERM) is handle:
-            signal.signal(signal.SIGTERM, signal.SIG_IGN)
-
     signal.signal(signal.SIGTERM, handle)
-    atexit.register(ignore_during_exit)
