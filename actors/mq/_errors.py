@@ -200,7 +200,10 @@ class ClientClosed(ChannelError):
     client: str
 
     def __str__(self) -> str:
-        return f"Channel client {self.client} is closed. Open another one."
+        return (
+            f"Channel client {self.client} is closed. Open another one. If handlers use it during a shutdown, end its"
+            " open_channels block with `await system.wait_stopped()`."
+        )
 
 
 @attrs.define(eq=False)
