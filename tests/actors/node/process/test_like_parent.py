@@ -68,6 +68,7 @@ def test_program_of_the_manual_gives_the_same_results_in_child_processes(name, t
     (tmp_path / name).write_text(in_children(PROGRAMS[name][name]))
     status, from_children, errors = run(tmp_path, name)
     assert (status, results(from_children)) == (0, results(output)), errors
+    assert ("has crashed after changing its Hall argument" in errors) == (name == "crash.py")
 
 
 @pytest.mark.system
