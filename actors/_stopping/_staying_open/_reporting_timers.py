@@ -1,15 +1,16 @@
 """Pause the timers with which children add to the backlog of a draining ancestor.
 
 Refusing such a message would lose a flush, or crash the child. Accepting every one could extend the backlog until the
-deadline. So the message is accepted, and its timer pauses while the ancestor is busy with messages of that class, until
-the child has something new to report.
+deadline. So the message is accepted, and its timer pauses until the child has something new to report.
 
 Rejected:
 
 - Pausing all timers of the child. The others may flush a buffer or keep a connection alive
   (`test_other_timers_of_a_feeding_child_keep_running`).
-- Pausing whatever the ancestor is busy with. A tick often does its own work and then reports it, which takes the
-  ancestor no time (`test_tick_that_reports_its_own_work_keeps_running`).
+- Pausing for a `def` handler too. A tick often does its own work and then reports it, which takes the ancestor no time
+  (`test_tick_that_reports_its_own_work_keeps_running`).
+- Pausing only while the ancestor handles that class of message. A poller's items would pile up behind other work
+  (`test_poller_does_not_add_to_a_backlog_of_other_messages`).
 """
 
 from __future__ import annotations
@@ -52,15 +53,19 @@ class ReportingTimers:
     def paused_for(self, child: Cell, series: object) -> list[Cell]:
         """Return the ancestors for whose backlog this series of ticks to `child` has to pause."""
         sent = self._sent.get(child, {}).get(series, ())
-        return [ancestor for ancestor, cls in sent if _is_busy_with(ancestor, cls) and not _is_awaited(child, ancestor)]
+        return [ancestor for ancestor, cls in sent if _adds_work(ancestor, cls) and not _is_awaited(child, ancestor)]
 
 
 def _has_queued_input(child: Cell) -> bool:
     return any(item[1] is not child and timer_of(item) is None for item in child.undelivered())
 
 
-def _is_busy_with(ancestor: Cell, cls: type[object]) -> bool:
-    item = ancestor.current or next(iter(ancestor.unread()), None)  # No timer fires during a `def` handler.
+def _adds_work(ancestor: Cell, cls: type[object]) -> bool:
+    """Return whether another message of this class could delay the ancestor, or displace one of its backlog."""
+    if cls not in ancestor.sync_handlers or ancestor.mailbox.free() <= 0:
+        return True
+    # A `def` handler cannot wait, but it can block. No timer fires meanwhile, so only the next message shows that.
+    item = ancestor.current or next(iter(ancestor.unread()), None)
     return item is not None and type(item[0]) is cls
 
 
@@ -68,4 +73,4 @@ def _is_awaited(child: Cell, ancestor: Cell) -> bool:
     """Return whether the backlog may depend on the next tick (`test_timer_keeps_running_for_a_parent_that_waits`)."""
     has_postponed_work = child.deferred is not None and (child.deferred.owes_reply or bool(child.deferred.stashed))
     waits = () if ancestor.waits is None else ancestor.waits.tracked or ()
-    return has_postponed_work or any(wait.stop_of in child.lineage() for wait in waits)
+    return has_postponed_work or any(wait.stop_of is each for wait in waits for each in child.lineage())

@@ -137,6 +137,40 @@ async def test_timer_that_only_feeds_the_parent_adds_one_tick(autojump_clock, ti
     assert finished == [*range(backlog), -1, -2]
 
 
+async def test_poller_does_not_add_to_a_backlog_of_other_messages(autojump_clock):
+    class Importer(Parent):
+        @handles(str)
+        async def store(self, item):
+            await trio.sleep(0.4)
+            self.reports.append(item)
+
+    async def poller(inbox, parent):
+        inbox.context.send_every(0.5, "poll")
+        async for _ in inbox:
+            parent.tell("item")
+
+    async with open_system() as system:
+        parent = await system.spawn(Importer, lambda context, me: context.spawn(poller, me), recorder([]), items := [])
+        for number in range(180):
+            parent.tell(number)
+    assert (items, system.report.is_healthy()) == (["item"], True)
+
+
+async def test_reports_do_not_keep_displacing_the_backlog(autojump_clock):
+    async def reporter(inbox, parent):
+        inbox.context.send_every(0.03, "report")
+        async for _ in inbox:
+            parent.tell(())
+
+    finished, mailbox = [], Mailbox(20, "drop_oldest")
+    async with open_system() as system:
+        arguments = lambda context, me: context.spawn(reporter, me), recorder(finished), []
+        parent = await system.spawn(Parent, *arguments, mailbox=mailbox)
+        for number in range(20):
+            parent.tell(number)
+    assert finished == list(range(20))
+
+
 async def test_acknowledgments_do_not_resume_a_poller(autojump_clock):
     async def poller(inbox, parent):
         inbox.context.send_every(0.05, "poll")
