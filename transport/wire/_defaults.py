@@ -60,16 +60,27 @@ def generated_fields(cls: Any) -> frozenset[str]:
 def is_constant_default(value: Any) -> bool:
     """Return whether `value`, which its class has made without arguments, would be the same at any other time."""
     has_fields = class_of(value.__class__) is not None
-    return (has_fields or _is_pure([value.__class__])) and not any(map(generated_fields, {*_classes_in(value)}))
+    return (has_fields or _is_pure([value.__class__])) and not any(map(_has_generated_field, _contents_of(value)))
 
 
-def _classes_in(value: Any) -> Iterator[Any]:
-    """Yield the classes of `value` and its contents. A default that is an instance was generated during an import."""
-    cls = value.__class__
-    yield cls
-    names = [name for name, _, _ in _fields(cls)]
+def _has_generated_field(value: Any) -> bool:
+    """Most hooks only validate, with code that cannot be proved pure. One counts only if it has replaced a default."""
+    constants = constant_defaults(value.__class__)
+    try:
+        return any(
+            name not in constants or getattr(value, name) != constants[name]()
+            for name in generated_fields(value.__class__)
+        )
+    except Exception:  # Such as a factory that needs the instance.
+        return True
+
+
+def _contents_of(value: Any) -> Iterator[Any]:
+    """Yield `value` and all that it contains. A default that is an instance was generated during an import."""
+    yield value
+    names = [name for name, _, _ in _fields(value.__class__)]
     for part in (*_items(value), *(getattr(value, name, None) for name in names)):
-        yield from _classes_in(part)
+        yield from _contents_of(part)
 
 
 def _fields(cls: Any) -> list[tuple[str, Any, Any]]:

@@ -6,6 +6,7 @@
 import copy
 import datetime
 import enum
+import math
 from collections import Counter, OrderedDict, defaultdict, deque
 from dataclasses import dataclass, field, make_dataclass, replace
 from datetime import UTC, date
@@ -209,6 +210,17 @@ class Checked:
             raise ValueError(f"negative count: {self.count}")
 
 
+@dataclass
+class Finite:
+    """Its hook cannot be proved pure, but leaves the default as it is."""
+
+    total: float = 0.0
+
+    def __post_init__(self):
+        if not math.isfinite(self.total):
+            raise ValueError(self.total)
+
+
 @attrs.frozen
 class Read(Request[None]):
     pass
@@ -252,7 +264,7 @@ async def test_a_default_that_a_hook_generates_is_stored(autojump_clock, serve, 
 
 
 @pytest.mark.parametrize(
-    "state", [int, dict[str, Stamped], Checked, Limits, as_dataclass(list[as_dataclass(UUID, uuid4)], list)]
+    "state", [int, dict[str, Stamped], Checked, Finite, Limits, as_dataclass(list[as_dataclass(UUID, uuid4)], list)]
 )
 async def test_a_state_that_generates_nothing_by_default_is_not_stored(autojump_clock, serve, faults, state):
     assert await count_writes(serve, faults, state) == 0
