@@ -38,12 +38,8 @@ class LogFormat(TypedDict):
 class LogSetup(TypedDict):
     """The parent's configuration of logging, in the types of JSON."""
 
-    levels: dict[str, int]
-    """The loggers that have a level, by name."""
-    disable: int
-    """The level of `logging.disable`."""
-    handler_level: int
-    """The lowest level that any handler of the root logger takes."""
+    level: int
+    """That of the root logger. The levels of other loggers are meant for handlers that the child does not have."""
     format: LogFormat | None
     """That of the root logger's first handler, or None if it has no handler."""
 
@@ -51,13 +47,7 @@ class LogSetup(TypedDict):
 def describe_logging() -> LogSetup:
     """Return the configuration of this process."""
     root = logging.root
-    loggers = [root, *(each for each in [*root.manager.loggerDict.values()] if isinstance(each, logging.Logger))]
-    return {
-        "levels": {each.name: each.level for each in loggers if each.level or each is root},
-        "disable": root.manager.disable,
-        "handler_level": min((handler.level for handler in root.handlers), default=logging.NOTSET),
-        "format": _describe_format(root.handlers[0].formatter) if root.handlers else None,
-    }
+    return {"level": root.level, "format": _describe_format(root.handlers[0].formatter) if root.handlers else None}
 
 
 def _describe_format(formatter: logging.Formatter | None) -> LogFormat:
@@ -77,14 +67,10 @@ def _describe_format(formatter: logging.Formatter | None) -> LogFormat:
 
 def configure_logging(setup: LogSetup) -> None:
     """Apply the parent's configuration in this process."""
-    logging.disable(setup["disable"])
-    for name, level in setup["levels"].items():
-        logging.getLogger(name).setLevel(level)
     if setup["format"] is not None:
         handler = logging.StreamHandler()
-        handler.setLevel(setup["handler_level"])
         handler.setFormatter(_LenientFormatter(setup["format"]))
-        logging.basicConfig(handlers=[handler])
+        logging.basicConfig(level=setup["level"], handlers=[handler])
 
 
 @final

@@ -21,6 +21,7 @@ from datetime import date, time, timedelta, tzinfo
 from decimal import Decimal
 from enum import Enum
 from functools import lru_cache
+from numbers import Number
 from pathlib import PurePath
 from types import BuiltinFunctionType, FunctionType
 from typing import TYPE_CHECKING, Any, Final, final
@@ -38,7 +39,7 @@ from transport.wire._invalid import explain
 from transport.wire._type_check import UnsupportedType, class_of
 from transport.wire._union_tags import UntaggedResolver
 
-from ._wire_names import import_path, main_module_name, resolve
+from ._wire_names import UNGUARDED, import_path, main_module_name, resolve
 
 if TYPE_CHECKING:
     from transport.wire import Buffer, NamesReceived, NamesSent
@@ -137,6 +138,8 @@ def _load(pickled: Buffer, refs: References) -> object:
 
 
 def _problem(error: Exception) -> str:
+    if isinstance(error, NotABody) and error.found == UNGUARDED:
+        return f"its class is {UNGUARDED}"
     if isinstance(error, NotABody):
         return "its class is not importable; define it at the top level of a module"
     return error.problem if isinstance(error, UnsupportedType) else explain(error)
@@ -147,6 +150,8 @@ class _Pickler(pickle.Pickler):
         """Return how to load `obj`, or `NotImplemented` to pickle it. Not called for the exact built-in types."""
         if isinstance(obj, _DEFINITIONS):
             return (_find, (import_path(obj),)) if obj.__module__ == "__main__" else NotImplemented
+        if isinstance(obj, Number) and not isinstance(obj, Enum) and obj.__class__.__module__ != "__main__":
+            return _read_number, (pickle.dumps(obj),)  # That of NumPy refers to other objects, such as its dtype.
         if isinstance(obj, _VALUES):
             return NotImplemented
         cls = obj.__class__
@@ -170,6 +175,10 @@ def _find(path: str) -> Any:
         except NotABody:  # With `python -m package`, the package and its other modules have the same prefix.
             pass
     return resolve(path)
+
+
+def _read_number(pickled: bytes) -> object:
+    return _Unpickler(io.BytesIO(pickled)).load()
 
 
 def _read_field(cls: Any, fields: bytes, body: bytes) -> object:

@@ -32,10 +32,13 @@ _PINNED: Final = {
     (_public_package(module), name): f"{module}.{name}" for module, names in RELEASED.items() for name in names.split()
 }
 
-_UNGUARDED: Final = (
+UNGUARDED: Final = (
     "defined in a module that starts the program when another process imports it; put its `trio.run(...)` under"
     ' `if __name__ == "__main__":`'
 )
+
+_unguarded_modules: Final[set[str]] = set()
+"""Python would run such a module again for each message, with its side effects."""
 
 
 def type_name(definition: object) -> str:
@@ -100,15 +103,18 @@ def _import(path: str) -> Any:
     """Return the object at a dotted path, or None. An error inside an imported module propagates."""
     parts = path.split(".")
     for end in range(len(parts) - 1, 0, -1):
+        if (name := ".".join(parts[:end])) in _unguarded_modules:
+            raise NotABody(path, UNGUARDED)
         try:
-            module = importlib.import_module(".".join(parts[:end]))
+            module = importlib.import_module(name)
         except ModuleNotFoundError as error:
             if error.name is not None and path.startswith(f"{error.name}."):
                 continue
             raise
         except RuntimeError as error:
             if "from inside a run()" in str(error):  # Trio has no class for this error.
-                raise NotABody(path, _UNGUARDED) from error
+                _unguarded_modules.add(path.rpartition(".")[0])
+                raise NotABody(path, UNGUARDED) from error
             raise
         try:
             return reduce(getattr, parts[end:], module)

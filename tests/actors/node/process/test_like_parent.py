@@ -101,8 +101,8 @@ class Color(enum.Enum):
 async def child(inbox: Inbox[Color], output: Ref[Color]) -> None:
     print(state())
     async for color in inbox:
-        logging.getLogger("verbose").debug("is red: %s", color is Color.RED)
-        logging.getLogger("quiet").debug("hidden")
+        logging.getLogger("colors").error("is red: %s", color is Color.RED)
+        logging.getLogger("private").debug("hidden")
         await output.send(color)
 
 async def main():
@@ -121,7 +121,8 @@ async def main():
 if __name__ == "__main__":
     sys.stdout.reconfigure(line_buffering=True)
     logging.basicConfig(format="%(request_id)s %(elapsed).2f %(message)s", level="ERROR")
-    logging.getLogger("verbose").setLevel("DEBUG")
+    logging.getLogger("private").setLevel("DEBUG")
+    logging.getLogger("private").propagate = False
     os.chdir("..")
     os.environ["ADDED"] = "later"
     sys.path.append("/added")

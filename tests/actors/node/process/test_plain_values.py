@@ -6,6 +6,7 @@ import re
 from collections import Counter
 from datetime import UTC, date, datetime, time, timedelta, timezone
 from decimal import Decimal
+from fractions import Fraction
 from http import HTTPStatus
 from pathlib import Path
 from uuid import UUID
@@ -39,6 +40,7 @@ LONG = 60.0
 
 VALUES = [
     *(None, True, 0, 2**100, 1.0, float("nan"), 1j, "", "caf\udce9", b"\xff", bytearray(b"a")),
+    *(Fraction(1, 3), [Fraction(2)]),
     *([], [1, 2.5, True], [(1, "a")], (1, 2), {1: {"a"}}, frozenset({1}), Counter("aab"), Point(1, 2.5)),
     *(Color.RED, HTTPStatus.GONE, re.IGNORECASE | re.ASCII, Decimal("1.10"), UUID(int=7), Path("a/b")),
     *(date(2026, 1, 2), time(1, tzinfo=UTC), timedelta(1), datetime(2026, 1, 2, tzinfo=timezone(timedelta(hours=2)))),
