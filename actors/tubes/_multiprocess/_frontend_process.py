@@ -109,7 +109,8 @@ class FrontendProcess(Actor[Settle]):
         )
         await self._server.barrier()
         strategy = one_for_one(max_restarts=10, within=10, backoff=Backoff(0.05, max=1))
-        await context.supervise(strategy, Child(Frontend, self._server, _fetch_listeners(config), name="frontend"))
+        listeners = [await context.enter(listener) for listener in _fetch_listeners(config)]
+        await context.supervise(strategy, Child(Frontend, self._server, listeners, name="frontend"))
 
     @handles(Settle)
     async def settle(self, msg: Settle) -> None:
