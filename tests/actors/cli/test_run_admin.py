@@ -36,7 +36,8 @@ def token_files(folder, *names):
 def test_authorize_decides_who_reads_and_controls_jobs(tmp_path, function):
     with worker(tmp_path, f"AdminApp(authorize={function})") as (child, client):
         for path in "/jobs/list.json", "/tree.json":
-            assert SECRET in client.get(path, headers=STAFF).text
+            # The dashboard's latest sample of the tree may be older than the app.
+            wait_for(lambda path=path: SECRET in client.get(path, headers=STAFF).text)
             anonymous = client.get(path)
             assert (SECRET in anonymous.text, anonymous.headers["Tenure-Redacted"]) == (False, "true")
         assert "Tenure-Redacted" in client.get("/live.json", headers=VIEW).headers

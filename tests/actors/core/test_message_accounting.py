@@ -184,7 +184,9 @@ async def test_task_that_sends_to_its_draining_actor_does_not_crash_it(autojump_
         ref = await supervised(system, Connection, restart=restart)
         await trio.sleep(1.05)
     assert (handled, ref.generation, system.report.is_healthy()) == (accepted, 1, True)
-    assert system.report.annotations == (f"messages to {ref.path} dropped: 1",)
+    (note,) = system.report.annotations
+    remedy = r" \(.* its own start_service task, .*\)" if start == "start_service" else ""
+    assert re.fullmatch(f"messages to {ref.path} dropped{remedy}: 1", note)
 
 
 async def test_task_that_sends_to_another_stopped_actor_crashes_its_own(system):
