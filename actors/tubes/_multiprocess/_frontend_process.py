@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import atexit
 import signal
 import socket
 import time
@@ -109,7 +110,9 @@ class FrontendProcess(Actor[Settle]):
         )
         await self._server.barrier()
         strategy = one_for_one(max_restarts=10, within=10, backoff=Backoff(0.05, max=1))
-        listeners = [await context.enter(listener) for listener in _fetch_listeners(config)]
+        listeners = _fetch_listeners(config)
+        for listener in listeners:
+            atexit.register(listener.close)
         await context.supervise(strategy, Child(Frontend, self._server, listeners, name="frontend"))
 
     @handles(Settle)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import atexit
 import signal
 import socket
 from collections import deque
@@ -205,7 +206,9 @@ class OwnerProcess(Actor[GetSlot]):
         slot = Slot(number, cast("IdSequences", numbers), permanent, self._log, memory, config.max_reserves, pauses)
         address = config.place / owner_name(number)
         address.unlink(missing_ok=True)  # left by a previous process
-        ipc_listener = await self.context.enter(trio.socket.socket(trio.socket.AF_UNIX))
+        ipc_listener = trio.socket.socket(trio.socket.AF_UNIX)
+        # It stays open until the process exits, because a frontend that is still stopping may reconnect.
+        atexit.register(ipc_listener.detach)
         await ipc_listener.bind(str(address))
         ipc_listener.listen(config.frontends)
         strategy = one_for_one(max_restarts=10, within=10, backoff=Backoff(0.05, max=1))
