@@ -45,6 +45,20 @@ FIGURES: Final = (
         by="wall",
     ),
     Figure(
+        "logged_sequential",
+        "one client, with a log and the default fsync interval / beanstalkd",
+        "tenure.logged",
+        "beanstalkd.logged",
+        0.45,
+    ),
+    Figure(
+        "logged_16",
+        "16 clients, with a log and the default fsync interval / beanstalkd",
+        "tenure.logged16",
+        "beanstalkd.logged16",
+        0.7,
+    ),
+    Figure(
         "synced_16",
         "16 clients, fsync before every reply / beanstalkd",
         "tenure.synced",

@@ -99,6 +99,8 @@ def cases(stack: ExitStack, many: int = MANY) -> list[Case]:
     made.append(multiprocess.case("clients", 60_000, "work", clients=16, depth=16))
     for one in (theirs, ours):
         made += [one.case("few_idle", 3_000, "wait", idle=FEW), one.case("many_idle", 3_000, "wait", idle=many)]
+    for one in (target("beanstalkd", beanstalkd, *_LOGGED), target("tenure", tenure, *_LOGGED)):
+        made += [one.case("logged", 20_000, "work"), one.case("logged16", 60_000, "work", clients=16)]
     made += [
         target("beanstalkd", beanstalkd, *_SYNCED).case("synced", 3_000, "work", clients=16),
         target("tenure", tenure, *_SYNCED).case("synced", 15_000, "work", clients=16),

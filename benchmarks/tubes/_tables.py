@@ -56,7 +56,7 @@ def busy_clients(found: Mapping[str, Mapping[str, float | None]]) -> list[str]:
     return [
         name
         for name, cost in found.items()
-        if name.endswith((".clients", ".concurrent")) and (cost["clients"] or 0) > (cost["server"] or 0)
+        if name.endswith((".clients", ".concurrent", ".logged16")) and (cost["clients"] or 0) > (cost["server"] or 0)
     ]
 
 
