@@ -146,3 +146,5 @@ def displace(box: MessageQueue, item: MessageEnvelope, reason: DeadReason) -> No
         ask.fail(MessageDropped(box.cell.path, box.spec.policy_name))
     else:
         box.cell.dead_letter(message, sender, reason)
+    if box.on_drop is not None:
+        box.on_drop()

@@ -42,6 +42,7 @@ PACKAGES = (
     "actors.entities",
     "actors.mq",
     "actors.tubes",
+    "actors.net",
     "actors.node",
     "actors.page",
     "actors.aio",

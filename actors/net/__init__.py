@@ -1,0 +1,19 @@
+"""Network servers with one actor for each connection. Subclass `Connection`, and pass the class to `listen`.
+
+`listen` (`_listen`) starts a top-level actor (`_server_actor`), which accepts clients (`_accepting`) and supervises a
+temporary child for each. That child (`_connection`) runs all of the application's code, and none of the I/O. The socket
+belongs to a task of the server (`_client`), which passes requests to the child (`_input`), sends what the child writes
+(`_output`), enforces the timeouts (`_timeouts`), and closes without a reset (`_closing`).
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from ._connection import Connection as Connection
+    from ._listen import Server as Server, listen as listen
+else:
+    from lifecycle._util._lazy import export_lazily
+
+    export_lazily()

@@ -1,0 +1,99 @@
+"""Check the arguments of `listen`, so that a mistake is raised there and not when the first client arrives."""
+
+from __future__ import annotations
+
+import inspect
+from typing import TYPE_CHECKING, Any, Final, cast
+
+import trio
+
+from actors._core._actor import Actor, is_actor
+from actors._core._body import mailbox_of, takes_inbox
+from actors._core._system import System
+from actors._errors import InvalidSetting
+from lifecycle._util._callables import call_target, name_of, own_signature
+from lifecycle._util._validation import is_integer
+
+from ._connection import Connection
+from ._mailbox import check_mailbox
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from actors._mailbox._settings import Mailbox
+
+DEFAULT_HOST: Final = "127.0.0.1"
+MAX_PORT: Final = 65535
+
+
+def check_system(system: object) -> None:
+    """Raise `TypeError` unless `system` is a `System`."""
+    if not isinstance(system, System):
+        raise TypeError(
+            f"The first argument of listen() must be a System (got {type(system).__qualname__}). A server is always at"
+            " the top of the tree, so in an actor, pass context.system."
+        )
+
+
+def given_listeners(on: object) -> list[trio.abc.Listener[Any]]:
+    """Return the listeners in `on`, which are none for a port. Raise `InvalidSetting` if it is neither."""
+    if is_integer(on, 0, MAX_PORT):
+        return []
+    if isinstance(on, list | tuple):
+        items = cast("Sequence[object]", on)
+        if all(isinstance(each, trio.abc.Listener) for each in items):
+            return list(cast("Sequence[trio.abc.Listener[Any]]", items))
+    raise _invalid_port_error(cast("object", on))
+
+
+def _invalid_port_error(on: object) -> InvalidSetting:
+    remedy = ""
+    if isinstance(on, str):
+        remedy = " Convert it with int()." if on.strip().isdigit() else " Pass a host name as host=."
+    elif isinstance(on, trio.abc.Listener):
+        remedy = " Put the listener in a list."
+    elif inspect.iscoroutine(on):
+        on.close()
+        remedy = " Await the call first."
+    return InvalidSetting(
+        f"listen() requires a port from 0 to {MAX_PORT}, or a list of Trio listeners (got {on!r}).{remedy}"
+    )
+
+
+def check_host(host: object, on: object) -> None:
+    """Raise `InvalidSetting` if `host` is invalid or would have no effect."""
+    if not isinstance(host, str | None):
+        raise InvalidSetting(f"host must be a string, or None for all interfaces (got {host!r})")
+    if host != DEFAULT_HOST and not isinstance(on, int):
+        raise InvalidSetting(f"host applies only to a port (got {host!r}). Listeners have their own addresses.")
+
+
+def check_connection(connection: Any, args: tuple[object, ...]) -> None:
+    """Raise `TypeError` if `connection(*args)` cannot return a `Connection`. A factory's result is not known yet."""
+    target = call_target(connection)
+    if is_actor(connection):
+        raise TypeError(
+            f"listen() requires a Connection class (got an instance of {type(connection).__qualname__}), because each"
+            " client gets its own instance. Pass the class, followed by its arguments."
+        )
+    is_class = inspect.isclass(target)
+    is_factory = callable(connection) and not is_class and not takes_inbox(connection)
+    if not (is_factory or (is_class and issubclass(target, Connection))):
+        raise TypeError(f"listen() requires a subclass of actors.net.Connection (got {connection!r})")
+    if inspect.isabstract(target):
+        missing = ", ".join(f"{name}()" for name in sorted(target.__abstractmethods__))
+        raise TypeError(f"{name_of(connection)} must implement {missing} before listen() can use it")
+    try:
+        own_signature(connection).bind(*args)
+    except TypeError as error:
+        raise TypeError(
+            f"listen() cannot create {name_of(connection)}: {error}. Pass its arguments by position after it, or use"
+            " functools.partial."
+        ) from None
+
+
+def declared_mailbox(connection: object) -> Mailbox:
+    """Return the mailbox of a `Connection` class, or the default one for a factory. Raises `InvalidMailbox`."""
+    mailbox = mailbox_of(connection, None)
+    check_mailbox(mailbox)
+    return Connection.mailbox if mailbox is Actor.mailbox else mailbox

@@ -1,0 +1,161 @@
+"""`Connection`: the actor that an application writes. All of the application's code runs in it, and none of the I/O."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
+
+from actors._core._actor import Actor
+from actors._core._handlers import handles
+from actors._mailbox._settings import Mailbox
+from lifecycle import ContractViolation
+from lifecycle._util._callables import is_async, wraps_async
+
+from ._input import ClientInput
+from ._server_actor import client_of
+
+if TYPE_CHECKING:
+    from ._client import Client
+
+M_contra = TypeVar("M_contra", contravariant=True)
+
+_BYTES_LIKE = (bytes, bytearray, memoryview)
+
+
+class Connection(Actor[M_contra], ABC):
+    """Base class for the actor that serves one client. Implement `received`, and pass the class to `listen`.
+
+    `Connection[A | B]` also takes the messages `A` and `B` from other actors, in line with its client's requests. Send
+    them with `tell` or a `Group`, because `send` and `ask` raise `ActorStopped` once the client has left.
+
+    The actor ends when its client leaves, and the connection closes when the actor ends. So call `context.stop()` to
+    close it. What was written is still sent, also after a crash or from `stopping`. The actor is never restarted.
+
+    Defining a subclass raises `TypeError` if `received` is not an `async def`, or if `take_frame` is one.
+
+    Example::
+
+        from typing import Never
+
+        class Echo(Connection[Never]):
+            async def received(self, line: bytes) -> None:
+                await self.write(line + b"\\n")
+
+        server = await listen(system, 0, Echo)
+        async with await trio.open_tcp_stream(*server.addresses[0]) as client:
+            await client.send_all(b"hello\\n")
+            assert await client.receive_some() == b"hello\\n"
+    """
+
+    mailbox: ClassVar[Mailbox] = Mailbox(limit=10_000)
+    """The limit for queued messages. One that does not fit disconnects the client, so there is no `policy` to choose.
+
+    To limit their bytes too, set `budget` and `size`. Each connection gets its own copy of the budget.
+    """
+
+    client_: Client | None = None
+
+    def __init_subclass__(cls, **kwargs: object) -> None:
+        super().__init_subclass__(**kwargs)
+        if not wraps_async(cls.received, guess=True):
+            raise TypeError(f"{cls.__qualname__}.received must be an `async def`, so that it can await write()")
+        if is_async(cls.take_frame):
+            raise TypeError(
+                f"{cls.__qualname__}.take_frame must be a plain `def`. Return None to wait for more of the frame."
+            )
+
+    @abstractmethod
+    async def received(self, frame: bytes, /) -> None:
+        """Handle one request of the client. The next frame is taken only after this has returned.
+
+        This is a handler: an exception crashes the actor, which closes this connection only. It is not cancelled when
+        the client leaves, and a shutdown lets it finish.
+        """
+
+    def take_frame(self, buffer: bytearray, /) -> bytes | None:
+        """Remove the first frame from `buffer` and return it, or return None if that frame is incomplete.
+
+        By default a frame is a line, without its LF or CRLF. Override this for any other framing. Leave an incomplete
+        frame in `buffer`, where `max_frame` limits it. It is discarded if the client's input ends there.
+
+        To reject malformed input, call `context.stop()` and return None. An exception crashes the actor, and so does
+        returning a frame without removing anything.
+        """
+        if (end := buffer.find(b"\n")) < 0:
+            return None
+        line = bytes(buffer[:end])
+        del buffer[: end + 1]
+        return line.removesuffix(b"\r")
+
+    async def write(self, data: bytes | bytearray | memoryview, /) -> None:
+        """Queue exactly these bytes for the client, without a delimiter. Wait first if 64 KiB are still unsent.
+
+        If the client has left or was disconnected, this does nothing, and the actor stops after its current message.
+        Raises `TypeError` for a `str`. This is a checkpoint only if it has to wait or the client is gone. If it is
+        cancelled, nothing was written.
+        """
+        if not isinstance(data, _BYTES_LIKE):  # pyright: ignore[reportUnnecessaryIsInstance]
+            raise _not_bytes_error(data)
+        await (self.client_ or _find_client(self)).write(data)
+
+    @property
+    def peer(self) -> Any:
+        """The client's address, as from `socket.getpeername`, or None without a socket. Use it from `started` on."""
+        return _find_client(self).peer
+
+    @property
+    def peer_certificate(self) -> dict[str, Any] | None:
+        """The client's verified TLS certificate, as from `ssl.SSLSocket.getpeercert`, or None if it has shown none.
+
+        A client shows one only if the server's `SSLContext` asks for it with `verify_mode`. Use it from `started` on.
+        """
+        return _find_client(self).certificate
+
+    @handles(ClientInput)
+    async def on_client_input_(self, msg: ClientInput) -> None:
+        if msg.frame is None:
+            msg.frame = _take_checked_frame(self, msg.buffer)
+        if msg.frame is not None:
+            await self.received(msg.frame)
+
+
+def _take_checked_frame(connection: Connection[Any], buffer: bytearray) -> bytes | None:
+    """Call `take_frame`, and stop the actor instead of returning a frame that is too long."""
+    available = len(buffer)
+    try:
+        frame = connection.take_frame(buffer)
+    except Exception as error:
+        error.add_note(
+            "To reject malformed input in take_frame() without a crash, call context.stop() and return None."
+        )
+        raise
+    # An incomplete frame needs at least one more byte. So the result does not depend on how the bytes arrive.
+    size = len(buffer) + 1 if frame is None else available - len(buffer)
+    if size <= 0:
+        raise ContractViolation(
+            f"{type(connection).__qualname__}.take_frame() returned a frame without removing it from the buffer, and"
+            " would return it forever. Remove it in place, as in `del buffer[:size]`."
+        )
+    has_only_skipped = frame is None and len(buffer) < available  # What is left may be several frames.
+    client = connection.client_ or _find_client(connection)
+    if size > client.limits.max_frame and not has_only_skipped:
+        client.log.frame_too_long(client.peer)
+        connection.context.stop()
+        return None
+    return frame
+
+
+def _find_client(connection: Connection[Any]) -> Client:
+    """Look up the client by the actor, which the constructor's instance shares with those of `become`."""
+    connection.client_ = connection.client_ or client_of(connection.context.cell_)
+    if connection.client_ is None:
+        raise ContractViolation(
+            f"{type(connection).__qualname__} has no client, because listen() has not started it. In a test, call"
+            " listen() with an empty list of listeners, and pass a memory stream to Server.attach()."
+        )
+    return connection.client_
+
+
+def _not_bytes_error(data: object) -> TypeError:
+    remedy = " Encode it first, as in write(text.encode())." if isinstance(data, str) else ""
+    return TypeError(f"Connection.write() requires bytes (got {type(data).__qualname__}).{remedy}")

@@ -1,0 +1,144 @@
+"""`listen`, and the handle that it returns."""
+
+from __future__ import annotations
+
+from math import inf
+from typing import TYPE_CHECKING, Any, Never, TypeVarTuple, final
+
+import trio
+
+from lifecycle._util._durations import to_seconds
+
+from ._arguments import check_connection, check_host, check_system, declared_mailbox, given_listeners
+from ._limits import Limits
+from ._server_actor import ServerActor
+from ._streams import bound_address
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Sequence
+    from datetime import timedelta
+
+    from actors._core._ref import AnyRef
+    from actors._core._system import System
+
+    from ._connection import Connection
+
+Ts = TypeVarTuple("Ts")
+
+
+async def listen(
+    system: System, on: int | Sequence[trio.abc.Listener[Any]], connection: Callable[[*Ts], Connection[Never]], /,
+    *args: *Ts, host: str | None = "127.0.0.1", name: str | None = None, needs: Iterable[AnyRef] = (),
+    max_connections: int = 1000, max_frame: int = 65536, handshake_timeout: float | timedelta = 10,
+    idle_timeout: float | timedelta | None = 300, write_timeout: float | timedelta = 10,
+) -> Server:  # fmt: skip
+    """Accept clients, and start the actor `connection(*args)` for each. Return when the server is listening.
+
+    `on` is a TCP port, where 0 picks a free one, or a list of Trio listeners, such as for TLS or a Unix socket. The
+    server closes the listeners when it stops, or if it cannot start. It is a top-level actor, and runs until `system`
+    shuts down. It then stops accepting and reading, answers the requests that it has taken, and closes each connection
+    without a reset.
+
+    - `host`: the interface for a port, or None for all interfaces.
+    - `name`: the name of the server's actor.
+    - `needs`: every actor that the connections send to. A shutdown stops those only after the last request.
+    - `max_connections`: the number of clients. A further one is closed at once.
+    - `max_frame`: the bytes of one frame, including its delimiter or header.
+    - `handshake_timeout`: seconds for a TLS handshake.
+    - `idle_timeout`: seconds without a complete frame and without output, or None for no limit.
+    - `write_timeout`: seconds in which a client must take 64 KiB of output.
+
+    A client that exceeds a limit is disconnected, with a warning that names the limit. If the process runs out of file
+    descriptors, new clients wait until some are free.
+
+    Raises `InvalidSetting`, `TypeError` if `connection(*args)` cannot create a `Connection`, `OSError` if the port is
+    in use, and what `System.spawn` raises. This is a checkpoint; if it is cancelled, no server is left running.
+
+    Example::
+
+        from typing import Never
+
+        class Greeter(Connection[Never]):
+            def __init__(self, greeting: bytes) -> None:
+                self.greeting = greeting
+
+            async def received(self, name: bytes) -> None:
+                await self.write(self.greeting + name + b"\\n")
+
+        server = await listen(system, 0, Greeter, b"Hello, ", max_frame=100)
+        async with await trio.open_tcp_stream(*server.addresses[0]) as client:
+            await client.send_all(b"Ada\\n")
+            assert await client.receive_some() == b"Hello, Ada\\n"
+    """
+    check_system(system)
+    listeners = given_listeners(on)
+    try:
+        check_host(host, on)
+        check_connection(connection, args)
+        mailbox = declared_mailbox(connection)
+        idle_seconds = inf if idle_timeout is None else to_seconds(idle_timeout)
+        limits = Limits(
+            max_connections, max_frame, to_seconds(handshake_timeout), idle_seconds, to_seconds(write_timeout)
+        )
+        if isinstance(on, int):
+            listeners += await trio.open_tcp_listeners(on, host=host)
+        addresses = tuple(map(bound_address, listeners))
+        actor = ServerActor(listeners, connection, args, mailbox, limits)
+        return Server(await system.spawn(actor, name=name, needs=needs), actor, addresses)
+    except BaseException:
+        for listener in listeners:
+            await trio.aclose_forcefully(listener)  # noqa: ASYNC102 (it does not wait)
+        raise
+
+
+@final
+class Server:
+    """A handle to a running server, returned by `listen`.
+
+    Example::
+
+        from typing import Never
+        from trio.testing import memory_stream_pair
+
+        class Echo(Connection[Never]):
+            async def received(self, line: bytes) -> None:
+                await self.write(line + b"\\n")
+
+        server = await listen(system, [], Echo)  # no socket
+        client, accepted = memory_stream_pair()
+        server.attach(accepted)
+        await client.send_all(b"hello\\n")
+        assert await client.receive_some() == b"hello\\n"
+    """
+
+    def __init__(self, ref: AnyRef, actor: ServerActor, addresses: tuple[Any, ...], /) -> None:
+        self._ref = ref
+        self._actor = actor
+        self._addresses = addresses
+
+    def __repr__(self) -> str:
+        return f"<Server {self._ref.path} on {list(self._addresses)}>"
+
+    @property
+    def ref(self) -> AnyRef:
+        """The server's actor. `await server.ref.drain()` ends the server while the system continues."""
+        return self._ref
+
+    @property
+    def addresses(self) -> tuple[Any, ...]:
+        """The address of each listener, as from `socket.getsockname`, or None for one without a socket."""
+        return self._addresses
+
+    def attach(self, stream: trio.abc.Stream, /) -> None:
+        """Serve `stream` as if a listener had accepted it, and close it afterward. Returns immediately.
+
+        In a test, pass one end of a `trio.testing.memory_stream_pair()`. Raises `TypeError` for anything but a Trio
+        stream, and `ActorStopped` if the server is stopping. The stream then stays open.
+        """
+        cell = self._ref.mailbox_.cell
+        if not isinstance(stream, trio.abc.Stream):  # pyright: ignore[reportUnnecessaryIsInstance]
+            raise TypeError(f"Server.attach() requires one trio.abc.Stream (got {type(stream).__qualname__})")
+        cell.check_thread()
+        if self._actor.is_stopping:
+            raise cell.stopped_error("refused")
+        self._actor.attach(stream)

@@ -1,0 +1,67 @@
+"""The log lines of a server. Each names the limit that a client has reached, and no number of clients floods them."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, final
+
+from lifecycle._util._logs import get_logger
+from lifecycle._util._rate_limited_log import INTERVAL, RateLimitedLog
+
+if TYPE_CHECKING:
+    from actors._mailbox._settings import Mailbox
+
+    from ._limits import Limits
+
+_log = get_logger("tenure.actors")
+
+
+@final
+class ServerLog:
+    """Logs one warning for each cause in `INTERVAL` seconds, and every occurrence at the level DEBUG."""
+
+    def __init__(self, path: str, limits: Limits) -> None:
+        self._path = path
+        self._limits = limits
+        self._warnings = RateLimitedLog(_log, actor=path)
+
+    def cannot_accept(self, error: OSError) -> None:
+        self._warn("accept", f"cannot accept clients, and will keep trying: {error}")
+
+    def too_many_clients(self, peer: object) -> None:
+        limit = self._limits.max_connections
+        self._warn("max_connections", f"refused client {peer!r}: the server has reached max_connections={limit}")
+
+    def handshake_failed(self, peer: object, error: Exception) -> None:
+        self._disconnected("handshake", peer, f"its TLS handshake failed with {error.__cause__ or error!r}")
+
+    def handshake_timed_out(self, peer: object) -> None:
+        reason = f"its TLS handshake took longer than handshake_timeout={self._limits.handshake_timeout:g} s"
+        self._disconnected("handshake_timeout", peer, reason)
+
+    def frame_too_long(self, peer: object) -> None:
+        self._disconnected("max_frame", peer, f"it sent a frame longer than max_frame={self._limits.max_frame} bytes")
+
+    def idle(self, peer: object) -> None:
+        self._disconnected("idle_timeout", peer, f"it was idle for idle_timeout={self._limits.idle_timeout:g} s")
+
+    def write_timed_out(self, peer: object) -> None:
+        reason = f"it did not read its output within write_timeout={self._limits.write_timeout:g} s"
+        self._disconnected("write_timeout", peer, reason)
+
+    def mailbox_full(self, peer: object, mailbox: Mailbox) -> None:
+        limits = [f"limit={mailbox.limit}"]
+        if mailbox.budget is not None:
+            budget = {"count": mailbox.budget.limits.count, "bytes": mailbox.budget.limits.bytes}
+            limits += [f"budget {name}={value}" for name, value in budget.items() if value is not None]
+        self._disconnected("mailbox", peer, f"a message did not fit in its connection's mailbox ({', '.join(limits)})")
+
+    def too_slow_for_shutdown(self, peer: object, shutdown_within: float) -> None:
+        reason = f"it reads too slowly for a shutdown with shutdown_within={shutdown_within:g} s"
+        self._disconnected("shutdown_within", peer, reason)
+
+    def _disconnected(self, cause: str, peer: object, reason: str) -> None:
+        self._warn(cause, f"disconnected client {peer!r}: {reason}")
+
+    def _warn(self, cause: str, event: str) -> None:
+        self._warnings.warning(cause, "actor %s %s. (Logged at most once in %g s.)", self._path, event, INTERVAL)
+        _log.debug("actor %s %s", self._path, event)
