@@ -1,6 +1,6 @@
 """Actors on Trio: typed refs, bounded mailboxes, supervision and graceful shutdown.
 
-Start with `open_system`, `Actor` and `handles`. Subpackages add message channels (`mq`), job queues (`tubes`), remoting
+Start with `open_system`, `Actor` and `method`. Subpackages add message channels (`mq`), job queues (`tubes`), remoting
 and clusters (`node`), a dashboard (`page`) and a test kit (`testing`). Names are imported on first use.
 """
 
@@ -22,6 +22,7 @@ if TYPE_CHECKING:
         Request as Request,
         Terminated as Terminated,
     )
+    from ._core._methods._decorator import Call as Call, method as method
     from ._core._open_system import open_system as open_system
     from ._core._ref import AnyRef as AnyRef, Ref as Ref
     from ._core._reply import DeferredReply as DeferredReply, Later as Later

@@ -8,10 +8,12 @@ with which `describe_error` goes straight to the root cause.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
+from types import CoroutineType, FunctionType, MethodType, NoneType
 from typing import TYPE_CHECKING, Any, Literal, Self, TypeAlias, TypeVar, cast, overload
 
 import attrs
 
+from lifecycle._util._annotations import DEFINED_IN
 from lifecycle._util._contents import class_only
 from lifecycle._util._error_classes import export_errors
 from lifecycle._util._exception_tree import related
@@ -40,8 +42,6 @@ NEEDS_INBOX = (
 )
 
 CATCH_STOPPED = "The system is shutting down. Catch ActorStopped and stop sending."
-
-SEND_AN_INSTANCE = "Send an instance instead: add the parentheses."
 
 HOOK_PREFIX = "around_run hook "
 """The start of the `path` of a `StartFailed` that is about an app's hook."""
@@ -101,8 +101,8 @@ class MessageRefused(ActorError):
     message_type: type[object]
 
     def __str__(self) -> str:
-        if issubclass(self.message_type, type):
-            return f"Actor {self.path} was sent a class. {SEND_AN_INSTANCE}"
+        if (mistake := describe_non_message(self.message_type)) is not None:
+            return f"Actor {self.path} {mistake}"
         return (
             f"Actor {self.path} does not accept {_named(self.message_type)}. Add a handler for it, or send it to"
             " another actor. A type checker can detect this error."
@@ -231,6 +231,14 @@ class NotCurrentMessage(ActorError):
     message_type: type[object]
 
     def __str__(self) -> str:
+        if self.message_type is MethodType:
+            return f"Actor {self.path} passed self.name as its message. Name the class instead: later(ActorClass.name)."
+        if DEFINED_IN in vars(self.message_type):
+            return (
+                f"Actor {self.path} is not currently processing {_named(self.message_type)}. A method can defer only"
+                f" its own reply, and only once. A direct call, as in self.{self.message_type.__name__}(...), has no"
+                " reply to defer, so send the message instead."
+            )
         return (
             f"Actor {self.path} is not currently processing this {_named(self.message_type)}. Reply before "
             "receiving the next message, or defer the reply with later()."
@@ -493,9 +501,9 @@ class RestartLimitExceeded(ActorError, ExceptionGroup[Exception]):
         text = (
             f"Supervisor {supervisor} exceeded its restart limit: {rate}{more}. All its children share that limit. "
             "Fix the errors below. If a handler expects one of them, as for an unknown key, declare it with "
-            "@handles(Message, raises=KeyError), so that it fails only its request. To keep a class actor's state "
-            'after a crash, pass on={Exception: "resume"} to the strategy. For an outage, add a backoff and raise '
-            "max_restarts."
+            "@method(raises=KeyError) or @handles(Message, raises=KeyError), so that it fails only its request. To "
+            "keep a class actor's state after a crash, pass "
+            'on={Exception: "resume"} to the strategy. For an outage, add a backoff and raise max_restarts.'
         )
         return super().__new__(cls, text, causes)
 
@@ -659,6 +667,18 @@ def _holds_limit(causes: tuple[Exception, ...]) -> bool:
 
 def _is_entity(path: str) -> bool:
     return path.endswith("]") and not path.startswith("/")  # as in Cart['alice']
+
+
+def describe_non_message(kind: type[object]) -> str | None:
+    """Return the rest of a sentence about an actor, if a refused object of this class was not meant as a message."""
+    spelling = "To create the message of a @method, call it on its class: ActorClass.name(...)."
+    if issubclass(kind, type):
+        return "was sent a class. Send an instance instead: add the parentheses."
+    if kind in (FunctionType, MethodType):
+        return f"does not accept {kind.__name__}: it was sent the function itself. {spelling}"
+    if kind in (NoneType, CoroutineType):
+        return f"does not accept {kind.__name__}, which may be the result of a direct call of self.name(). {spelling}"
+    return None
 
 
 def _named(cls: type[object]) -> str:

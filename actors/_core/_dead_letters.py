@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter, deque
 from typing import TYPE_CHECKING, final
 
-from actors._errors import SEND_AN_INSTANCE
+from actors._errors import describe_non_message
 from lifecycle._util._logs import get_logger
 
 from ._links import links_of
@@ -94,8 +94,8 @@ class DeadLetters:
         if message_type in self._refused or len(self._refused) == MAX_RECENT:
             return
         self._refused.add(message_type)
-        if issubclass(message_type, type):
-            _log.warning("Actor %s was sent a class. %s (Logged once.)", path, SEND_AN_INSTANCE)
+        if (mistake := describe_non_message(message_type)) is not None:
+            _log.warning("Actor %s %s (Logged once.)", path, mistake)
             return
         _log.warning(
             "Actor %s does not accept %s. Add a handler for it, or send it to another actor. (Logged once per "

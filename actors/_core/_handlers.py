@@ -14,6 +14,8 @@ from actors._errors import HandlerDoubled, HandlerMissing
 from lifecycle._util._annotations import runtime_class, union_members
 from lifecycle._util._callables import call_target, is_async, is_lambda, layers, resolved, wraps_async
 
+from ._methods._decorator import Method
+from ._methods._handlers import check_has_methods, method_handlers
 from ._raises import catching_async, catching_sync, check_raises, declare
 
 if TYPE_CHECKING:
@@ -64,6 +66,8 @@ class _Handles(Generic[Q, R]):
     @overload
     def __call__(self, fn: Callable[[S, Q], R | DeferredReply[R]], /) -> Callable[[S, Q], R | DeferredReply[R]]: ...
     def __call__(self, fn: Callable[[S, Q], object], /) -> Callable[[S, Q], object]:
+        if isinstance(fn, Method):
+            raise _both_decorators(fn.title)
         setattr(fn, _MARK, self._mark)
         if inspect.isfunction(fn):
             # The message loop is protected from KeyboardInterrupt so that it loses no message; user code is not.
@@ -81,6 +85,8 @@ def handles(
 ) -> _Handles[Q, None]: ...
 def handles(message_type: object, /, *, raises: object = ()) -> object:
     """Mark a method of an `Actor` as the handler for `message_type` and its subclasses.
+
+    Use it for a message that already has a class, such as `Terminated` or an event. Otherwise use `method`.
 
     A `def` handler cannot suspend, so `ask` can run it inline when the actor is idle. An `async def` handler may await,
     and the next message waits until it returns. A handler for a `Request[R]` returns an `R` or `context.later(msg)`.
@@ -168,9 +174,15 @@ def supertypes(cls: type[object]) -> tuple[type[object], ...]:
 
 
 def compile_handlers(cls: type[object]) -> HandlerTable:
-    """Collect the `@handles` methods of `cls` and its bases. Raise `HandlerDoubled` for duplicates."""
+    """Collect the `@method` and `@handles` methods of `cls` and its bases. Raise `HandlerDoubled` for duplicates."""
     found: dict[type[object], tuple[str, Any, ErrorClasses]] = {}
     methods, table = _methods(cls), HandlerTable({}, {})
+    derived = {one.message_type: one for one in method_handlers(cls)}
+    for message_type, one in derived.items():
+        if isinstance(getattr(one.implementation, _MARK, None), _Mark):
+            raise _both_decorators(f"{cls.__qualname__}.{one.name}")
+        found[message_type] = (one.name, one.implementation, one.raises)
+        methods.pop(one.name, None)
     # A mark below a decorator that hides it comes last, because a helper may also refer to a handler.
     for guess in (False, True):
         for name, method in list(methods.items()):
@@ -183,7 +195,7 @@ def compile_handlers(cls: type[object]) -> HandlerTable:
             table.declared.append(mark.annotation)
             del methods[name]
     for message_type, (name, method, raises) in found.items():
-        fn = _as_function(name, method)
+        fn = derived[message_type].handler if message_type in derived else _as_function(name, method)
         if wraps_async(method, guess=True) or is_lambda(method) or _returns_awaitable(method):
             fn = fn if is_async(method) else _awaiting(fn)
             table.async_handlers[message_type] = catching_async(fn, raises) if raises else fn
@@ -194,11 +206,33 @@ def compile_handlers(cls: type[object]) -> HandlerTable:
     return table
 
 
+def _both_decorators(title: str) -> TypeError:
+    return TypeError(
+        f"{title} cannot have both @method and @handles. Keep @handles if its message has a class of its own, and"
+        " otherwise @method."
+    )
+
+
 def check_complete(cls: type[object], protocol: object, table: HandlerTable) -> None:
     """Raise `HandlerMissing` if a message class in `Actor[...]` has no handler."""
     missing = tuple(t for t in message_classes(protocol) if not table.takes(t))
     if missing:
         raise HandlerMissing(cls, missing)
+
+
+def check_decorated(cls: type[object], protocol: object) -> None:
+    """Raise `TypeError` if `protocol`, as written in the header of `cls`, shows that `@method` was forgotten."""
+    check_has_methods(cls, protocol, undecorated_methods(cls))
+
+
+def undecorated_methods(cls: type[object]) -> list[str]:
+    """Return the public methods that `cls` defines, other than handlers and overrides, such as the hook `started`."""
+    return [
+        name
+        for name, value in vars(cls).items()
+        if inspect.isfunction(value) and not name.startswith("_") and not hasattr(value, _MARK)
+        if not any(name in vars(base) for base in cls.__mro__[1:])
+    ]
 
 
 def message_classes(protocol: object) -> tuple[type[object], ...]:

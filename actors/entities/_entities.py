@@ -11,6 +11,7 @@ import trio
 
 from actors._core._current import current_cell
 from actors._core._deadlock import TrackedWait
+from actors._core._methods._ref_errors import RefLike
 from actors._core._reply import check_timeout
 from actors._errors import ActorStopped, AskCycle, WrongThread
 from actors._job_table._ends import EndMessage, Recipient
@@ -173,7 +174,7 @@ class Entities:
         return self._context.snapshot(self._router.in_flight)
 
 
-class EntityRef(Generic[M_contra]):
+class EntityRef(RefLike, Generic[M_contra]):
     """A reference to an entity, valid wherever the entity runs. Refs to the same entity compare equal.
 
     Example::
@@ -215,6 +216,9 @@ class EntityRef(Generic[M_contra]):
 
     def __hash__(self) -> int:
         return hash(self._entity)
+
+    def actor_class_(self) -> type[object]:
+        return self._type.cls
 
     @property
     def key(self) -> str:

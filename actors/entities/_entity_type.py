@@ -12,11 +12,13 @@ import msgspec
 from actors._core._handlers import (
     NUMERIC_PROMOTIONS,
     check_complete,
+    check_decorated,
     compile_handlers,
     message_annotations,
     message_classes,
 )
 from actors._core._message import Request
+from actors._core._methods._message_class import MethodMessage, reply_type
 from actors._errors import InvalidSetting, MessageRefused, NameInvalid, NotABody
 from actors._job_table._ends import MESSAGE_TYPE as JOB_ENDED
 from lifecycle import LifecycleError
@@ -46,6 +48,9 @@ class MessageType:
     """A message class of one entity type."""
 
     name: str
+    """The name in the store."""
+    title: str
+    """The name in logs and errors, which differs only for a `@method`, such as `Cart.add`."""
     handler: Callable[[Any, Any], Any]
     is_async: bool
     codec: ValueCodec
@@ -103,6 +108,10 @@ class EntityType:
         for message, message_type in self._by_class.items():
             if "from_job_table_" in vars(message):  # `JobEnded` has a second stored form, which SQL can build.
                 self.messages[JOB_ENDED] = attrs.evolve(message_type, decode=vars(message)["from_job_table_"])
+
+    def title_of(self, stored_name: str) -> str:
+        """Return the name of a message for logs and errors. It may come from another version of the application."""
+        return self.messages[stored_name].title if stored_name in self.messages else stored_name
 
     def new_state(self) -> Any:
         """Return the default state as it would be loaded, so that a `defaultdict` cannot work only until a restart."""
@@ -214,6 +223,8 @@ def _check_constructor(cls: type[object], factory: Callable[[], object]) -> None
 def _message_types(cls: type[object], protocol: object) -> dict[type[object], MessageType]:
     table = compile_handlers(cls)
     check_complete(cls, protocol, table)
+    for as_written, _ in base_arguments(cls, Entity):
+        check_decorated(cls, as_written)
     if table.methods_with_raises:
         raise InvalidSetting(
             f"{cls.__name__}.{table.methods_with_raises[0]} cannot use raises=, because an entity rolls back every turn"
@@ -230,12 +241,15 @@ def _message_types(cls: type[object], protocol: object) -> dict[type[object], Me
         awaits = message in table.async_handlers
         kind = _merged(message, kinds)
         (reply,) = _type_arguments(kind, Request) or (None,)
+        name, is_method = _stored_name(message), issubclass(message, MethodMessage)
+        title = f"{cls.__name__}.{message.__name__}" if is_method else message.__name__
         found[message] = MessageType(
-            _stored_name(message),
+            name,
+            title if is_method else name,
             (table.async_handlers if awaits else table.sync_handlers)[message],
             awaits,
-            codec := _codec(f"the message {message.__name__}", kind),
-            _codec(f"the reply to {message.__name__}", reply),
+            codec := _codec(f"the message {title}", kind),
+            _codec(f"the reply to {title}", reply_type(message, reply)),
             codec.decode,
         )
     return found

@@ -13,7 +13,7 @@ import trio
 from actors import Request, Terminated
 from actors._core._links import links_of
 from actors._core._ref import cell_of
-from lifecycle._util._annotations import runtime_class
+from lifecycle._util._annotations import runtime_class, union_members
 from lifecycle._util._callables import name_of, resolved
 from lifecycle._util._durations import to_seconds
 
@@ -52,7 +52,7 @@ class Probe(Generic[M]):
     """
 
     def __init__(self, takes: tuple[type[Any], ...]) -> None:
-        self._takes = tuple(runtime_class(kind) or kind for kind in takes)
+        self._takes = tuple(runtime_class(one) or one for kind in takes for one in union_members(kind))
         self._context: ActorContext[Any] | None = None
         self._unread: deque[_Received[M]] = deque()
         self._taken: list[_Received[M]] = []
@@ -247,7 +247,8 @@ async def open_probe(
 ) -> Probe[Any]:
     """Spawn a probe that accepts the given message classes, as a child of a system or an actor.
 
-    The probe refuses other messages, and stops with its parent. This is a checkpoint.
+    `Call[Bank]` stands for all methods of `Bank`. The probe refuses other messages, and stops with its parent. This is
+    a checkpoint.
 
     If the final shutdown has stopped the probe, a `tell` to it, or a `send` from a `stopping` hook, is dropped and does
     not fail the test. An `ask` still raises `ActorStopped`. To check such a message, stop its sender first.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import builtins
 import sys
 import types
 import typing
@@ -10,14 +11,27 @@ from typing import Annotated, Any, Final, TypeVar, Union, get_args, get_origin
 _MAX_MEMBERS: Final = 4096
 """Ends the expansion of a type alias that contains itself."""
 
+DEFINED_IN: Final = "__tenure_defined_in__"
+"""An attribute of a generated class: the class in whose body its annotations were written."""
+
 
 def evaluate(annotation: object, cls: type[object], *, include_extras: bool = True) -> Any:
     """Resolve the strings and forward references in one annotation of `cls`. Raises whatever evaluating it raises."""
+    cls = vars(cls).get(DEFINED_IN, cls)
     module = getattr(sys.modules.get(cls.__module__), "__dict__", {})
     parameters = {parameter.__name__: parameter for parameter in getattr(cls, "__type_params__", ())}
     holder = type("Holder", (), {"__annotations__": {"value": annotation}})
+    # A method or a slot named `list` does not hide that type.
+    attributes = {name: value for name, value in vars(cls).items() if not _hides_builtin(name, value)}
+    # The module cannot supply a class that is defined in a function and names itself, as in `Call["Cart"]`.
+    itself = {cls.__name__: cls} if cls.__qualname__.endswith(f"<locals>.{cls.__name__}") else {}
     # Module names come before class attributes, so that `date: date = ...` means the type.
-    return typing.get_type_hints(holder, dict(vars(cls)), {**module, **parameters}, include_extras)["value"]
+    outer = {**module, **itself, **parameters}
+    return typing.get_type_hints(holder, {cls.__name__: cls, **attributes}, outer, include_extras)["value"]
+
+
+def _hides_builtin(name: str, value: object) -> bool:
+    return name in vars(builtins) and hasattr(type(value), "__get__")
 
 
 def is_alias(kind: object) -> bool:
@@ -26,15 +40,25 @@ def is_alias(kind: object) -> bool:
 
 
 def expand(kind: Any) -> Any:
-    """Remove one `Annotated`, `NewType` or type alias from `kind`. Raises whatever evaluating an alias raises."""
+    """Remove one `Annotated`, `NewType` or type alias from `kind`. Raises whatever evaluating an alias raises.
+
+    A generic class with the static method `__tenure_alias__` is an alias for what that returns for its arguments.
+    """
     origin = get_origin(kind)
     if origin is Annotated:
         return get_args(kind)[0]
     if isinstance(kind, typing.NewType):
         return kind.__supertype__
+    if isinstance(origin, type) and "__tenure_alias__" in vars(origin):
+        return vars(origin)["__tenure_alias__"](*get_args(kind))
     if is_alias(origin):
         return substitute(origin.__value__, dict(zip(origin.__type_params__, get_args(kind), strict=False)))
     return kind.__value__ if is_alias(kind) else kind
+
+
+def alternatives(kind: object) -> tuple[Any, ...]:
+    """Return the members of a union as they are written, or only `kind`."""
+    return get_args(kind) if get_origin(kind) in (Union, types.UnionType) else (kind,)
 
 
 def union_members(kind: object) -> list[Any]:

@@ -221,7 +221,7 @@ class Activation:
                 self._note_if_stopping("with an unconfirmed commit" if call.may_be_applied else "rolled back")
             if call.has_started and self.partition.is_closed and not self._table.partitions.is_leaving:
                 text = "Entity %s lost its partition before %s was committed. Check whether its handler blocks."
-                self._table.context.log.warning("lost", text, path_of(self.entity), call.message_type)
+                self._table.context.log.warning("lost", text, path_of(self.entity), self._title_of(call))
         self._uncommitted -= 1
         self._call_ended(call)
         if failure is None:
@@ -296,7 +296,7 @@ class Activation:
             if not isinstance(failure := with_ordinary_errors(error, exits=True), Exception):
                 if isinstance(failure, (KeyboardInterrupt, SystemExit)):
                     text = "Entity %s raised %r while handling %s, which stops the system"
-                    self._table.context.log.warning("exit", text, path_of(self.entity), error, call.message_type)
+                    self._table.context.log.warning("exit", text, path_of(self.entity), error, self._title_of(call))
                 if failure is error:
                     raise
                 raise failure from None  # a cancellation, and what the handler raised meanwhile
@@ -399,7 +399,7 @@ class Activation:
         if isinstance(error, _Rejected):
             error = error.error
         else:
-            context.system.count_crash(self.cell, error, f"crashed while handling {call.message_type}")
+            context.system.count_crash(self.cell, error, f"crashed while handling {self._title_of(call)}")
             record_crash(self.cell, error)
             clear_locals(error)
             if not (isinstance(error, InvalidState) and error.path == path):
@@ -439,7 +439,7 @@ class Activation:
         if call.is_abandoned or (call.request_id is not None and self.replies[call.request_id].reply is not None):
             return
         if call.blame >= MAX_BLAME:
-            error = owners_lost(call.entity, call.message, call.message_type)
+            error = owners_lost(call.entity, call.message, self._title_of(call))
             cause = f"owners lost: {call.entity[0]} {call.message_type}"
             self._table.context.log.warning(cause, "%s", error)
             raise _Rejected(error)
@@ -465,7 +465,8 @@ class Activation:
         if call.request_id is not None and (reply := self.replies[call.request_id].reply) is not None:
             if reply.message_type != call.message_type:
                 request_id = decode_text(call.request_id)
-                raise _Rejected(ValueError(f"request_id {request_id!r} was already used for {reply.message_type}"))
+                used_for = self._type.title_of(reply.message_type)
+                raise _Rejected(ValueError(f"request_id {request_id!r} was already used for {used_for}"))
             turn.result, turn.is_duplicate = reply.data, True
             return True
         stored = call.stored
@@ -473,6 +474,9 @@ class Activation:
             turn.consumed = (stored.id,)
             return True
         return False
+
+    def _title_of(self, call: Call) -> str:
+        return self._type.title_of(call.message_type)
 
     def _begin(self, call: Call) -> tuple[MessageType, Entity[Any, Any], object]:
         context = self._table.context
@@ -500,7 +504,7 @@ class Activation:
             # Even a local reply is serialized, because it may refer to state that the next turn changes.
             result = message_type.reply_codec.encode(reply)
         except ValueError as error:
-            raise ValueError(f"Invalid reply to {message_type.name}: {error}") from None
+            raise ValueError(f"Invalid reply to {message_type.title}: {error}") from None
         self._accept(turn, effects, self._type.encode_state(self.entity, instance.state), result)
 
     async def _call_handler(self, call: Call, message_type: MessageType, instance: object, message: object) -> object:
@@ -531,7 +535,7 @@ class Activation:
             finally:
                 self._current = call.interrupt = None
                 self.partition.running.pop(self, None)
-        raise _Rejected(trio.TooSlowError(f"Entity {path_of(self.entity)} timed out handling {message_type.name}"))
+        raise _Rejected(trio.TooSlowError(f"Entity {path_of(self.entity)} timed out handling {message_type.title}"))
 
     def _restore(self) -> Entity[Any, Any]:
         state, self._baseline = self._type.restore_state(self.entity, self._state)

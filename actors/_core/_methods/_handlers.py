@@ -1,0 +1,181 @@
+"""Build the handlers for the `@method`s of an actor or entity class, and refuse methods that could not work."""
+
+from __future__ import annotations
+
+import ast
+import inspect
+from functools import update_wrapper
+from operator import attrgetter
+from typing import TYPE_CHECKING, Any, ForwardRef, get_args, get_origin
+
+import attrs
+import trio
+
+from lifecycle._util._annotations import alternatives
+from lifecycle._util._callables import layers
+
+from ._decorator import Call, Method, methods_of
+from ._message_class import read_signature
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from actors._core._raises import ErrorClasses
+
+
+@attrs.frozen
+class MethodHandler:
+    """How one class handles the message of a `@method`."""
+
+    name: str
+    message_type: type[object]
+    implementation: Any
+    """The decorated function, or its override."""
+    handler: Callable[[Any, Any], Any]
+    raises: ErrorClasses
+
+
+def method_handlers(cls: type[object]) -> list[MethodHandler]:
+    """Return the handlers for the `@method`s of `cls` and its bases. Raises `TypeError` for a mistake in one."""
+    _check_none_is_hidden(cls)
+    handlers: list[MethodHandler] = []
+    for one in methods_of(cls):
+        found: Any = inspect.getattr_static(cls, one.name)
+        fn: Any = found.fn if type(found) is Method else found
+        original: Method[Any, Any] = _first_definition(cls, one)
+        _check_name(cls, one)
+        _check_options(one, original)
+        if fn is not original.fn:
+            _check_override(cls, fn, original)
+        handlers.append(MethodHandler(one.name, one.message, fn, _passing_fields(fn, original.fields), one.raises))
+    return handlers
+
+
+def _first_definition(cls: type[object], one: Method[Any, Any]) -> Method[Any, Any]:
+    """Return the method whose signature the message of `one` was derived from."""
+    candidates: list[Any] = [vars(base).get(one.name) for base in reversed(cls.__mro__)]
+    return next((each for each in candidates if type(each) is Method and each.message is one.message), one)
+
+
+def _passing_fields(fn: Any, fields: Sequence[inspect.Parameter]) -> Callable[[Any, Any], Any]:
+    """Return a handler that calls `fn` with the fields of its message. The common signatures take the fewest steps."""
+    positional = [one.name for one in fields if one.kind is not one.KEYWORD_ONLY]
+    keywords = [one.name for one in fields if one.kind is one.KEYWORD_ONLY]
+    handler: Callable[[Any, Any], Any]
+    if keywords or not inspect.isfunction(fn):
+
+        def handler(actor: object, msg: object) -> object:
+            bound = fn.__get__(actor, type(actor)) if hasattr(type(fn), "__get__") else fn
+            arguments = [getattr(msg, name) for name in positional]
+            return bound(*arguments, **{name: getattr(msg, name) for name in keywords})
+
+    elif not positional:
+
+        def handler(actor: object, msg: object) -> object:
+            return fn(actor)
+
+    elif len(positional) == 1:
+        get_only = attrgetter(*positional)
+
+        def handler(actor: object, msg: object) -> object:
+            return fn(actor, get_only(msg))
+
+    else:
+        get_all = attrgetter(*positional)
+
+        def handler(actor: object, msg: object) -> object:
+            return fn(actor, *get_all(msg))
+
+    trio.lowlevel.disable_ki_protection(handler)
+    return update_wrapper(handler, fn, assigned=("__module__", "__name__", "__qualname__"), updated=())
+
+
+# -- mistakes
+
+
+def _check_none_is_hidden(cls: type[object]) -> None:
+    """Refuse a decorator above `@method`, which would leave the class without that message."""
+    for value in (value for base in cls.__mro__ for value in vars(base).values()):
+        outermost: Any = value.fget if type(value) is property else value
+        if callable(outermost) or type(outermost) is classmethod:
+            for layer in layers(outermost, guess=True):
+                if type(layer) is Method and layer.message is None:
+                    raise layer.misplaced()
+
+
+def _check_name(cls: type[object], one: Method[Any, Any]) -> None:
+    """Refuse a method that replaces a setting or property of one of Tenure's base classes, such as `Actor.mailbox`."""
+    for base in cls.__mro__:
+        is_own_class = base.__module__.startswith("actors.")
+        if is_own_class and one.name in vars(base) and not callable(vars(base)[one.name]):
+            raise TypeError(f"{one.title} would replace {base.__name__}.{one.name}. Give the method another name.")
+
+
+def _check_options(one: Method[Any, Any], original: Method[Any, Any]) -> None:
+    for option, value in one.options.items():
+        if original.options.get(option) != value:
+            raise TypeError(
+                f"{one.title} shares the message of {original.title}, so it cannot set {option}={value!r}. Set that on"
+                f" {original.title}, or give this method another name."
+            )
+
+
+def _check_override(cls: type[object], fn: Any, original: Method[Any, Any]) -> None:
+    title = f"{cls.__qualname__}.{original.name}"
+    if not callable(fn):
+        raise TypeError(f"{title} replaces the method {original.title} with {fn!r}. Give it another name.")
+    if not inspect.isfunction(fn):
+        return  # A mock or another callable object decides for itself what it takes.
+    parameters = list(read_signature(fn).parameters.values())
+    takes_anything = any(one.kind is one.VAR_POSITIONAL for one in parameters)
+    if not (takes_anything or _are_same(parameters[1:], original.fields)):
+        expected = ", ".join(["self", *_shown(original.fields)])
+        raise TypeError(
+            f"{title} handles the message of {original.title}, so it needs the same parameters and defaults:"
+            f" {original.name}({expected}). Otherwise give it another name."
+        )
+    if (base := _base_called_by_name(cls, fn, original.name)) is not None:
+        raise TypeError(
+            f"{title} calls {base}.{original.name}(self, ...), which only creates a message. Write"
+            f" super().{original.name}(...) instead."
+        )
+
+
+def _are_same(these: Sequence[inspect.Parameter], those: Sequence[inspect.Parameter]) -> bool:
+    return [(one.name, one.kind, one.default) for one in these] == [(one.name, one.kind, one.default) for one in those]
+
+
+def _shown(fields: Sequence[inspect.Parameter]) -> list[str]:
+    text = str(inspect.Signature([one.replace(annotation=one.empty) for one in fields]))[1:-1]
+    return [text] if text else []
+
+
+def _base_called_by_name(cls: type[object], fn: Any, name: str) -> str | None:
+    """Return `Base` if the source of `fn` calls `Base.name(self)`. Such a call could otherwise do nothing, silently."""
+    code = getattr(inspect.unwrap(fn), "__code__", None)
+    if code is None or name not in code.co_names or not code.co_argcount:
+        return None
+    try:
+        tree = ast.parse(f"if True:\n{inspect.getsource(code)}")  # The source of a method is indented.
+    except (OSError, SyntaxError):
+        return None
+    bases = {base.__name__ for base in cls.__mro__ if type(vars(base).get(name)) is Method}
+    for node in ast.walk(tree):
+        match node:
+            case ast.Call(ast.Attribute(ast.Name(base), called), [ast.Name(first), *_]):
+                if base in bases and called == name and first == code.co_varnames[0]:
+                    return base
+            case _:
+                pass
+    return None
+
+
+def check_has_methods(cls: type[object], protocol: object, undecorated: Sequence[str]) -> None:
+    """Raise `TypeError` if `cls` says that it takes its own methods, but all of them are `undecorated`."""
+    owners = [get_args(one)[0] for one in alternatives(protocol) if get_origin(one) is Call]
+    names_itself = any(type(one) is ForwardRef and one.__forward_arg__ == cls.__name__ for one in owners)
+    if names_itself and undecorated and not methods_of(cls):
+        raise TypeError(
+            f'{cls.__qualname__} takes Call["{cls.__name__}"], but none of its methods is a message. Put @method above'
+            f" each method that others send, such as {undecorated[0]}, or remove Call from the header."
+        )
