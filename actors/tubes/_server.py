@@ -93,7 +93,9 @@ class TubeServer(ServerBase[Connect | GetAddresses | Drain]):
     async def _begin(self) -> None:
         context, settings = self.context, self._settings
         owner, frontend = self._bodies
-        slots = self._slots = await open_slots(context.service, settings)
+        # With a fence, this event loop also renews the claim, which a slow disk must not cause to expire.
+        may_block = frontend.owns_thread and settings.fence is None
+        slots = self._slots = await open_slots(context.service, settings, may_block=may_block)
         self._helpers.append(context.start_soon(slots.reserve_ids))
         for address in self._addresses:
             if simulated_environment() is None:

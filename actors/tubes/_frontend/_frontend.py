@@ -66,7 +66,7 @@ class Frontend(Actor[Connect]):
     interrupt_on_stop_: ClassVar[bool] = True
 
     owns_thread: ClassVar[bool] = False
-    """Whether the server has the event loop to itself, and so may block it briefly for the next command."""
+    """Whether the server has the event loop to itself, and so may block it for the next command or a write."""
 
     def __init__(
         self, server: ServerState, listeners: Sequence[socket.socket], task: type[SessionTask] = SessionTask

@@ -24,7 +24,7 @@ SAFETY_MARGIN: Final = 1.0
 """Seconds before a reservation expires at which a waiting client gets `DEADLINE_SOON`."""
 
 NEGLIGIBLE_DELAY: Final = 0.05
-"""Seconds that a reply may wait for the log without restarting the time to run."""
+"""Seconds of waiting for the log that are too few to adjust the time to run."""
 
 SLACK: Final = 64
 """Stale entries tolerated in a client's deadline heap, beyond its live size, before it is rebuilt."""
@@ -317,6 +317,12 @@ class JobQueues:
             ):
                 self._set_deadline(job, client)
         self.timers.arm(client, self._next_expiry(client) - (SAFETY_MARGIN if client.is_waiting else 0.0))
+
+    def extend_reservations(self, client: ClientState, seconds: float, now: float) -> None:
+        """Add `seconds` to the time that each of the client's jobs has left, up to its full time to run."""
+        for job in client.reserved.values():
+            job.due = min(job.due + seconds, now + job.ttr)
+        client.deadlines = sorted((job.due, job.id) for job in client.reserved.values())  # a sorted list is a heap
 
     def _on_tube_timer(self, tube: Tube) -> None:
         if tube.is_paused and tube.resumes <= self.now:

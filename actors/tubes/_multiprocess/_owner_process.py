@@ -197,7 +197,8 @@ class OwnerProcess(Actor[GetSlot]):
         if config.directory is not None:
             files = local_files(shared.fence(config.token))
             place: Any = SlotDirectory(files, config.place.__class__(config.directory), topology)
-            self._log = LogLocation(place, number, LogSettings(config.policy(), config.file_size))
+            # This process runs only the owner. The main process renews the claim, if there is one.
+            self._log = LogLocation(place, number, LogSettings(config.policy(), config.file_size, may_block=True))
         permanent = (DEFAULT,) if number == topology.slot_of(DEFAULT) else ()
         numbers = SharedIdSequences(shared)
         limit = config.max_memory

@@ -55,7 +55,7 @@ if TYPE_CHECKING:
 OVERHEAD: Final = 512
 """An upper bound on the log bytes of one command, excluding a job body."""
 
-WRITE_COMMANDS: Final = (Put, Release, Bury, Kick, KickJob, ReserveJob)
+WRITE_COMMANDS: Final = frozenset((Put, Release, Bury, Kick, KickJob, ReserveJob))
 """Commands that write to the log and are refused when it is full."""
 
 Outgoing: TypeAlias = "bytes | OwnerReply | SessionEvent"
@@ -93,7 +93,7 @@ class WriteAdmission:
 
     def fits(self, client: ClientState, command: Command) -> bool:
         """Return whether all records of `command`, or of one step of a kick, fit. Deletions always do."""
-        if not isinstance(command, WRITE_COMMANDS):
+        if type(command) not in WRITE_COMMANDS:
             return True
         jobs, size = _needs(client, command)
         return self._log.admits(size) and self._numbers.has(jobs)
@@ -149,6 +149,8 @@ class Owner(Actor[Batch]):
         self._clients: dict[SessionRef, ClientState] = {}
         self._generation = 0
         self._is_stopping = False
+        self._credited_stalls = 0.0
+        """The part of `Slot.stalls` that has been added to the reservations."""
         self._timer_scope = trio.CancelScope()
         self._deferred: dict[SessionRef, None] = {}
         """Sessions whose request is being handled by a background task."""
@@ -172,6 +174,7 @@ class Owner(Actor[Batch]):
             run_blocking = DrainingLane(service, service.lanes.storage_io, SHUTDOWN_CALLS)
             self._log, saved = await slot.log.open(run_blocking)
             self._log.on_commit = self._send_committed
+            self._log.on_blocked = slot.stalls.add
             self._admission = WriteAdmission(self._log, slot.numbers)
             store = new_store(slot.numbers, self._log, now=trio.current_time())
             context.start_soon(self._log.run, run_blocking, store.jobs)
@@ -221,11 +224,20 @@ class Owner(Actor[Batch]):
         store, now = self._store, trio.current_time()
         if self._log is not None:
             self._log.set_offset(wall_time() - now)
+            if self._slot.stalls.seconds > self._credited_stalls:
+                self._credit_stalls(now)
         if now < store.timers.next:
             store.now = now
         else:
             store.advance(now)
             self._notify_clients()
+
+    def _credit_stalls(self, now: float) -> None:
+        """Give workers back the time in which a slow write kept the server from reading their `touch` or `delete`."""
+        total = self._slot.stalls.seconds
+        for client in self._clients.values():
+            self._store.extend_reservations(client, total - self._credited_stalls, now)
+        self._credited_stalls = total
 
     # ---------------------------------------------------------------- requests
 
@@ -239,6 +251,8 @@ class Owner(Actor[Batch]):
         requests, store, clients, log = msg.requests, self._store, self._clients, self._log
         handlers, admission, left = self._executor.handlers, self._admission, MAX_REQUESTS
         next_timer = store.timers.next
+        if log is not None:
+            log.begin_batch()
         request: Any  # its class selects the handler
         while requests and left:
             left -= 1
@@ -248,7 +262,7 @@ class Owner(Actor[Batch]):
                 answer: OwnerReply | bytes | None
                 if handler is None or client is None or generation != self._generation:
                     answer = self._handle(session, generation, request if handler is None else Execute([request]))
-                elif admission is None or admission.fits_batch((request,)):
+                elif admission is None or type(request) not in WRITE_COMMANDS or admission.fits_batch((request,)):
                     answer = handler(client, request) or OwnerReply(generation, [], is_waiting=True)
                 else:
                     answer = self._execute(client, Execute([request]))
@@ -264,6 +278,8 @@ class Owner(Actor[Batch]):
             else:
                 may_contain_job = handler is not None or type(request) in (Execute, ClaimJob)
                 self._send_when_durable(session, answer, client if may_contain_job else None)
+        if log is not None:
+            log.end_batch()
         if store.poisoned or store.timers.next != next_timer:
             self._notify_clients()
         return not (self._held or self._deferred)

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, final
 import trio
 
 from actors.tubes._datadir._fence import FencedFiles
+from actors.tubes._job_store._job_queues import NEGLIGIBLE_DELAY
 from actors.tubes._job_store._pauses import Pauses
 from actors.tubes._job_store._saved_job import in_order, save
 from actors.tubes._wal._blocking import run_to_completion
@@ -76,6 +77,21 @@ def _owns(slot_of: Callable[[bytes], int], number: int, name: bytes) -> bool:
 
 
 @final
+class DiskStalls:
+    """The total time for which slow log writes have blocked the event loop, and with it every slot of this process."""
+
+    __slots__ = ("seconds",)
+
+    def __init__(self) -> None:
+        self.seconds: float = 0.0
+
+    def add(self, seconds: float) -> None:
+        """Count one write, unless it was too short to matter."""
+        if seconds > NEGLIGIBLE_DELAY:
+            self.seconds += seconds
+
+
+@final
 class Slot:
     """One shard of a server's tubes, served by one owner incarnation at a time."""
 
@@ -90,6 +106,7 @@ class Slot:
         "numbers",
         "pauses",
         "permanent",
+        "stalls",
     )
 
     def __init__(
@@ -101,6 +118,7 @@ class Slot:
         memory: JobMemory | None = None,
         max_reserves: int | None = None,
         pauses: Pauses | None = None,
+        stalls: DiskStalls | None = None,
     ) -> None:
         self.number: int = number
         self.numbers: IdSequences = numbers
@@ -110,6 +128,7 @@ class Slot:
         self.memory: JobMemory | None = memory
         self.max_reserves: int | None = max_reserves
         self.pauses: Pauses = Pauses() if pauses is None else pauses
+        self.stalls: DiskStalls = DiskStalls() if stalls is None else stalls
         self.clients: list[tuple[SessionRef, bytes | None, list[bytes]]] = []
         """The sessions of a crashed owner, each with its used and watched tubes."""
         self._kept: list[SavedJob] = []

@@ -17,7 +17,7 @@ from lifecycle import LeaseExpired
 from lifecycle._lanes._draining import DrainingLane
 from lifecycle._util._logs import get_logger
 
-from ._slot import LogLocation, Slot
+from ._slot import DiskStalls, LogLocation, Slot
 
 if TYPE_CHECKING:
     from actors.tubes._datadir._directory import DataDirectory
@@ -41,17 +41,19 @@ class Slots:
         directory: DataDirectory | None,
         run: DrainingLane,
         settings: TubeSettings,
+        may_block: bool,
     ) -> None:
         self.topology: Topology = topology
         self.numbers: IdSequences = numbers
-        log = LogSettings(settings.sync, settings.file_size)
+        log = LogSettings(settings.sync, settings.file_size, may_block)
+        stalls = DiskStalls()
         limit, usage = settings.max_memory, [0] * topology.slots
         home = topology.slot_of(DEFAULT)
         self.all: tuple[Slot, ...] = tuple(
             Slot(
                 number, numbers, (DEFAULT,) if number == home else (),
                 None if directory is None else LogLocation(directory, number, log),
-                None if limit is None else JobMemory(limit, usage, number), settings.max_reserves,
+                None if limit is None else JobMemory(limit, usage, number), settings.max_reserves, stalls=stalls,
             )
             for number in range(topology.slots)
         )  # fmt: skip
@@ -75,14 +77,17 @@ class Slots:
             await close_directory(self._directory, self._run)
 
 
-async def open_slots(context: ServiceContext, settings: TubeSettings) -> Slots:
-    """Create the slots and open the data directory, if any. Raises `TubesError` without changing stored data."""
+async def open_slots(context: ServiceContext, settings: TubeSettings, *, may_block: bool) -> Slots:
+    """Create the slots and open the data directory, if any. For `may_block`, see `LogSettings`.
+
+    Raises `TubesError` without changing stored data.
+    """
     run = DrainingLane(context, context.lanes.storage_io, SHUTDOWN_CALLS)
     if settings.directory is None:
-        return Slots(new_topology(settings.slots), IdSequences(), None, run, settings)
+        return Slots(new_topology(settings.slots), IdSequences(), None, run, settings, may_block)
     files = local_files(settings.fence)
     directory = await run_to_completion(run, partial(open_directory, files, settings.directory, settings.slots))
-    return Slots(directory.topology, IdSequences(directory.ids), directory, run, settings)
+    return Slots(directory.topology, IdSequences(directory.ids), directory, run, settings, may_block)
 
 
 async def close_directory(directory: DataDirectory, run: DrainingLane) -> None:

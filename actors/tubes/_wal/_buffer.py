@@ -104,7 +104,7 @@ class WalBuffer:
         self._max_file_size = max((one.size for one in self.used), default=0)
         self._chunks: list[Chunk] = []
         self._current: LogFile | None = None
-        self._seed = self._number = self._left = 0
+        self._seed = self._number = self._left = self._free = 0
         self._ids: array[int] = array("Q")
         if self.used and not self.used[-1].is_sealed:
             last = self.used[-1]
@@ -231,6 +231,11 @@ class WalBuffer:
         """The size of the records that are waiting to be written."""
         return sum(map(len, self._parts)) + sum(chunk.log.used - chunk.start for chunk in self._chunks)
 
+    def is_small_append(self, limit: int) -> bool:
+        """Return whether the pending records take at most `limit` bytes, and neither seal nor start a segment."""
+        is_segment_in_use = self._start > HEADER_SIZE  # a group that seals one segment also starts the next
+        return is_segment_in_use and sum(map(len, self._parts)) <= limit
+
     def take(self) -> list[Chunk]:
         """Remove and return the pending records as one commit group."""
         chunks, self._chunks = self._chunks, []
@@ -254,7 +259,10 @@ class WalBuffer:
 
     def _available_bytes(self) -> int:
         # The end of each segment may waste up to the size of a change record.
-        return self._left + sum(one.capacity - CHANGE_SIZE for one in self.ahead)
+        available = self._left
+        for one in self.ahead:
+            available += one.capacity - CHANGE_SIZE
+        return available
 
     def _reserve(self, live: int) -> int:
         """Return the bytes needed to compact one segment, including waste at a segment boundary."""
@@ -289,7 +297,8 @@ class WalBuffer:
         self._first = 0
         if self._current is not None:
             self._start = self._current.used = self._current.size - END_SIZE - self._left
-            self.recount()
+            if self._free < MARK_SIZE:  # it is a lower bound, so a recount matters only when it runs out
+                self.recount()
             if self._free >= MARK_SIZE:
                 self._left -= MARK_SIZE
                 self._free -= MARK_SIZE

@@ -1,4 +1,4 @@
-"""Creation, writing and deletion of log segments. These calls block, so run them in a thread pool."""
+"""Creation, writing and deletion of log segments. These calls block; `_log` decides in which thread."""
 
 from __future__ import annotations
 
@@ -73,7 +73,7 @@ class LogFile:
         return self.size - HEADER_SIZE - FLOOR_SIZE - END_SIZE
 
 
-@attrs.frozen
+@attrs.define  # A frozen class takes three times as long to construct, and most commands need a chunk.
 class Chunk:
     """One contiguous write to a segment."""
 

@@ -1,7 +1,7 @@
 """The log writer of one slot: group commit, the fsync policy and shutdown.
 
-The owner records changes synchronously, which advances `position`. One task writes them and advances `durable`. The
-owner holds each reply until `durable` has reached the position that the log had when the command ran.
+The owner records changes synchronously, which advances `position`. Writing them advances `durable`. The owner holds
+each reply until `durable` has reached the position that the log had when the command ran.
 
 Invariants:
     - One commit group is written at a time, in order, so the committed changes are a prefix of the recorded ones.
@@ -15,7 +15,12 @@ one write, and groups grow with the load, which lets clients share fsyncs. With 
 while the writer continues, and a slow fsync does not hold up the replies. Compaction runs in the writer's loop in
 bounded steps. It reads the store's live jobs in the owner's thread, so it needs neither a lock nor a snapshot.
 
+The writer is a task that passes each group to a thread. That costs several times as much as a small write, which only
+copies into the page cache. So with `LogSettings.may_block`, such a group is written *directly*, in the Trio thread. If
+the writer is parked, `end_batch` does that without waking it, so the replies need no switch between tasks.
+
 Rejected:
+    - Direct writes in every process. A slow disk would stall an application's other actors, which may hold leases.
     - One fsync per command. It limits a slot to the disk's fsync rate, however many clients there are.
     - A timer that collects a group. It delays every command of a single client, and needs tuning for each disk.
     - Retrying a failed fsync. The kernel may have dropped the dirty data, and a second fsync then reports success for
@@ -27,7 +32,7 @@ from __future__ import annotations
 
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING, TypeVar, TypeVarTuple, final
+from typing import TYPE_CHECKING, Final, TypeVar, TypeVarTuple, final
 
 import attrs
 import trio
@@ -53,6 +58,9 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 Ts = TypeVarTuple("Ts")
+
+MAX_DIRECT_WRITE: Final = 64 * 1024
+"""The size in bytes of the largest group that is written in the Trio thread."""
 
 
 @attrs.frozen
@@ -86,6 +94,7 @@ class SlotLog(WalBuffer):
         "_has_begun",
         "_is_closing",
         "_is_over",
+        "_may_write_directly",
         "_run_blocking",
         "_scope",
         "_segments",
@@ -98,6 +107,7 @@ class SlotLog(WalBuffer):
         "_writer_wakeup",
         "_written",
         "durable",
+        "on_blocked",
         "on_commit",
     )  # fmt: skip
 
@@ -107,8 +117,11 @@ class SlotLog(WalBuffer):
         """The position up to which changes are committed under the fsync policy."""
         self.on_commit: Callable[[], object] = lambda: None
         """Called in the Trio thread after each commit."""
+        self.on_blocked: Callable[[float], object] = lambda seconds: None
+        """Called after each direct write, with the seconds for which it blocked the event loop."""
         self._directory = log_dir.path
         self._sync = settings.sync
+        self._may_write_directly = settings.may_block and settings.sync != "always"
         self._file_size = max(settings.file_size, MIN_FILE_SIZE)
         self._segments = SegmentManager(self, log_dir, self._file_size, found.last.number if found.last else 0)
         self._run_blocking: RunBlocking | None = None
@@ -225,10 +238,14 @@ class SlotLog(WalBuffer):
         try:
             return await run_to_completion(self._run_blocking, partial(fn, *args))
         except (OSError, LifecycleError) as error:
-            if self._failure is None:
-                self._failure = LogFailed(self._directory)
-                self._failure.__cause__ = error
-            raise self._failure from error
+            raise self._fail(error) from error
+
+    def _fail(self, error: Exception) -> LogFailed:
+        """Mark the log as failed, and return its first failure."""
+        if self._failure is None:
+            self._failure = LogFailed(self._directory)
+            self._failure.__cause__ = error
+        return self._failure
 
     # ---------------------------------------------------------------- writing
 
@@ -237,15 +254,34 @@ class SlotLog(WalBuffer):
         self.is_idle = False
         self._writer_wakeup.unpark_all()
 
+    def begin_batch(self) -> None:
+        """Keep new records from waking the writer. Call `end_batch` before the next checkpoint."""
+        self.is_idle = False
+
+    def end_batch(self) -> None:
+        """Commit the pending records directly if possible, and otherwise leave them to the writer."""
+        if not self._writer_wakeup:  # The writer is busy and will find the records, or it has stopped.
+            return
+        if not self.has_pending:
+            self.is_idle = True
+        elif self._can_write_directly():
+            self.is_idle = True
+            self._write_directly()
+        else:
+            self.wake()
+
     async def _write_groups(self) -> None:
         segments = self._segments
-        while True:
+        while self._failure is None:
             if segments.compactor.is_wanted(segments.is_full):
                 free = segments.compactor.step()
                 if free is not None:
                     # The records that make this segment obsolete are pending, so they are in the next group.
                     segments.obsolete.append((self._groups + 1, free))
-            if self.has_pending:
+            if self.has_pending and self._can_write_directly():
+                # Busy clients record more during each trip to a thread, so the writer would otherwise never park again.
+                self._write_directly()
+            elif self.has_pending:
                 await self._write(sync=self._sync == "always")
                 if self._sync == "always" and self.has_pending:
                     # Let the frontend send the replies and read those clients' next commands first. Otherwise clients
@@ -259,11 +295,35 @@ class SlotLog(WalBuffer):
                 self.is_idle = True
                 await self._writer_wakeup.park()
 
+    def _can_write_directly(self) -> bool:
+        segments = self._segments
+        return (
+            self._may_write_directly
+            and self.is_small_append(MAX_DIRECT_WRITE)
+            # Only the writer compacts, and the trips to a thread let other tasks run between its steps.
+            and not segments.compactor.is_wanted(segments.is_full)
+        )
+
+    def _write_directly(self) -> None:
+        """Write and commit the pending group in this thread. After an I/O error, the writer ends `run`."""
+        (chunk,) = self.take()
+        self._groups += 1
+        began = trio.current_time()
+        try:
+            chunk.log.file.write(b"".join(chunk.parts), chunk.start)
+        except OSError as error:
+            self._fail(error)
+            self.wake()
+        else:
+            self._commit(self.position, chunk.log, chunk.log.used, began, is_synced=False)
+        self.on_blocked(trio.current_time() - began)
+
     async def _write(self, *, sync: bool) -> None:
+        """Write the pending group in a worker thread, and commit it."""
         # Capture the group's bounds before the write, because the owner records more changes while it runs.
         position = self.position
         chunks = self.take()
-        self._groups = group = self._groups + 1
+        self._groups += 1
         last = chunks[-1].log
         end = last.used
         began = trio.current_time()
@@ -271,10 +331,14 @@ class SlotLog(WalBuffer):
         for chunk in chunks:
             if chunk.is_end:
                 self._finish(chunk.log)
-        self._written = (group, last, end)
-        if sync:
+        self._commit(position, last, end, began, is_synced=sync)
+
+    def _commit(self, position: int, last: LogFile, end: int, began: float, *, is_synced: bool) -> None:
+        """Commit the newest group, whose write started at the time `began` and reached offset `end` of `last`."""
+        self._written = (self._groups, last, end)
+        if is_synced:
             last.synced = end
-            self._synced = group
+            self._synced = self._groups
         elif self._unsynced == inf:
             # The interval counts from the start of the oldest such write, so a slow write does not extend it.
             self._unsynced = began

@@ -18,7 +18,7 @@ MIN_FILE_SIZE: Final = 4096
 
 @attrs.frozen
 class LogSettings:
-    """The fsync policy and segment size of a log. Raises `TubeSettingsInvalid`.
+    """How a log is written and fsynced. Raises `TubeSettingsInvalid`.
 
     Acknowledged changes survive a process crash under every policy. A power loss loses nothing with `"always"`, at most
     the last interval with a number of seconds, and at most the newest segment with `"never"`. Recovery always yields a
@@ -28,6 +28,8 @@ class LogSettings:
     sync: SyncPolicy = 0.05
     file_size: int = 10 * 1024 * 1024
     """The segment size in bytes. A job that does not fit gets a larger segment."""
+    may_block: bool = False
+    """Whether small writes may block the event loop. Only for a process that runs nothing but tubes."""
 
     def __attrs_post_init__(self) -> None:
         mistakes: list[str] = []

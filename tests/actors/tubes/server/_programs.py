@@ -17,7 +17,7 @@ from tests._ports import free_port
 from tests._subprocess import TIMEOUT, Child, environment
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
+    from collections.abc import AsyncIterator, Mapping
 
 LONGEST = TIMEOUT
 """The timeout for a subprocess, in seconds."""
@@ -77,6 +77,7 @@ async def running(
     address: str | None = None,
     descriptor: int | None = None,
     max_files: int | None = None,
+    variables: Mapping[str, str] | None = None,
 ) -> AsyncIterator[Program]:
     """Run `tenure tubes` for the block, by default on a free loopback port."""
     where: list[str] = []
@@ -87,7 +88,7 @@ async def running(
     else:
         host, _, port = address.rpartition(":")
         where = ["-l", host, "-p", port]
-    more = environment()
+    more = {**environment(), **(variables or {})}
     if descriptor is not None:
         more["LISTEN_FDS"] = "1"
         where = []

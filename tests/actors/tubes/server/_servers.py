@@ -142,9 +142,10 @@ async def serving(
     name: str = "tubes",
     listen: tuple[tuple[str, int], ...] = (),
     listeners: tuple[socket.socket, ...] = (),
+    standalone: bool = False,
     **settings: Any,
 ) -> AsyncIterator[Served]:
-    """Run a tube server for the block, with fault plans for its actors."""
+    """Run a tube server for the block, with fault plans for its actors. `tenure tubes` is `standalone`."""
     served = Served(slots)
 
     class SeenOwner(Owner):
@@ -162,6 +163,8 @@ async def serving(
     session = SessionTask if sessions is None else with_faults(sessions)
 
     class SeenFrontend(Frontend):
+        owns_thread = standalone
+
         def __init__(self, state: ServerState, listeners: Any) -> None:
             super().__init__(state, listeners, session)
             served.state = state

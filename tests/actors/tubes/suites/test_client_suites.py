@@ -14,8 +14,6 @@ from ._suite import fetch, server
 if TYPE_CHECKING:
     from pathlib import Path
 
-SLOTS = pytest.mark.parametrize("slots", ["1", "4"])
-
 
 @pytest.fixture(scope="module")
 def pystalkd(tmp_path_factory: pytest.TempPathFactory) -> Path:
@@ -37,9 +35,9 @@ def fivebeans(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return folder
 
 
-@SLOTS
-def test_pystalkd(pystalkd: Path, slots: str) -> None:
-    with server("--slots", slots):
+@pytest.mark.parametrize(("slots", "has_log"), [("1", False), ("4", False), ("1", True)])
+def test_pystalkd(pystalkd: Path, slots: str, has_log: bool, tmp_path: Path) -> None:
+    with server("--slots", slots, *(("-b", str(tmp_path)) if has_log else ())):
         done = subprocess.run(
             [sys.executable, "test.py"], cwd=pystalkd, capture_output=True, text=True, check=False, timeout=100
         )

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterable, Mapping
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
@@ -61,21 +61,28 @@ class RecordingJournal:
         """The expected jobs, indexed by the number of changes."""
         self.promised = 0
         """The number of changes that recovery must find."""
+        self.batches = False
+        """Whether each change is a batch of its own, which the log may write directly."""
 
     def admits(self, size: int) -> bool:
         return self.log.admits(size)
 
     def put(self, job: Job) -> None:
-        self.log.put(job)
-        self._note(job.id, kept(save(job)))
+        self._record(self.log.put, job, kept(save(job)))
 
     def change(self, job: Job) -> None:
-        self.log.change(job)
-        self._note(job.id, kept(save(job)))
+        self._record(self.log.change, job, kept(save(job)))
 
     def delete(self, job: Job) -> None:
-        self.log.delete(job)
-        self._note(job.id, None)
+        self._record(self.log.delete, job, None)
+
+    def _record(self, record: Callable[[Job], None], job: Job, expected: Kept | None) -> None:
+        if self.batches:
+            self.log.begin_batch()
+        record(job)
+        self._note(job.id, expected)
+        if self.batches:
+            self.log.end_batch()
 
     def _note(self, number: int, job: Kept | None) -> None:
         if job is None:
@@ -109,6 +116,9 @@ class LogHarness:
     def __init__(self, log: SlotLog, saved: list[SavedJob], cut: PowerCut | None = None) -> None:
         self.log = log
         self.recorder = RecordingJournal(log, saved, cut)
+        self.direct_writes: list[bool] = []
+        """Whether each write in the Trio thread succeeded."""
+        log.on_blocked = lambda seconds: self.direct_writes.append(not log.has_failed)
         numbers = IdSequences()
         for _ in range(log.highest):
             numbers.job()
@@ -155,6 +165,7 @@ async def playing(
     """Run a log for the block."""
     log, saved = open_at(files, settings, directory, now=trio.current_time())
     harness = LogHarness(log, saved, cut)
+    harness.recorder.batches = settings.may_block
     if settings.sync == "always":
         log.on_commit = lambda: harness.recorder.promise(log.durable)
     async with trio.open_nursery() as nursery:

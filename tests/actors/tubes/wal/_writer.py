@@ -25,7 +25,8 @@ def say(word: str, number: int) -> None:
 
 
 async def main(directory: Path, policy: str) -> None:
-    settings = LogSettings("always" if policy == "always" else "never" if policy == "never" else 0.01, 65_536)
+    sync = "always" if policy == "always" else "never" if policy == "never" else 0.01
+    settings = LogSettings(sync, 65_536, may_block=policy == "direct")
     log, saved = open_log(LocalFiles(), directory, LABEL, settings, now=trio.current_time(), wall=time.time())
     numbers = IdSequences()
     for _ in range(log.highest):
@@ -34,9 +35,12 @@ async def main(directory: Path, policy: str) -> None:
     store.restore(saved)
     progress = trio.lowlevel.ParkingLot()
     log.on_commit = progress.unpark_all
+    log.on_blocked = lambda seconds: say("direct", 0)
 
     async def durable() -> None:
         position = log.position
+        log.end_batch()
+        await trio.lowlevel.checkpoint()
         while log.durable < position:
             await progress.park()
 
@@ -46,6 +50,7 @@ async def main(directory: Path, policy: str) -> None:
         while True:
             for _ in range(3):
                 assert await log.wait_for_space(size + 1)
+                log.begin_batch()
                 job = store.put(store.get_or_create(b"a"), 0, 0, 60, bytes(size))
                 assert job is not None
                 await durable()
@@ -54,6 +59,7 @@ async def main(directory: Path, policy: str) -> None:
                 job = store.reserve(guest)
                 if job is not None:
                     say("deleting", job.id)
+                    log.begin_batch()
                     store.delete(guest, job.id)
                     await durable()
                     say("deleted", job.id)

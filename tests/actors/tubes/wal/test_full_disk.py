@@ -15,7 +15,14 @@ from tests._scale import scaled
 from ._logs import DIRECTORY, LogHarness, all_kept, open_at, playing
 from ._small_disk import SmallDisk
 
-SETTINGS = LogSettings("always", 8192)
+FILE_SIZE = 8192
+
+
+@pytest.fixture(params=["direct", "always"])
+def settings(request: pytest.FixtureRequest) -> LogSettings:
+    return (
+        LogSettings("always", FILE_SIZE) if request.param == "always" else LogSettings(0.05, FILE_SIZE, may_block=True)
+    )
 
 
 async def fill(harness: LogHarness, size: int) -> int:
@@ -32,19 +39,21 @@ async def fill(harness: LogHarness, size: int) -> int:
 
 
 def check(disk: SmallDisk, harness: LogHarness) -> None:
-    log, saved = open_at(disk.layer(), SETTINGS)
+    log, saved = open_at(disk.layer(), LogSettings(file_size=FILE_SIZE))
     assert all_kept(saved) == harness.recorder.history[-1]
     log._close_files()
 
 
 @pytest.mark.row("tubes:H13")
 @pytest.mark.parametrize("size", scaled([100, 7000, 30_000], [0, 100, 1000, 3000, 7000, 30_000]))
-async def test_a_full_disk(size: int, autojump_clock: trio.abc.Clock) -> None:
+async def test_a_full_disk(size: int, settings: LogSettings, autojump_clock: trio.abc.Clock) -> None:
     disk = SmallDisk(PowerCut().layer(), DIRECTORY, 200_000)
-    async with playing(disk.layer(), SETTINGS) as harness:
+    async with playing(disk.layer(), settings) as harness:
         first = await fill(harness, size)
         assert first * (size + 300) > 50_000  # most of the disk was usable
         assert disk.refusals
+        await harness.settled()
+        harness.direct_writes.clear()
         # Each reserved job can still be changed once.
         for job in [harness.store.reserve(harness.guest) for _ in range(first)]:
             assert job is not None
@@ -54,17 +63,18 @@ async def test_a_full_disk(size: int, autojump_clock: trio.abc.Clock) -> None:
         for number in list(harness.jobs):
             assert harness.store.delete(harness.guest, number)
             await harness.settled()
+        assert bool(harness.direct_writes) == settings.may_block
         await trio.sleep(2)
-        assert disk.used <= 3 * max(SETTINGS.file_size, size + 1000)
+        assert disk.used <= 3 * max(FILE_SIZE, size + 1000)
         again = await fill(harness, size)
         assert abs(again - first) <= max(3, first // 10)
     check(disk, harness)
 
 
 @pytest.mark.row("tubes:H13")
-async def test_change_is_refused_without_log_space(autojump_clock: trio.abc.Clock) -> None:
+async def test_change_is_refused_without_log_space(settings: LogSettings, autojump_clock: trio.abc.Clock) -> None:
     disk = SmallDisk(PowerCut().layer(), DIRECTORY, 60_000)
-    async with playing(disk.layer(), SETTINGS) as harness:
+    async with playing(disk.layer(), settings) as harness:
         store, guest = harness.store, harness.guest
         await fill(harness, 100)
         done, number = 0, 0
@@ -88,12 +98,12 @@ async def test_change_is_refused_without_log_space(autojump_clock: trio.abc.Cloc
 
 @pytest.mark.row("tubes:H13")
 @pytest.mark.parametrize("seed", range(scaled(1, 2, soak=6)))
-async def test_random_work_on_a_small_disk(seed: int, autojump_clock: trio.abc.Clock) -> None:
+async def test_random_work_on_a_small_disk(seed: int, settings: LogSettings, autojump_clock: trio.abc.Clock) -> None:
     dice = Random(seed)
     disk = SmallDisk(PowerCut().layer(), DIRECTORY, 80_000)
     refused = accepted = 0
     for _ in range(scaled(2, 4)):
-        async with playing(disk.layer(), SETTINGS) as harness:
+        async with playing(disk.layer(), settings) as harness:
             store, guest = harness.store, harness.guest
             for _ in range(3000):
                 held = next(iter(guest.reserved), None)
@@ -115,14 +125,15 @@ async def test_random_work_on_a_small_disk(seed: int, autojump_clock: trio.abc.C
                 if dice.random() < 0.2:
                     await harness.settled()
         check(disk, harness)
+        assert bool(harness.direct_writes) == settings.may_block
     assert refused > 100
     assert accepted > 500
 
 
-async def test_deleting_jobs_frees_space_immediately(autojump_clock: trio.abc.Clock) -> None:
+async def test_deleting_jobs_frees_space_immediately(settings: LogSettings, autojump_clock: trio.abc.Clock) -> None:
     """The segments also contain live jobs, which compaction must relocate first."""
     disk = SmallDisk(PowerCut().layer(), DIRECTORY, 200_000)
-    async with playing(disk.layer(), SETTINGS) as harness:
+    async with playing(disk.layer(), settings) as harness:
         first = await fill(harness, 500)
         for number in list(harness.jobs)[::2]:
             harness.store.delete(harness.guest, number)
@@ -133,9 +144,11 @@ async def test_deleting_jobs_frees_space_immediately(autojump_clock: trio.abc.Cl
     check(disk, harness)
 
 
-async def test_log_opens_on_a_full_disk_and_waits_for_space(tmp_path: Path, autojump_clock: trio.abc.Clock) -> None:
+async def test_log_opens_on_a_full_disk_and_waits_for_space(
+    tmp_path: Path, settings: LogSettings, autojump_clock: trio.abc.Clock
+) -> None:
     disk = SmallDisk(PowerCut().layer(), DIRECTORY, 100)
-    async with playing(disk.layer(), SETTINGS) as harness:
+    async with playing(disk.layer(), settings) as harness:
         assert not await harness.log.wait_for_space(10)
         assert not harness.log.admits(10)
         disk.capacity = 100_000

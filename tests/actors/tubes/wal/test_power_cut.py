@@ -20,6 +20,7 @@ SETTINGS = {
     "always": LogSettings("always", 4096),
     "seconds": LogSettings(0.5, 4096),
     "never": LogSettings("never", 4096),
+    "direct": LogSettings(0.5, 4096, may_block=True),
 }
 
 
@@ -58,7 +59,7 @@ async def run(
 ) -> LogHarness:
     settings = SETTINGS[policy]
     async with playing(cut.layer() if layer is None else layer, settings, cut=cut) as harness:
-        if policy != "seconds":
+        if isinstance(settings.sync, str):
             await work(harness, steps)
         else:
             for number in range(6):
@@ -67,6 +68,7 @@ async def run(
                 noted = harness.log.position
                 await trio.sleep(0.6)  # the fsync must happen without further writes
                 harness.recorder.promise(noted)
+    assert (len(harness.direct_writes) > steps // 4) == settings.may_block
     return harness
 
 
@@ -91,6 +93,7 @@ async def test_writes_survive_a_process_crash_without_fsync(autojump_clock: trio
             expected = harness.recorder.history[-1]
             cut.kill()
             assert recover(cut.layer()) == expected
+            assert bool(harness.direct_writes) == SETTINGS[policy].may_block
             await harness.log.abort()
 
 
