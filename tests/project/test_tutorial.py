@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import os
+import re
 import shlex
 import shutil
+import subprocess
 import sys
 from functools import cache
 from pathlib import Path
@@ -13,7 +15,8 @@ import pytest
 import uv
 
 from tests._ports import free_port
-from tests.project.tutorial_runner import DATABASE_URL, PORTS, TASKS, TUTORIAL, follow, write_files
+from tests.project.test_exports import copy_cache
+from tests.project.tutorial_runner import DATABASE_URL, PORTS, TASKS, TUTORIAL, File, follow, steps, write_files
 from tools.conformance import ROOT
 
 
@@ -39,6 +42,26 @@ def test_page_commands_print_the_documented_output(page, ports, tmp_path, reques
     server = request.getfixturevalue("postgres") if DATABASE_URL.search(page.read_text()) else None
     database = cache(lambda _name: server.create_database())
     follow(page, tmp_path, ports, Path(sys.executable).parent, ends=page in TUTORIAL, database=database)
+
+
+@pytest.mark.system
+def test_tutorial_programs_pass_mypy(tmp_path) -> None:
+    """A later part can replace a file, so each module is named after its part, and imports the latest versions."""
+    pytest.importorskip("mypy", reason="mypy comes with the extra `test`")
+    latest, files = {}, []
+    for part, page in enumerate(TUTORIAL, 1):
+        for step in steps(page):
+            if isinstance(step, File) and step.name.endswith(".py"):
+                text = re.sub(r"(?m)(?<=^from )\w+", lambda module: latest.get(module[0], module[0]), step.text)
+                files.append(file := tmp_path / f"part{part}_{step.name}")
+                file.write_text(text)
+                latest[Path(step.name).stem] = file.stem
+    settings = "--config-file", ROOT / "pyproject.toml", "--cache-dir", copy_cache(tmp_path / "cache")
+    command = sys.executable, "-m", "mypy", "--no-pretty", *settings, *(file.name for file in files)
+    result = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
+    output = result.stdout + result.stderr
+    assert re.findall(r"(?m)^(\S+):\d+: error", output) == ["part2_wrong.py"] * 2, output
+    assert f"checked {len(files)} source files" in output
 
 
 @pytest.mark.slow
