@@ -213,18 +213,19 @@ class DeferredReply(Generic[R]):
 
     Example::
 
-        class Render(Request[str]): ...
-
-        async def render(reply: DeferredReply[str]) -> None:
+        async def finish(reply: DeferredReply[str]) -> None:
             await trio.sleep(0.01)  # Meanwhile, the actor takes other messages.
             reply.set("done")
 
-        async def renderer(inbox: Inbox[Render]) -> None:
-            async for msg in inbox:
-                inbox.context.start_soon(render, inbox.context.later(msg))
+        class Renderer(Actor[Call["Renderer"]]):
+            @method
+            def render(self) -> DeferredReply[str]:
+                reply = self.context.later(Renderer.render)
+                self.context.start_soon(finish, reply)
+                return reply
 
-        ref = await system.spawn(renderer)
-        assert await ref.ask(Render()) == "done"
+        renderer = await system.spawn(Renderer)
+        assert await renderer.ask(Renderer.render()) == "done"
     """
 
     __slots__ = ("_ask",)

@@ -84,19 +84,15 @@ class Entities:
 
     Example::
 
-        @attrs.frozen
-        class Add(Request[int]):
-            amount: int
-
-        class Counter(Entity[Add, int]):
-            @handles(Add)
-            def add(self, msg: Add) -> int:
-                self.state += msg.amount
+        class Counter(Entity[Call["Counter"], int]):
+            @method
+            def add(self, amount: int) -> int:
+                self.state += amount
                 return self.state
 
         async with open_entities(system, Counter, store="embedded:") as entities:
-            assert await entities.ref(Counter, "ada").ask(Add(5)) == 5
-            assert await entities.ref(Counter, "bob").ask(Add(1)) == 1  # Each key has its own state.
+            assert await entities.ref(Counter, "ada").ask(Counter.add(5)) == 5
+            assert await entities.ref(Counter, "bob").ask(Counter.add(1)) == 1  # Each key has its own state.
     """
 
     def __init__(self, context: EntityContext, router: Router, /) -> None:
@@ -179,20 +175,16 @@ class EntityRef(RefLike, Generic[M_contra]):
 
     Example::
 
-        @attrs.frozen
-        class Add(Request[int]):
-            amount: int
-
-        class Counter(Entity[Add, int]):
-            @handles(Add)
-            def add(self, msg: Add) -> int:
-                self.state += msg.amount
+        class Counter(Entity[Call["Counter"], int]):
+            @method
+            def add(self, amount: int) -> int:
+                self.state += amount
                 return self.state
 
         async with open_entities(system, Counter, store="embedded:") as entities:
             visits = entities.ref(Counter, "visits")
-            assert await visits.ask(Add(1), request_id="visit-7") == 1
-            assert await visits.ask(Add(1), request_id="visit-7") == 1  # A repeated request is applied once.
+            assert await visits.ask(Counter.add(1), request_id="visit-7") == 1
+            assert await visits.ask(Counter.add(1), request_id="visit-7") == 1  # A repeat is applied once.
     """
 
     __slots__ = ("_context", "_entity", "_partition", "_router", "_type")

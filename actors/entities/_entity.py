@@ -24,7 +24,10 @@ S = TypeVar("S")
 
 
 class Entity(Generic[M_contra, S]):
-    """Base class for durable entities. Subclass `Entity[A | B, State]` and write a `@handles` method per message class.
+    """Base class for durable entities. Subclass `Entity[Call["Name"], State]`, and mark each handler with `@method`.
+
+    For a message that already has a class, such as `actors.app.JobEnded`, mark the handler with `@handles` instead, and
+    add the class to the header: `Entity[Call["Order"] | JobEnded, State]`.
 
     Handling one message is a *turn*. Its changes to `state` and its calls of the methods below commit together, before
     the reply is sent. If the handler raises or is cancelled, none of them takes effect and the instance is replaced.
@@ -35,22 +38,18 @@ class Entity(Generic[M_contra, S]):
 
     Stored data that has a field which its class lacks is refused and kept, unless the field has its default. To discard
     such fields, set the class variable `removed_fields` of the message, reply or state class to a tuple of their names.
-    In a Pydantic model, annotate it as a `ClassVar`.
+    In a Pydantic model, annotate it as a `ClassVar`. For a method's former parameters, pass it to `@method`.
 
     Example::
 
-        @attrs.frozen
-        class Add(Request[int]):
-            amount: int
-
-        class Counter(Entity[Add, int]):
-            @handles(Add)
-            def add(self, msg: Add) -> int:
-                self.state += msg.amount
+        class Counter(Entity[Call["Counter"], int]):
+            @method
+            def add(self, amount: int) -> int:
+                self.state += amount
                 return self.state
 
         async with open_entities(system, Counter, store="embedded:") as entities:
-            assert await entities.ref(Counter, "visits").ask(Add(2)) == 2
+            assert await entities.ref(Counter, "visits").ask(Counter.add(2)) == 2
     """
 
     stored_name: ClassVar[str]

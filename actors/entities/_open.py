@@ -71,19 +71,15 @@ async def open_entities(
 
     Example::
 
-        @attrs.frozen
-        class Add(Request[int]):
-            amount: int
-
-        class Counter(Entity[Add, int]):
-            @handles(Add)
-            def add(self, msg: Add) -> int:
-                self.state += msg.amount
+        class Counter(Entity[Call["Counter"], int]):
+            @method
+            def add(self, amount: int) -> int:
+                self.state += amount
                 return self.state
 
         for expected in (1, 2):  # The state outlasts the block.
             async with open_entities(system, Counter, store="sqlite:counters.db") as entities:
-                assert await entities.ref(Counter, "visits").ask(Add(1)) == expected
+                assert await entities.ref(Counter, "visits").ask(Counter.add(1)) == expected
 
     Args:
         types: `Entity` subclasses. Use `functools.partial` to pass arguments to a constructor. Any other factory is

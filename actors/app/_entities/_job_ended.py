@@ -35,17 +35,13 @@ class JobEnded:
         def charge(amount: int) -> str:
             return f"paid {amount}"
 
-        @attrs.frozen
-        class Pay(Request[str]):
-            amount: int
-
         @app.entity
-        class Order(Entity[Pay | JobEnded, str]):
-            @handles(Pay)
-            def pay(self, msg: Pay) -> str:
+        class Order(Entity[Call["Order"] | JobEnded, str]):
+            @method
+            def pay(self, amount: int) -> str:
                 if not self.state:
                     self.state = "charging"
-                    self.enqueue(charge, msg.amount)
+                    self.enqueue(charge, amount)
                 return self.state
 
             @handles(JobEnded)
@@ -53,9 +49,9 @@ class JobEnded:
                 self.state = msg.result(charge) if msg.state == "succeeded" else msg.state
 
         with app.testing() as jobs:
-            assert app.ref(Order, "7").ask_sync(Pay(5)) == "charging"
+            assert app.ref(Order, "7").ask_sync(Order.pay(5)) == "charging"
             jobs.run()
-            assert app.ref(Order, "7").ask_sync(Pay(5)) == "paid 5"
+            assert app.ref(Order, "7").ask_sync(Order.pay(5)) == "paid 5"
     """
 
     stored_name: ClassVar[str] = "tenure.JobEnded"

@@ -39,18 +39,14 @@ class AppTopic(Generic[T]):
         app = App("chat", "embedded:")
         rooms = app.topic("rooms", str)
 
-        @attrs.frozen
-        class Say:
-            text: str
-
         @app.entity
-        class Room(Entity[Say, int]):
-            @handles(Say)
-            def say(self, msg: Say) -> None:
-                self.publish(rooms, msg.text)
+        class Room(Entity[Call["Room"], int]):
+            @method
+            def say(self, text: str) -> None:
+                self.publish(rooms, text)
 
         async with app.open(), rooms.subscribe("lobby") as lines:
-            await app.ref(Room, "lobby").send(Say("hello"))
+            await app.ref(Room, "lobby").send(Room.say("hello"))
             assert await anext(lines) == "hello"
     """
 

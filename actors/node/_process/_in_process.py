@@ -47,25 +47,20 @@ def in_process(
 
         import os
 
-        import attrs
         import trio
 
-        from actors import Actor, Request, handles, open_system
+        from actors import Actor, Call, method, open_system
         from actors.node import in_process
 
-        @attrs.frozen
-        class GetPid(Request[int]):
-            pass
-
-        class Worker(Actor[GetPid]):
-            @handles(GetPid)
-            def get_pid(self, msg: GetPid) -> int:
+        class Worker(Actor[Call["Worker"]]):
+            @method
+            def get_pid(self) -> int:
                 return os.getpid()
 
         async def main() -> None:
             async with open_system() as system:
                 worker = await system.spawn(in_process(Worker))
-                assert await worker.ask(GetPid()) != os.getpid()
+                assert await worker.ask(Worker.get_pid()) != os.getpid()
 
         if __name__ == "__main__":  # The child process imports this script.
             trio.run(main)
