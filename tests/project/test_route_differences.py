@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 
 from tests._subprocess import ROOT
@@ -11,24 +13,34 @@ pytestmark = pytest.mark.consistency
 
 SITUATIONS = {name: value for name, value in vars(_differences).items() if isinstance(value, _differences.Situation)}
 
-IN_THE_MANUAL = {
-    "entity": "An entity",
-    "connection": "With `connection=`",
-    "sqlite": "SQLite",
-    "embedded": "`embedded:`",
-    "testing": "`app.testing()`",
+SECTIONS = {
+    "entity": "In an entity's handler",
+    "connection": "In your own transaction",
+    "sqlite": "In your own transaction",
+    "embedded": "In your own transaction",
+    "testing": "In a test",
 }
 
 
+def passages_about(word):
+    """Return the paragraphs and list items of the manual's section on a caller or store, each as one line."""
+    section = (ROOT / "docs/jobs/callers.md").read_text().partition(f"\n### {SECTIONS[word]}\n")[2]
+    return [" ".join(passage.split()) for passage in re.split(r"\n\n|\n\* ", section.partition("\n### In ")[0])]
+
+
+def is_described(situation, word, result):
+    error = f"`{result.error.__name__}`" if isinstance(result, _differences.Raises) else ""
+    return any(situation.phrase in passage and error in passage for passage in passages_about(word))
+
+
 def test_the_manual_lists_the_same_differences():
-    """In the manual, advice can follow the first sentence of a result."""
-    section = (ROOT / "docs/jobs/callers.md").read_text().partition("## Differences")[2]
-    _, *rows = (line.strip("| ").split(" | ") for line in section.splitlines() if line.startswith("| "))
-    assert [(*cells, f"{result} ".partition(". ")[0]) for *cells, result in rows] == [
-        (situation.text, situation.usual, IN_THE_MANUAL[word], str(result))
-        for situation in SITUATIONS.values()
+    missing = [
+        (name, word)
+        for name, situation in SITUATIONS.items()
         for word, result in situation.differences.items()
+        if not is_described(situation, word, result)
     ]
+    assert missing == []
 
 
 def test_a_rule_asserts_each_difference():
