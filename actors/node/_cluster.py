@@ -84,8 +84,8 @@ class Cluster:
             `open_leases` before `open_system`, so that the node can still leave the cluster at shutdown.
         address: The address to advertise. Defaults to the first listening address.
         capabilities, metadata: Values to publish to the other members.
-        ttl: The lease TTL in seconds. Peers remove a dead or hung node after this time. It also bounds how long this
-            node stays a member while the store is unreachable.
+        ttl: The lease TTL in seconds. Peers remove a dead or hung node after this time. An outage of the store that
+            lasts over half of it can end this node's membership, so choose twice the longest outage to survive.
 
     Raises `InvalidSetting` if the node listens on a wildcard address and `address` is empty.
     """
