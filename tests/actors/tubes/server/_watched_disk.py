@@ -49,6 +49,7 @@ class WatchedDisk:
         return self._calls.rename(self._folder / "taken").read_text().splitlines()
 
     def hang(self) -> None:
+        """Make the next write wait for `resume`."""
         self._hang.touch()
 
     def is_hung(self) -> bool:
@@ -56,7 +57,7 @@ class WatchedDisk:
         return self._hung.exists()
 
     def resume(self) -> None:
-        self._hang.unlink(missing_ok=True)
+        self._hung.unlink(missing_ok=True)
 
     def fail_once(self) -> None:
         self._failure.touch()
@@ -74,11 +75,11 @@ class WatchedDisk:
             self._failure.unlink()
             raise OSError(errno.EIO, os.strerror(errno.EIO))
         if self._hang.exists():
-            self._hung.touch()
+            self._hang.rename(self._hung)
             end = time.monotonic() + LONGEST_HANG
-            while self._hang.exists() and time.monotonic() < end:
+            while self.is_hung() and time.monotonic() < end:
                 time.sleep(0.01)
-            self._hung.unlink(missing_ok=True)
+            self.resume()
 
 
 if __name__ == "sitecustomize":

@@ -7,6 +7,7 @@ from signal import SIGKILL, SIGTERM
 import attrs
 import pytest
 import trio
+from trio.testing import wait_all_tasks_blocked
 
 from actors import Actor, Request, handles
 from actors.testing import eventually, open_test_system
@@ -101,9 +102,10 @@ async def test_small_group_waits_for_a_write_in_a_thread_and_is_then_written_dir
             await eventually(disk.is_hung, within=LONGEST)
             async with waiting(two.put(b"small")) as small:
                 await eventually(lambda: len(served.jobs()) == 2, within=LONGEST)
-                assert not small.is_over
+                await wait_all_tasks_blocked()
+                has_overtaken = small.is_over
                 disk.resume()
-        assert writes(disk) == ["threaded write", "direct write"]
+        assert (has_overtaken, writes(disk)) == (False, ["threaded write", "direct write"])
 
 
 async def test_failed_direct_write_is_not_acknowledged_and_restarts_the_owner(data, disk):
