@@ -49,9 +49,11 @@ ROWS = (
     Row("Entities", "By one caller", "SQLite", "casty, on SQLite"),
     Row("Remote actors", "One ask in flight, on loopback", "Raw Trio TCP", "raw Trio TCP"),
     Row("Channels", "1 KiB in batches of 10, on etcd", "Redis Streams", "Redis Streams"),
-    Row("Tubes", "One client, no pipelining", "beanstalkd", "beanstalkd"),
-    Row("Tubes", "16 clients, no pipelining", "beanstalkd", "beanstalkd"),
-    Row("Tubes", "16 clients, fsync (wall time)", "beanstalkd", "beanstalkd"),
+    Row("Tubes", "One client, no log", "beanstalkd", "beanstalkd"),
+    Row("Tubes", "16 clients, no log", "beanstalkd", "beanstalkd"),
+    Row("Tubes", "One client, log", "beanstalkd", "beanstalkd"),
+    Row("Tubes", "16 clients, log", "beanstalkd", "beanstalkd"),
+    Row("Tubes", "16 clients, log and fsync (wall time)", "beanstalkd", "beanstalkd"),
 )
 
 DASH = "\N{EN DASH}"
