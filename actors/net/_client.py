@@ -106,7 +106,7 @@ class Client:
 
     async def _send(self, timeouts: Timeouts) -> None:
         try:
-            await self._output.send_to(self._stream, timeouts)
+            await self._output.send_to(self._stream, timeouts, self._actor.mailbox)
         except STREAM_ERRORS:
             self._disconnect()
 

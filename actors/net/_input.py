@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, ClassVar, final
 
 import attrs
 
+from actors._core._current import CURRENT
 from actors._core._message import Request
 from actors._errors import ActorError, MessageDropped, MessageRefused
 
@@ -48,6 +49,7 @@ async def read_input(stream: trio.abc.ReceiveStream, actor: Cell, timeouts: Time
     Once the actor takes no more frames, the input is discarded. Otherwise a client that sends all its requests before
     it reads would never get to its last answers.
     """
+    CURRENT.set(None)  # The sender of a request is the client, and not the server's actor.
     buffer = bytearray()
     is_taking_frames = True
     while data := await stream.receive_some():

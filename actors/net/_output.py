@@ -13,10 +13,15 @@ from typing import TYPE_CHECKING, Final, final
 import trio
 
 if TYPE_CHECKING:
+    from actors._mailbox._queue import MessageQueue
+
     from ._timeouts import Timeouts
 
 MAX_UNSENT: Final = 65536
 """The bytes of one send, and the number of unsent bytes at which a write waits."""
+
+MAX_BATCH_TURNS: Final = 8
+"""How many of the actor's turns a send may wait for the rest of a backlog."""
 
 
 @final
@@ -62,12 +67,17 @@ class Output:
         self._unsent.clear()
         self._writers.unpark_all()
 
-    async def send_to(self, stream: trio.abc.SendStream, timeouts: Timeouts) -> None:
-        """Send until the buffer is closed and empty. Raises what the stream raises."""
+    async def send_to(self, stream: trio.abc.SendStream, timeouts: Timeouts, mailbox: MessageQueue) -> None:
+        """Send until the buffer is closed and empty. `mailbox` is the writer's. Raises what the stream raises."""
         while self._unsent or not self.is_closed:
             if not self._unsent:
                 await self._sender.park()
                 continue
+            # The actor handles only a few messages in each turn, and a turn costs much less than a send.
+            for _ in range(MAX_BATCH_TURNS):
+                if not mailbox.data or self.is_full:
+                    break
+                await trio.lowlevel.checkpoint()
             chunk = self._unsent[:MAX_UNSENT]
             timeouts.begin_send()
             await stream.send_all(chunk)
