@@ -1,0 +1,11 @@
+"""Fixtures for the tests of `actors.net`."""
+
+from __future__ import annotations
+
+import pytest
+
+
+@pytest.fixture
+def system(actor_system):
+    """A connection's requests never run inline, so once is enough."""
+    return actor_system
