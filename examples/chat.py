@@ -9,7 +9,7 @@ from dataclasses import asdict, dataclass
 import uvicorn
 from fastapi import FastAPI, Path, WebSocket, WebSocketDisconnect, responses
 
-from actors import Request, handles
+from actors import Call, handles, method
 from actors.app import App
 from actors.entities import Entity
 
@@ -32,10 +32,6 @@ class Line:
     number: int = 0
 
 
-@dataclass
-class History(Request[list[Line]]): ...
-
-
 app = App("chat", store="sqlite:chat.db")
 rooms = app.topic("rooms", Line)
 api = FastAPI(lifespan=app.lifespan)
@@ -43,22 +39,22 @@ api.get("/{room:path}")(lambda room="": responses.HTMLResponse(PAGE) if room els
 
 
 @app.entity
-class Room(Entity[Line | History, list[Line]]):
+class Room(Entity[Call["Room"] | Line, list[Line]]):
     @handles(Line)
     def say(self, line: Line) -> None:
         line.number = self.state[-1].number + 1 if self.state else 1
         self.state = [*self.state[-299:], line]
         self.publish(rooms, line)
 
-    @handles(History)
-    def history(self, msg: History) -> list[Line]:
+    @method
+    def history(self) -> list[Line]:
         return self.state
 
 
 async def push(socket: WebSocket, room: str) -> None:
     with suppress(WebSocketDisconnect):
         async with rooms.subscribe(room) as lines:  # Subscribe first. The page drops the lines that it gets twice.
-            for line in await app.ref(Room, room).ask(History()):
+            for line in await app.ref(Room, room).ask(Room.history()):
                 await socket.send_json(asdict(line))
             async for line in lines:
                 await socket.send_json(asdict(line))

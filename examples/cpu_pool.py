@@ -14,18 +14,11 @@ import time
 import attrs
 import trio
 
-from actors import Actor, ActorCrashed, Pool, Request, handles, open_system
+from actors import Actor, ActorCrashed, Call, Pool, method, open_system
 from actors.node import in_process
 
 TASKS = 16
 SPAN = 10_000
-
-
-@attrs.frozen
-class Count(Request["Counted"]):
-    """Request to count the primes among `SPAN` integers, starting at `first`."""
-
-    first: int
 
 
 @attrs.frozen
@@ -34,24 +27,25 @@ class Counted:
     pid: int
 
 
-class Counter(Actor[Count]):
+class Counter(Actor[Call["Counter"]]):
     """Prime counter. Its handler may block, because the actor has its own process."""
 
-    @handles(Count)
-    def count(self, msg: Count) -> Counted:
-        numbers = range(max(2, msg.first), msg.first + SPAN)
+    @method
+    def count(self, first: int) -> Counted:
+        """Count the primes among `SPAN` integers, starting at `first`."""
+        numbers = range(max(2, first), first + SPAN)
         primes = sum(all(n % d for d in range(2, int(n**0.5) + 1)) for n in numbers)
         return Counted(primes, os.getpid())
 
 
-async def count_all(pool: Pool[Count]) -> tuple[int, dict[int, int]]:
+async def count_all(pool: Pool[Call[Counter]]) -> tuple[int, dict[int, int]]:
     """Submit all tasks concurrently. Return the prime count and the number of tasks per process id."""
     found: list[Counted] = []
 
     async def count(first: int) -> None:
         while True:
             try:
-                found.append(await pool.ask(Count(first)))
+                found.append(await pool.ask(Counter.count(first)))
             except ActorCrashed as crash:
                 print(f"retrying after a crash: {crash.cause}")  # counting is idempotent
             else:
@@ -75,7 +69,7 @@ async def main(size: int) -> None:
             if number == 1:
                 await pool.stop()
 
-        victim = (await pool.ask(Count(0))).pid
+        victim = (await pool.ask(Counter.count(0))).pid
         async with trio.open_nursery() as nursery:
             nursery.start_soon(kill_soon, victim)
             primes, shares = await count_all(pool)

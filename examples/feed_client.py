@@ -12,11 +12,10 @@ import logging
 import socket
 from typing import TYPE_CHECKING
 
-import attrs
 import trio
 from trio_websocket import ConnectionClosed, WebSocketServer, open_websocket_url
 
-from actors import Actor, ActorStopped, Backoff, Child, Inbox, Ref, Request, handles, one_for_one, open_system
+from actors import Actor, ActorStopped, Backoff, Call, Child, Inbox, Ref, handles, method, one_for_one, open_system
 
 if TYPE_CHECKING:
     from trio_websocket import WebSocketRequest
@@ -28,28 +27,14 @@ RECONNECT = one_for_one(max_restarts=100, within=60, backoff=Backoff(0.05, max=2
 """This backoff makes under 50 attempts a minute, so the supervisor never gives up."""
 
 
-@attrs.frozen
-class Subscribe:
-    """Send each message from the server to `ref`."""
-
-    ref: Ref[str]
-
-
-@attrs.frozen
-class Received(Request[None]):
-    """A message from the server."""
-
-    text: str
-
-
-class FeedClient(Actor[str | Subscribe | Received]):
+class FeedClient(Actor[Call["FeedClient"] | str]):
     """Sends each `str` to the server, and passes its messages on. Each instance has one connection."""
 
     def __init__(self, url: str, subscribers: set[Ref[str]]) -> None:
         self.url = url
         self.subscribers = subscribers  # It is an argument, so that it outlasts a restart.
 
-    async def __call__(self, inbox: Inbox[str | Subscribe | Received], /) -> None:
+    async def __call__(self, inbox: Inbox[Call[FeedClient] | str], /) -> None:
         inbox.ready()  # Now a failure of the first connection is a crash, which the supervisor retries.
         await super().__call__(inbox)
 
@@ -65,19 +50,21 @@ class FeedClient(Actor[str | Subscribe | Received]):
                 data = await self.connection.get_message()
             text = data if isinstance(data, str) else data.decode()
             # The mailbox outlasts a restart. Unlike a `send`, an `ask` ends with this task, so no input becomes stale.
-            await self.context.ref.ask(Received(text))
+            await self.context.ref.ask(FeedClient.receive(text))
 
-    @handles(Received)
-    async def receive(self, msg: Received) -> None:
+    @method
+    async def receive(self, text: str) -> None:
+        """Pass a message from the server to the subscribers."""
         for subscriber in list(self.subscribers):
             try:
-                await subscriber.send(msg.text)
+                await subscriber.send(text)
             except ActorStopped:  # A crash would disconnect the other subscribers.
                 self.subscribers.remove(subscriber)
 
-    @handles(Subscribe)
-    def subscribe(self, msg: Subscribe) -> None:
-        self.subscribers.add(msg.ref)
+    @method
+    def subscribe(self, ref: Ref[str]) -> None:
+        """Send each message from the server to `ref`."""
+        self.subscribers.add(ref)
 
     @handles(str)
     async def send(self, text: str) -> None:
@@ -125,8 +112,8 @@ async def main() -> None:
             async with open_system() as system:
                 supervision = await system.supervise(RECONNECT)
                 client = await supervision.start(Child(FeedClient, url, set[Ref[str]](), name="feed"))
-                client.tell(Subscribe(await system.spawn(once)))
-                client.tell(Subscribe(await system.spawn(show, seen)))
+                client.tell(FeedClient.subscribe(await system.spawn(once)))
+                client.tell(FeedClient.subscribe(await system.spawn(show, seen)))
                 client.tell("a request that waited for the first connection")
                 await trio.sleep(0.3)
 

@@ -16,21 +16,9 @@ import sys
 from itertools import count
 from typing import TYPE_CHECKING, Never
 
-import attrs
 import trio
 
-from actors import (
-    Actor,
-    ActorError,
-    Backoff,
-    Child,
-    Mailbox,
-    Request,
-    Supervisor,
-    handles,
-    one_for_one,
-    open_system,
-)
+from actors import Actor, ActorError, Backoff, Call, Child, Mailbox, Supervisor, method, one_for_one, open_system
 from actors.keepalive import LeaseKeepalive
 from actors.page import GetAddress, LivePage, PageSettings
 from actors.scheduled import ScheduledTask
@@ -47,55 +35,15 @@ class PaymentTimeout(Exception):
     """The payment provider timed out."""
 
 
-@attrs.frozen
-class Browse:
-    """A product page view."""
-
-
-@attrs.frozen
-class PlaceOrder:
-    """A new order."""
-
-    number: int
-
-
-@attrs.frozen
-class ChargeCard(Request[None]):
-    """Request to charge the card for an order."""
-
-    number: int
-
-
-@attrs.frozen
-class SendReceipt:
-    """Command to email an order's receipt."""
-
-    number: int
-
-
-@attrs.frozen
-class ResizePhoto:
-    """Command to resize a photo, which takes `seconds`."""
-
-    seconds: float
-
-
-@attrs.frozen
-class BuildReport:
-    """Command to build an annual report."""
-
-    year: int
-
-
-class Visit(Actor[Browse]):
+class Visit(Actor[Call["Visit"]]):
     """A customer session."""
 
-    @handles(Browse)
-    def browse(self, msg: Browse) -> None:
+    @method
+    def browse(self) -> None:
         """Do nothing; these messages only generate traffic."""
 
 
-class Checkout(Actor[PlaceOrder]):
+class Checkout(Actor[Call["Checkout"]]):
     """Order processor that waits for each payment."""
 
     mailbox = Mailbox(limit=200, policy="drop_newest")
@@ -103,52 +51,52 @@ class Checkout(Actor[PlaceOrder]):
     def __init__(self, system: System) -> None:
         self.system = system
 
-    @handles(PlaceOrder)
-    async def place(self, msg: PlaceOrder) -> None:
+    @method
+    async def place(self, number: int) -> None:
         """Charge the card, then send the receipt."""
         try:
-            await self.system.find("/payments/card-gateway", CardGateway).ask(ChargeCard(msg.number))
-            self.system.find("/mail/receipts", Mailer).tell(SendReceipt(msg.number))
+            await self.system.find("/payments/card-gateway", CardGateway).ask(CardGateway.charge(number))
+            self.system.find("/mail/receipts", Mailer).tell(Mailer.send_receipt(number))
         except ActorError:
             pass  # drop the order; the dashboard shows the failure
 
 
-class CardGateway(Actor[ChargeCard]):
+class CardGateway(Actor[Call["CardGateway"]]):
     """Client for an unreliable payment provider."""
 
-    @handles(ChargeCard)
-    async def charge(self, msg: ChargeCard) -> None:
+    @method
+    async def charge(self, number: int) -> None:
         """Simulate a charge, and crash occasionally to show restarts."""
         await trio.sleep(random.expovariate(500))
         if random.random() < 0.002:
-            raise PaymentTimeout(f"payment for order {msg.number} timed out after 2 s")
+            raise PaymentTimeout(f"payment for order {number} timed out after 2 s")
 
 
-class Mailer(Actor[SendReceipt]):
+class Mailer(Actor[Call["Mailer"]]):
     """Slow mail sender whose mailbox sometimes backs up."""
 
     mailbox = Mailbox(limit=500, policy="drop_oldest")
 
-    @handles(SendReceipt)
-    async def send(self, msg: SendReceipt) -> None:
+    @method
+    async def send_receipt(self, number: int) -> None:
         await trio.sleep(random.uniform(0.002, 0.02))
 
 
-class Resizer(Actor[ResizePhoto]):
+class Resizer(Actor[Call["Resizer"]]):
     """Photo worker that drops new messages when overloaded."""
 
     mailbox = Mailbox(limit=50, policy="drop_newest")
 
-    @handles(ResizePhoto)
-    async def resize(self, msg: ResizePhoto) -> None:
-        await trio.sleep(msg.seconds)
+    @method
+    async def resize(self, seconds: float) -> None:
+        await trio.sleep(seconds)
 
 
-class Reporter(Actor[BuildReport]):
+class Reporter(Actor[Call["Reporter"]]):
     """Actor with one long-running handler."""
 
-    @handles(BuildReport)
-    async def build(self, msg: BuildReport) -> None:
+    @method
+    async def build(self, year: int) -> None:
         """Stay busy until shutdown."""
         await self.context.system.stopping.wait()
 
@@ -195,7 +143,7 @@ class Shop:
         earlier: list[AnyRef] = []  # `needs` makes the supervisors stop in reverse order
         for name, children in components.items():
             earlier.append(await self.system.spawn(Supervisor, strategy, *children, name=name, needs=earlier))
-        self.system.find("/reports/yearly", Reporter).tell(BuildReport(2025))
+        self.system.find("/reports/yearly", Reporter).tell(Reporter.build(2025))
 
     async def serve_customers(self) -> None:
         """Generate traffic at a periodically varying rate."""
@@ -206,11 +154,11 @@ class Shop:
             await trio.sleep(0.01)
             crowd = 1 + math.sin(trio.current_time() / 9) * 0.6 + random.random() * 0.4
             for visit in random.sample(visits, int(12 * crowd)):
-                visit.tell(Browse())
+                visit.tell(Visit.browse())
             if random.random() < crowd / 5:
-                checkouts[number % 4].tell(PlaceOrder(number))
+                checkouts[number % 4].tell(Checkout.place(number))
             if number % 5 == 0:
-                random.choice(resizers).tell(ResizePhoto(random.uniform(0.03, 0.2) * crowd))
+                random.choice(resizers).tell(Resizer.resize(random.uniform(0.03, 0.2) * crowd))
 
 
 async def open_shop(context: ServiceContext, options: argparse.Namespace) -> None:

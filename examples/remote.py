@@ -15,44 +15,28 @@ from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
 from pathlib import Path
 
-import attrs
 import trio
 
-from actors import Actor, Child, Inbox, Ref, Request, Terminated, handles, one_for_one, open_system
+from actors import Actor, Call, Child, Inbox, Ref, Terminated, method, one_for_one, open_system
 from actors.node import Node, NodeActor, NodeSettings
 
 
-@attrs.frozen
-class Deposit(Request[int]):
-    """Request to deposit money. The reply is the new balance."""
-
-    amount: int
-
-
-@attrs.frozen
-class Audit(Request[str]):
-    """Request that always outlasts the caller's timeout."""
-
-
-@attrs.frozen
-class CountCancelled(Request[int]):
-    """Request for the number of cancelled audits."""
-
-
-class Account(Actor[Deposit | Audit | CountCancelled]):
+class Account(Actor[Call["Account"]]):
     """Bank account that runs in the server process."""
 
     def __init__(self) -> None:
         self.balance = 0
         self.cancelled = 0
 
-    @handles(Deposit)
-    def deposit(self, msg: Deposit) -> int:
-        self.balance += msg.amount
+    @method
+    def deposit(self, amount: int) -> int:
+        """Return the new balance."""
+        self.balance += amount
         return self.balance
 
-    @handles(Audit)
-    async def audit(self, msg: Audit) -> str:
+    @method
+    async def audit(self) -> str:
+        """Take longer than the caller waits."""
         try:
             await trio.sleep(3600)
         except trio.Cancelled:  # the caller's timeout propagates across the link
@@ -60,8 +44,8 @@ class Account(Actor[Deposit | Audit | CountCancelled]):
             raise
         return "all is well"
 
-    @handles(CountCancelled)
-    def count_cancelled(self, msg: CountCancelled) -> int:
+    @method
+    def count_cancelled(self) -> int:
         return self.cancelled
 
 
@@ -76,9 +60,7 @@ async def bank(socket: str) -> None:
                 break
 
 
-async def watcher(
-    inbox: Inbox[Terminated], account: Ref[Deposit | Audit | CountCancelled], notified: trio.Event
-) -> None:
+async def watcher(inbox: Inbox[Terminated], account: Ref[Call[Account]], notified: trio.Event) -> None:
     """Print why the account terminated."""
     inbox.context.watch(account)
     async for msg in inbox:
@@ -109,14 +91,14 @@ async def main() -> None:
                 with trio.fail_after(30):
                     account = await node.find("alice", Account, at="bank")
                 print(f"found {account.path}")
-                account.tell(Deposit(5))
-                print("the balance is", await account.ask(Deposit(10)))
+                account.tell(Account.deposit(5))
+                print("the balance is", await account.ask(Account.deposit(10)))
 
                 with trio.move_on_after(0.5) as waited:
-                    await account.ask(Audit())
+                    await account.ask(Account.audit())
                 print("the audit took too long:", waited.cancelled_caught)
-                print("audits that the bank has cancelled:", await account.ask(CountCancelled()))
-                print("the account is free again, and has", await account.ask(Deposit(0)))
+                print("audits that the bank has cancelled:", await account.ask(Account.count_cancelled()))
+                print("the account is free again, and has", await account.ask(Account.deposit(0)))
 
                 notified = trio.Event()
                 await system.spawn(watcher, account, notified, name="watcher")
@@ -126,7 +108,7 @@ async def main() -> None:
 
             async with bank_process(socket):
                 account = await node.find("alice", Account, at="bank")
-                print("in a new process the balance is", await account.ask(Deposit(1)))
+                print("in a new process the balance is", await account.ask(Account.deposit(1)))
     print(system.report)
 
 

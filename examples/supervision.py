@@ -4,23 +4,23 @@ from __future__ import annotations
 
 import logging
 import time
+from typing import Never
 
-import attrs
 import trio
 
 from actors import (
     Actor,
     ActorCrashed,
     Backoff,
+    Call,
     Child,
     Inbox,
     Ref,
-    Request,
     RestartLimitExceeded,
     Supervisor,
     System,
     Terminated,
-    handles,
+    method,
     one_for_all,
     one_for_one,
     open_system,
@@ -37,14 +37,7 @@ class Stolen(Exception):
     """A permanent failure."""
 
 
-@attrs.frozen
-class Coin(Request[int]):
-    """Request to insert a coin. The reply is the coin count."""
-
-    kind: str = "good"
-
-
-class Till(Actor[Coin]):
+class Till(Actor[Call["Till"]]):
     """Coin counter that crashes on bad coins."""
 
     def __init__(self) -> None:
@@ -53,11 +46,12 @@ class Till(Actor[Coin]):
     async def started(self) -> None:
         log(f"{self.context.path} starts with no coins")
 
-    @handles(Coin)
-    def take(self, msg: Coin) -> int:
-        if msg.kind == "bent":
+    @method
+    def take(self, kind: str = "good") -> int:
+        """Take a coin, and return the number of coins."""
+        if kind == "bent":
             raise Jammed("a bent coin")
-        if msg.kind == "last":
+        if kind == "last":
             raise Stolen("somebody took the till")
         self.coins += 1
         return self.coins
@@ -68,10 +62,10 @@ async def restarts(system: System) -> None:
     patient = one_for_one(max_restarts=5, within=5, backoff=Backoff(0.1, factor=2))
     await system.supervise(patient, Child(Till, name="till"))
     till = system.find("/till", Till)
-    log(f"coins: {await till.ask(Coin())}, {await till.ask(Coin())}")
+    log(f"coins: {await till.ask(Till.take())}, {await till.ask(Till.take())}")
     for _ in range(3):
         await crash(till, "bent")
-    log(f"coins: {await till.ask(Coin())}, in generation {till.generation}")
+    log(f"coins: {await till.ask(Till.take())}, in generation {till.generation}")
 
 
 async def choices(system: System) -> None:
@@ -83,14 +77,14 @@ async def choices(system: System) -> None:
     await guard.wait_stopped()
 
 
-async def crash(till: Ref[Coin], kind: str) -> None:
+async def crash(till: Ref[Call[Till]], kind: str) -> None:
     try:
-        await till.ask(Coin(kind))
+        await till.ask(Till.take(kind))
     except ActorCrashed as error:
         log(f"the caller gets: {error.cause!r}")
 
 
-async def watcher(inbox: Inbox[Terminated], watched: Ref[Coin]) -> None:
+async def watcher(inbox: Inbox[Terminated], watched: Ref[Call[Till]]) -> None:
     inbox.context.watch(watched)
     async for msg in inbox:
         log(f"{inbox.context.path} is notified: {msg.ref.path} {msg.reason.kind}, {msg.reason.cause!r}")
@@ -105,11 +99,11 @@ async def escalation(system: System) -> None:
     await system.wait_stopped()
 
 
-async def thief(inbox: Inbox[Coin]) -> None:
+async def thief(inbox: Inbox[Never]) -> None:
     till = inbox.context.system.find("/market/stall/till", Till)
-    inbox.context.send_after(0.1, Coin("last"), to=till)
-    async for msg in inbox:
-        inbox.reply(msg, 0)
+    inbox.context.send_after(0.1, Till.take("last"), to=till)
+    async for _ in inbox:  # It takes no messages, so this waits until it is stopped.
+        pass
 
 
 async def main() -> None:

@@ -14,8 +14,8 @@ from actors import ActorStopped, MailboxFull
 from actors.app import EnqueueFailed
 from actors.node import DeliveryUnknown, NotDelivered
 
-from .app import AddItem, Cart, Checkout, Contents, GetReceipt, Order, OrderStatus, Receipt, View, app, fulfill
-from .workflow import Begin, GetProgress, Progress, Purchase
+from .app import Cart, Contents, Order, OrderStatus, Receipt, app, fulfill
+from .workflow import Progress, Purchase
 
 api = FastAPI(lifespan=app.lifespan)
 api.mount("/admin", app.admin)
@@ -27,7 +27,7 @@ IdempotencyKey = Annotated[str | None, Header(alias="Idempotency-Key", min_lengt
 @api.get("/carts/{cart_id}")
 async def view_cart(cart_id: CartId) -> Contents:
     """Return a cart. One that is new or has expired is empty."""
-    return await app.ref(Cart, cart_id).ask(View())
+    return await app.ref(Cart, cart_id).ask(Cart.view())
 
 
 @api.post("/carts/{cart_id}/items")
@@ -38,8 +38,8 @@ async def add_item(
     key: IdempotencyKey = None,
 ) -> Contents:
     """Add an item. Repeating an Idempotency-Key returns the first response and adds nothing."""
-    # The prefix gives each endpoint its own keys: an entity refuses one ID for two message classes.
-    contents = await app.ref(Cart, cart_id).ask(AddItem(item, quantity), request_id=key and f"add:{key}")
+    # The prefix gives each endpoint its own keys: an entity refuses one ID for two methods.
+    contents = await app.ref(Cart, cart_id).ask(Cart.add(item, quantity), request_id=key and f"add:{key}")
     if contents is None:
         raise HTTPException(409, f"A cart holds at most {Cart.MAX_UNITS} units")
     return contents
@@ -48,7 +48,7 @@ async def add_item(
 @api.post("/carts/{cart_id}/checkout", status_code=202)
 async def checkout(cart_id: CartId, key: IdempotencyKey = None) -> list[Order]:
     """Place one order per item, and empty the cart. Repeating an Idempotency-Key returns the same orders."""
-    orders = await app.ref(Cart, cart_id).ask(Checkout(), request_id=key and f"checkout:{key}")
+    orders = await app.ref(Cart, cart_id).ask(Cart.checkout(), request_id=key and f"checkout:{key}")
     if not orders:
         raise HTTPException(409, "The cart is empty")
     return orders
@@ -64,7 +64,7 @@ async def place_order(order: Order) -> Order:
 @api.get("/receipts/{order_id}")
 async def get_receipt(order_id: UUID) -> Receipt:
     """Return the receipt of an order that any process has fulfilled."""
-    receipt = await app.ref(OrderStatus, str(order_id)).ask(GetReceipt())
+    receipt = await app.ref(OrderStatus, str(order_id)).ask(OrderStatus.get())
     if receipt is None:
         raise HTTPException(404, "The order is unknown or not fulfilled yet")
     return receipt
@@ -73,13 +73,13 @@ async def get_receipt(order_id: UUID) -> Receipt:
 @api.post("/purchases", status_code=202)
 async def begin_purchase(order: Order) -> Progress:
     """Start an order's workflow, unless it has one."""
-    return await app.ref(Purchase, str(order.id)).ask(Begin(order))
+    return await app.ref(Purchase, str(order.id)).ask(Purchase.begin(order))
 
 
 @api.get("/purchases/{order_id}")
 def get_purchase(order_id: UUID) -> Progress:
     """Return the progress of a workflow. FastAPI runs a `def` endpoint in a thread, which uses the blocking call."""
-    progress = app.ref(Purchase, str(order_id)).ask_sync(GetProgress())
+    progress = app.ref(Purchase, str(order_id)).ask_sync(Purchase.progress())
     if progress.status == "new":
         raise HTTPException(404, "The order is unknown")
     return progress

@@ -11,7 +11,7 @@ from uuid import UUID, uuid4
 
 from pydantic import BaseModel, Field
 
-from actors import Request, aio, handles
+from actors import Call, aio, handles, method
 from actors.app import App, current_job
 from actors.entities import Entity
 
@@ -39,7 +39,7 @@ async def fulfill(order: Order) -> None:
 
 @app.cron(os.environ.get("SHOP_REPORT_CRON") or "* * * * *")
 async def sales_report() -> None:
-    sales = await app.ref(Sales, "all").ask(GetSales())
+    sales = await app.ref(Sales, "all").ask(Sales.get())
     print(f"Sales report at {current_job().scheduled_at:%T} by process {os.getpid()}: {sales} orders", flush=True)
 
 
@@ -50,16 +50,12 @@ class Receipt:
 
 
 @dataclass
-class GetReceipt(Request[Receipt | None]): ...
-
-
-@dataclass
 class Status:
     receipt: Receipt | None = None
 
 
 @app.entity
-class OrderStatus(Entity[Receipt | GetReceipt, Status]):
+class OrderStatus(Entity[Call["OrderStatus"] | Receipt, Status]):
     """The result of `fulfill`, by order ID."""
 
     @handles(Receipt)
@@ -68,25 +64,21 @@ class OrderStatus(Entity[Receipt | GetReceipt, Status]):
             self.state.receipt = msg
             self.tell(Sales, "all", msg)
 
-    @handles(GetReceipt)
-    def get(self, msg: GetReceipt) -> Receipt | None:
+    @method
+    def get(self) -> Receipt | None:
         return self.state.receipt
 
 
-@dataclass
-class GetSales(Request[int]): ...
-
-
 @app.entity
-class Sales(Entity[Receipt | GetSales, int]):
+class Sales(Entity[Call["Sales"] | Receipt, int]):
     """The number of fulfilled orders."""
 
     @handles(Receipt)
     def count(self, msg: Receipt) -> None:
         self.state += 1
 
-    @handles(GetSales)
-    def get(self, msg: GetSales) -> int:
+    @method
+    def get(self) -> int:
         return self.state
 
 
@@ -96,46 +88,33 @@ class Contents:
     """The quantity of each item."""
 
 
-@dataclass
-class AddItem(Request[Contents | None]):
-    """The reply is None if the cart would exceed `Cart.MAX_UNITS`. An exception would count as a crash."""
-
-    item: str
-    quantity: int
-
-
-@dataclass
-class View(Request[Contents]): ...
-
-
-@dataclass
-class Checkout(Request[list[Order]]): ...
-
-
-@dataclass
-class Expire: ...
-
-
 @app.entity
-class Cart(Entity[AddItem | View | Checkout | Expire, Contents]):
+class Cart(Entity[Call["Cart"], Contents]):
+    """A cart, by its ID.
+
+    A reminder or a request ID is stored with the name of its message. `stored_name` keeps the names in existing stores
+    valid, and a new entity does not need it.
+    """
+
     MAX_UNITS = 1000
     TTL = float(os.environ.get("SHOP_CART_TTL") or 86_400)
 
-    @handles(AddItem)
-    def add(self, msg: AddItem) -> Contents | None:
+    @method(stored_name="AddItem")
+    def add(self, item: str, quantity: int) -> Contents | None:
+        """Return None if the cart would exceed `MAX_UNITS`. An exception would count as a crash."""
         items = self.state.items
-        if sum(items.values()) + msg.quantity > self.MAX_UNITS:
+        if sum(items.values()) + quantity > self.MAX_UNITS:
             return None
-        items[msg.item] = items.get(msg.item, 0) + msg.quantity
-        self.remind("expire", Expire(), after=self.TTL)  # replaces the previous reminder
+        items[item] = items.get(item, 0) + quantity
+        self.remind("expire", Cart.expire(), after=self.TTL)  # replaces the previous reminder
         return self.state
 
-    @handles(View)
-    def view(self, msg: View) -> Contents:
+    @method
+    def view(self) -> Contents:
         return self.state
 
-    @handles(Checkout)
-    def checkout(self, msg: Checkout) -> list[Order]:
+    @method(stored_name="Checkout")
+    def checkout(self) -> list[Order]:
         # The jobs and the deletion commit together, so a crash cannot empty the cart without placing its orders.
         orders = [Order(item=item, quantity=quantity) for item, quantity in self.state.items.items()]
         for order in orders:
@@ -143,8 +122,8 @@ class Cart(Entity[AddItem | View | Checkout | Expire, Contents]):
         self.delete()
         return orders
 
-    @handles(Expire)
-    def expire(self, msg: Expire) -> None:
+    @method(stored_name="Expire")
+    def expire(self) -> None:
         self.delete()
 
 

@@ -11,7 +11,7 @@ from typing import Literal
 
 import trio
 
-from actors import DoNotRetry, Request, handles
+from actors import Call, DoNotRetry, handles, method
 from actors.app import JobEnded, current_job
 from actors.entities import Entity
 
@@ -23,7 +23,7 @@ CHECK_INTERVAL = float(os.environ.get("SHOP_CHECK_INTERVAL") or 60)
 
 async def call_service(action: str, order: Order) -> str:
     """Return a confirmation. An item such as "fail ship" or "hang charge" makes that step go wrong."""
-    progress = await app.ref(Purchase, str(order.id)).ask(GetProgress())
+    progress = await app.ref(Purchase, str(order.id)).ask(Purchase.progress())
     if progress.job_id != current_job().id:  # An operator has retried a step that the workflow has given up on.
         return "skipped"
     await trio.sleep(3600 if order.item == f"hang {action}" else 0.1)
@@ -74,32 +74,14 @@ class Progress:
     """The name, the state, and the result or error of each job that has ended."""
 
 
-@dataclass
-class Begin(Request[Progress]):
-    order: Order
-
-
-@dataclass
-class GetProgress(Request[Progress]): ...
-
-
-@dataclass
-class PaymentTimedOut: ...
-
-
-@dataclass
-class CheckCompensation:
-    name: str
-
-
 @app.entity
-class Purchase(Entity[Begin | GetProgress | JobEnded | PaymentTimedOut | CheckCompensation, Progress]):
-    """The workflow of one order, by its ID."""
+class Purchase(Entity[Call["Purchase"] | JobEnded, Progress]):
+    """The workflow of one order, by its ID. As in `Cart`, `stored_name` keeps existing reminders valid."""
 
-    @handles(Begin)
-    def begin(self, msg: Begin) -> Progress:
+    @method
+    def begin(self, order: Order) -> Progress:
         if self.state.status == "new":
-            self.state = Progress("running", msg.order, self.enqueue(reserve, msg.order))
+            self.state = Progress("running", order, self.enqueue(reserve, order))
         return self.state
 
     @handles(JobEnded)
@@ -117,25 +99,26 @@ class Purchase(Entity[Begin | GetProgress | JobEnded | PaymentTimedOut | CheckCo
         if following := (AFTER_SUCCESS if has_succeeded else AFTER_FAILURE).get(msg.name):
             state.job_id = self.enqueue(following, state.order)
             if following is charge:
-                self.remind("payment", PaymentTimedOut(), after=PAYMENT_TIMEOUT)
+                self.remind("payment", Purchase.time_out(), after=PAYMENT_TIMEOUT)
         elif has_succeeded:
             state.status = "shipped" if msg.name == ship.name else "compensated"
         else:
-            self.remind("compensation", CheckCompensation(msg.name), after=CHECK_INTERVAL, every=CHECK_INTERVAL)
+            check = Purchase.check_compensation(msg.name)
+            self.remind("compensation", check, after=CHECK_INTERVAL, every=CHECK_INTERVAL)
 
-    @handles(PaymentTimedOut)
-    async def time_out(self, msg: PaymentTimedOut) -> None:
+    @method(stored_name="PaymentTimedOut")
+    async def time_out(self) -> None:
         await charge.cancel(self.state.job_id)  # Its JobEnded says whether that was in time.
 
-    @handles(CheckCompensation)
-    async def check_compensation(self, msg: CheckCompensation) -> None:
+    @method(stored_name="CheckCompensation")
+    async def check_compensation(self, name: str) -> None:
         """Enqueue a compensation again if an operator has cancelled or discarded it. A failed one awaits a retry."""
-        job, order = JOBS[msg.name], self.state.order
+        job, order = JOBS[name], self.state.order
         found = await job.get(self.state.job_id)
         if order is not None and (found is None or found.state == "cancelled"):
             self.state.job_id = self.enqueue(job, order)
             self.cancel_reminder("compensation")
 
-    @handles(GetProgress)
-    def progress(self, msg: GetProgress) -> Progress:
+    @method
+    def progress(self) -> Progress:
         return self.state

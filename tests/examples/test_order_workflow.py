@@ -27,7 +27,7 @@ import json, pathlib, time, uuid, trio
 from concurrent.futures import ThreadPoolExecutor
 from actors import ActorError
 from shop.app import Order, app
-from shop.workflow import Begin, GetProgress, Purchase
+from shop.workflow import Purchase
 
 def ask(number, msg):
     while True:
@@ -38,10 +38,10 @@ def ask(number, msg):
 
 def place(number):
     time.sleep(1)
-    ask(number, Begin(Order(id=uuid.UUID(int=number), item={ITEMS}[number % 10])))
+    ask(number, Purchase.begin(Order(id=uuid.UUID(int=number), item={ITEMS}[number % 10])))
 
 def finish(number):
-    while (progress := ask(number, GetProgress())).status not in ("shipped", "compensated"):
+    while (progress := ask(number, Purchase.progress())).status not in ("shipped", "compensated"):
         time.sleep(1)
     return progress.status, progress.steps
 

@@ -60,7 +60,7 @@ class Example:
     target, shipped, compensated = "shop.app:app", "shipped", "compensated"
     imports = "from shop.app import Order; from shop.workflow import *; order = Order(id='0' * 32, item='tea')"
     imports += "; ref = app.ref(Purchase, str(order.id))"
-    begin, status = "ref.ask_sync(Begin(order))", "ref.ask_sync(GetProgress()).status"
+    begin, status = "ref.ask_sync(Purchase.begin(order))", "ref.ask_sync(Purchase.progress()).status"
 
     @staticmethod
     def write(folder):
