@@ -5,30 +5,19 @@ Each test runs the actor, the strategy and the start function of its page. Only 
 
 from __future__ import annotations
 
-import ast
+import json
 import logging
 from contextlib import asynccontextmanager
 
 import pytest
 import trio
 
-from tests.project.test_docs_snippets import programs
-from tools.conformance import ROOT
+from tests.project._recipes import definitions
 
 pytestmark = pytest.mark.system  # Each test has thousands of restarts.
 
 HOSTS = [f"host-{number}" for number in range(20)]
 OUTAGE = 3600
-
-
-def definitions(page):
-    """Return the globals of the page's program, without its calls of `logging.disable` and `trio.run`."""
-    ((program, _),) = programs(ROOT / "docs/howto" / page)
-    module = ast.parse(program)
-    module.body = [statement for statement in module.body if not isinstance(statement, ast.Expr)]
-    names = {"__name__": __name__}
-    exec(compile(module, page, "exec", dont_inherit=True), names)
-    return names
 
 
 class Network:
@@ -57,7 +46,7 @@ class WebSocket:
         await trio.sleep_forever()
 
     async def send_message(self, text):
-        self.sent.append((self.url, text))
+        self.sent.append((self.url, json.loads(text)["word"]))
 
 
 @pytest.fixture(autouse=True)
@@ -65,22 +54,22 @@ def _no_crash_logs(caplog):
     caplog.set_level(logging.CRITICAL, "tenure.actors")  # Formatting the tracebacks would take most of the time.
 
 
-async def wait_out_the_outage(system, start):
-    """Start a connection to each host with `start`, queue a message for each, and wait until all can have recovered."""
+async def wait_out_the_outage(system, start, message):
+    """Start a connection to each host with `start`, queue `message` for each, and wait until all can have recovered."""
     for host in HOSTS:
-        (await start(system, host)).tell("queued")
+        (await start(system, host)).tell(message)
     await trio.sleep(OUTAGE + 40)
 
 
 async def test_twenty_feeds_survive_an_outage_of_an_hour(actor_system, capsys):
     recipe = definitions("retry-with-backoff.md")
     recipe["connect"] = Network().connect
-    await wait_out_the_outage(actor_system, recipe["start_feed"])
+    await wait_out_the_outage(actor_system, recipe["start_feed"], "queued")
     assert sorted(capsys.readouterr().out.splitlines()) == sorted(f"queued by {host}" for host in HOSTS)
 
 
 async def test_twenty_clients_survive_an_outage_of_an_hour(actor_system):
     recipe, network = definitions("keep-a-connection.md"), Network()
     recipe["open_websocket_url"] = network.open_websocket_url
-    await wait_out_the_outage(actor_system, recipe["start_client"])
+    await wait_out_the_outage(actor_system, recipe["start_client"], recipe["Client"].say("queued"))
     assert sorted(network.sent) == sorted((host, "queued") for host in HOSTS)

@@ -47,7 +47,7 @@ def test_ten_failures_an_outage_and_sigterm_with_a_backlog_lose_nothing(tmp_path
         service.signal(signal.SIGTERM)
         status, _, errors = service.finish()
     assert status == 0, errors
-    assert (errors.count("ERROR squares: Request"), errors.count("Retrying")) == (10, 2)
+    assert (errors.count("actor /worker crashed: KeyError"), errors.count("Retrying")) == (10, 2)
     # The last request was received, but the worker may not have accepted it.
     last = int(service.lines[-1])
     squares = [str(number**2) for number in range(last + 1)]

@@ -47,7 +47,7 @@ class Manual:
 
     target, shipped, compensated = "shop:app", "ship succeeded", "refund succeeded"
     imports = "from shop import *; ref = app.ref(Order, '1')"
-    begin, status = "ref.send_sync(Pay(40))", "ref.ask_sync(GetStatus())"
+    begin, status = "ref.send_sync(Order.pay(40))", "ref.ask_sync(Order.status())"
 
     @staticmethod
     def write(folder):
@@ -192,10 +192,10 @@ def test_the_fan_in_reports_once_after_all_its_jobs_have_ended(action, is_early,
     exec(PROGRAMS[1], vars(gallery))
     resize = gallery.resize
     with gallery.app.testing() as jobs:
-        gallery.app.ref(gallery.Album, "a").send_sync(gallery.Upload(["a.png", "b.txt"]))
+        gallery.app.ref(gallery.Album, "a").send_sync(gallery.Album.upload(["a.png", "b.txt"]))
         if is_early:  # A third job ends last.
             monkeypatch.setattr(gallery, "resize", resize.options(delay=60))
-            gallery.app.ref(gallery.Album, "a").send_sync(gallery.Upload(["c.png"]))
+            gallery.app.ref(gallery.Album, "a").send_sync(gallery.Album.upload(["c.png"]))
         jobs.run(raises=False)
         [failed] = resize.list_sync(state="failed")
         if action == "fix and retry":
