@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import inspect
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import TYPE_CHECKING, Any, Final, TypeGuard, cast
 
 import trio
 
@@ -39,11 +39,15 @@ def given_listeners(on: object) -> list[trio.abc.Listener[Any]]:
     """Return the listeners in `on`, which are none for a port. Raise `InvalidSetting` if it is neither."""
     if is_integer(on, 0, MAX_PORT):
         return []
-    if isinstance(on, list | tuple):
-        items = cast("Sequence[object]", on)
-        if all(isinstance(each, trio.abc.Listener) for each in items):
-            return list(cast("Sequence[trio.abc.Listener[Any]]", items))
-    raise _invalid_port_error(cast("object", on))
+    if _is_list_of_listeners(on):
+        return list(on)
+    raise _invalid_port_error(on)
+
+
+def _is_list_of_listeners(on: object) -> TypeGuard[Sequence[trio.abc.Listener[Any]]]:
+    if not isinstance(on, list | tuple):
+        return False
+    return all(isinstance(each, trio.abc.Listener) for each in cast("Sequence[object]", on))
 
 
 def _invalid_port_error(on: object) -> InvalidSetting:
@@ -71,6 +75,7 @@ def check_host(host: object, on: object) -> None:
 def check_connection(connection: Any, args: tuple[object, ...]) -> None:
     """Raise `TypeError` if `connection(*args)` cannot return a `Connection`. A factory's result is not known yet."""
     target = call_target(connection)
+    abstract: frozenset[str] = getattr(target, "__abstractmethods__", frozenset())
     if is_actor(connection):
         raise TypeError(
             f"listen() requires a Connection class (got an instance of {type(connection).__qualname__}), because each"
@@ -80,8 +85,8 @@ def check_connection(connection: Any, args: tuple[object, ...]) -> None:
     is_factory = callable(connection) and not is_class and not takes_inbox(connection)
     if not (is_factory or (is_class and issubclass(target, Connection))):
         raise TypeError(f"listen() requires a subclass of actors.net.Connection (got {connection!r})")
-    if inspect.isabstract(target):
-        missing = ", ".join(f"{name}()" for name in sorted(target.__abstractmethods__))
+    if abstract:
+        missing = ", ".join(f"{name}()" for name in sorted(abstract))
         raise TypeError(f"{name_of(connection)} must implement {missing} before listen() can use it")
     try:
         own_signature(connection).bind(*args)

@@ -83,5 +83,6 @@ class Output:
             await stream.send_all(chunk)
             timeouts.end_send()
             del self._unsent[: len(chunk)]
+            del chunk  # An idle client must not keep it.
             if self._writers:
                 self._writers.unpark_all()

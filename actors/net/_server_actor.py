@@ -65,7 +65,7 @@ class ServerActor(Actor[Never]):
     def is_stopping(self) -> bool:
         """Whether the server takes no more clients."""
         cell = self.context.cell_
-        return cell.ending is not None or cell.state != "running" or cell.system.stopping.is_set()
+        return cell.ending is not None or cell.state in ("stopping", "ended") or cell.system.stopping.is_set()
 
     # -- accepting
 
