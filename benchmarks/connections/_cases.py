@@ -1,0 +1,102 @@
+"""Drive each server with blocking sockets, and measure the CPU time and the memory of the server's process."""
+
+from __future__ import annotations
+
+import resource
+import socket
+import sys
+import time
+from collections.abc import Sequence
+from contextlib import ExitStack
+from functools import partial
+from typing import Any, Final
+
+from benchmarks._common._harness import Case, CaseFailed, Sample
+from benchmarks._common._processes import Worker
+
+LIBRARIES: Final = ("tenure", "trio", "asyncio")
+LINE: Final = b"x" * 99 + b"\n"
+CLIENTS: Final = 50
+SCALES: Final = (500, 5000)
+TIMEOUT: Final = 60.0
+
+
+class Server:
+    """A server in a process of its own, and the clients that are connected to it."""
+
+    def __init__(self, stack: ExitStack, library: str, mode: str) -> None:
+        self._stack = stack
+        self._mode = mode
+        command = [sys.executable, "-m", "benchmarks.connections._servers", library, mode]
+        self._worker = stack.enter_context(Worker(command))
+        self._clients: list[socket.socket] = []
+
+    def ask(self, what: str) -> Any:
+        """Return the server's `port`, `cpu` time or `memory`."""
+        return self._worker.ask(what, within=TIMEOUT)[what]
+
+    def connect(self, count: int) -> None:
+        """Add clients until there are `count`, and wait until each is served."""
+        address = ("127.0.0.1", self.ask("port"))
+        while len(self._clients) < count:
+            client = self._stack.enter_context(socket.create_connection(address, timeout=TIMEOUT))
+            if self._mode == "echo":
+                client.sendall(b"\n")
+            _receive(client, 1)
+            self._clients.append(client)
+
+    def exchange(self, n: int) -> Sample:
+        """Let the clients take turns in groups of `CLIENTS`, each with one line in flight, until `n` have arrived."""
+        groups = [self._clients[start : start + CLIENTS] for start in range(0, len(self._clients), CLIENTS)]
+        lines_each = 1 if self._mode == "echo" else CLIENTS
+        turns = max(1, n // (CLIENTS * lines_each))
+        cpu, wall = self.ask("cpu"), time.perf_counter()
+        for turn in range(turns):
+            group = groups[turn % len(groups)]
+            for client in group:
+                client.sendall(LINE)
+            for client in group:
+                _receive(client, lines_each * len(LINE))
+        return Sample(turns * CLIENTS * lines_each, time.perf_counter() - wall, self.ask("cpu") - cpu)
+
+
+def _receive(client: socket.socket, size: int) -> None:
+    while size:
+        if not (data := client.recv(size)):
+            raise CaseFailed("the server has closed a connection")
+        size -= len(data)
+
+
+def _exchange(library: str, mode: str, n: int) -> Sample:
+    with ExitStack() as stack:
+        server = Server(stack, library, mode)
+        server.connect(CLIENTS)
+        server.exchange(n // 10)
+        return server.exchange(n)
+
+
+def _at_scale(library: str, count: int, n: int) -> Sample:
+    with ExitStack() as stack:
+        server = Server(stack, library, "echo")
+        server.connect(CLIENTS)  # This excludes what only the first clients allocate.
+        server.exchange(10 * CLIENTS)
+        before = server.ask("memory")
+        server.connect(count)
+        sample = server.exchange(n)
+        bytes_each = (server.ask("memory") - before) / (count - CLIENTS)
+        return Sample(sample.n, sample.wall, sample.cpu, {"bytes_each": bytes_each})
+
+
+def cases() -> Sequence[Case]:
+    """Return all cases. This raises the limit of file descriptors, which the servers inherit."""
+    _, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (hard_limit, hard_limit))
+    return [
+        *(Case(f"{each}.requests", "requests", 100_000, partial(_exchange, each, "echo")) for each in LIBRARIES),
+        *(Case(f"{each}.broadcasts", "broadcasts", 1_000_000, partial(_exchange, each, "chat")) for each in LIBRARIES),
+        *(
+            Case(f"{each}.among_{count}", "scale", 100_000, partial(_at_scale, each, count))
+            for each in ("tenure", "tuned", "trio")
+            for count in SCALES
+        ),
+    ]
