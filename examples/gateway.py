@@ -12,249 +12,109 @@ from __future__ import annotations
 
 import argparse
 import sys
-from contextlib import suppress
-from typing import TYPE_CHECKING, Never
+from typing import TYPE_CHECKING
 
-import attrs
-import trio
-
-from actors import Actor, ActorError, Child, MailboxFull, Request, Terminated, handles, one_for_one, open_system
+from actors import Actor, Call, Child, Terminated, handles, method, one_for_one, open_system
+from actors.net import Connection, listen
 from lifecycle import Runtime, RuntimeConfig
 
 if TYPE_CHECKING:
-    from actors import AnyRef, Exit, Ref, Supervision
+    from collections.abc import Awaitable, Callable
+
+    from actors import AnyRef, Ref, System
     from lifecycle import ServiceContext
 
-MAX_CONNECTIONS = 500
 MAX_LINE = 4096
-"""Bytes."""
-MAX_UNSENT = 65536
-"""The bytes that a connection collects for one write."""
-SEND_TIMEOUT = 5
-"""Seconds for one write."""
-SHUTDOWN_MARGIN = 20
-"""Seconds. A client that is still reading this long before the shutdown deadline, 30 s by default, is disconnected."""
-CLOSE_TIMEOUT = 1
-"""Seconds for a client to close its side in a shutdown."""
+"""Bytes, including the line feed."""
 
 
 class BadRequestError(Exception):
     """A client's mistake, which must fail only its own request."""
 
 
-@attrs.frozen
-class Join(Request[None]):
-    """Add a connection to the hub."""
-
-    connection: Ref[bytes]
-
-
-@attrs.frozen
-class SetName(Request[None]):
-    """Give a connection a name that no other one has."""
-
-    connection: Ref[bytes]
-    name: bytes
-
-
-@attrs.frozen
-class SendTo(Request[None]):
-    """Send a line to the connection with this name."""
-
-    name: bytes
-    line: bytes
-
-
-@attrs.frozen
-class Broadcast(Request[None]):
-    """Send a line to every connection."""
-
-    line: bytes
-
-
-HubMessage = Join | SetName | SendTo | Broadcast | Terminated
-
-
-@attrs.define
-class Member:
-    """A connection, as the hub knows it."""
-
-    connection: Ref[bytes]
-    name: bytes | None = None
-
-
-class Hub(Actor[HubMessage]):
+class Hub(Actor[Call["Hub"] | Terminated]):
     """Knows all connections, and never waits for a client."""
 
-    cancel_abandoned = False  # Finish a broadcast even if the connection that asked for it ends.
+    def __init__(self) -> None:
+        self.connections: dict[AnyRef, Ref[bytes]] = {}
+        self.names: dict[AnyRef, bytes] = {}
 
-    def __init__(self, members: dict[AnyRef, Member]) -> None:
-        self.members = members  # An argument, so that a restart of the hub does not forget them.
-
-    async def started(self) -> None:
-        for connection in self.members:  # A restart ends the watches.
-            self.context.watch(connection)
-
-    @handles(Join)
-    def join(self, msg: Join) -> None:
-        self.members[msg.connection] = Member(msg.connection)
-        self.context.watch(msg.connection)
-        msg.connection.tell(b"* connected")
+    @method
+    def join(self, connection: Ref[bytes]) -> None:
+        self.connections[connection] = connection
+        self.context.watch(connection)
+        connection.tell(b"* connected")
 
     @handles(Terminated)
     def leave(self, msg: Terminated) -> None:
         """Forget a connection, however it has ended."""
-        del self.members[msg.ref]
+        del self.connections[msg.ref]
+        self.names.pop(msg.ref, None)
 
-    @handles(SetName, raises=BadRequestError)
-    def set_name(self, msg: SetName) -> None:
-        if not msg.name or b" " in msg.name:
+    @method
+    def broadcast(self, line: bytes) -> None:
+        for connection in self.connections.values():
+            connection.tell(line)
+
+    @method(raises=BadRequestError)
+    def set_name(self, connection: AnyRef, name: bytes) -> None:
+        if not name or b" " in name:
             raise BadRequestError("a name must be one word")
-        if self.named(msg.name):
+        if name in self.names.values():
             raise BadRequestError("that name is taken")
-        self.members[msg.connection].name = msg.name
+        self.names[connection] = name
 
-    @handles(SendTo, raises=BadRequestError)
-    async def send_to(self, msg: SendTo) -> None:
-        if not (recipients := self.named(msg.name)):
+    @method(raises=BadRequestError)
+    def send_to(self, name: bytes, line: bytes) -> None:
+        recipient = next((ref for ref, taken in self.names.items() if taken == name), None)
+        if recipient is None:
             raise BadRequestError("no client has that name")
-        await self.deliver(msg.line, recipients)
-
-    @handles(Broadcast)
-    async def broadcast(self, msg: Broadcast) -> None:
-        await self.deliver(msg.line, list(self.members.values()))
-
-    def named(self, name: bytes) -> list[Member]:
-        return [member for member in self.members.values() if member.name == name]
-
-    async def deliver(self, line: bytes, recipients: list[Member]) -> None:
-        for member in recipients:
-            try:
-                member.connection.tell(line)  # `send` would make all clients wait for the slowest.
-            except MailboxFull:
-                self.context.log.warning("disconnecting a slow client", connection=member.connection.path)
-                await member.connection.kill()
+        self.connections[recipient].tell(line)
 
 
-class EndOfInput:
-    """The client has finished sending, but may still read the lines that are queued for it."""
-
-
-class Connection(Actor[bytes | EndOfInput]):
+class Client(Connection[bytes]):
     """Passes the lines of one client to the hub, and writes the lines in its mailbox to that client."""
 
-    def __init__(self, stream: trio.SocketStream, hub: Ref[HubMessage]) -> None:
-        self.stream = stream
+    def __init__(self, hub: Ref[Call[Hub]]) -> None:
         self.hub = hub
-        self.unsent = bytearray()
 
     async def started(self) -> None:
-        await self.context.enter(self.stream)  # closed when this actor stops or crashes
-        await self.hub.ask(Join(self.context.ref))
-        self.context.start_soon(self.receive)
+        await self.hub.ask(Hub.join(self.context.ref))
 
-    async def receive(self) -> None:
-        rest = b""
-        with suppress(trio.BrokenResourceError):
-            async for data in self.stream:
-                *lines, rest = (rest + data).split(b"\n")
-                if (longest := max(map(len, [*lines, rest]))) > MAX_LINE:
-                    raise ValueError(f"A line must have at most {MAX_LINE} bytes (got at least {longest})")
-                for line in lines:
-                    if self.context.system.stopping.is_set():
-                        return
-                    await self.request(line)
-        await self.send_to_self(EndOfInput())
-
-    async def request(self, line: bytes) -> None:
-        """Wait for the hub's answer, so that one client cannot fill the hub's mailbox."""
+    async def received(self, line: bytes) -> None:
         command, _, argument = line.strip().partition(b" ")
         try:
             if command == b"/name":
-                await self.hub.ask(SetName(self.context.ref, argument))
+                await self.hub.ask(Hub.set_name(self.context.ref, argument))
             elif command == b"/tell":
                 name, _, text = argument.partition(b" ")
-                await self.hub.ask(SendTo(name, text))
+                await self.hub.ask(Hub.send_to(name, text))
             else:
-                await self.hub.ask(Broadcast(line))
+                await self.hub.ask(Hub.broadcast(line))
         except BadRequestError as error:
-            await self.send_to_self(f"* error: {error}".encode())
-
-    async def send_to_self(self, msg: bytes | EndOfInput) -> None:
-        # In a shutdown, a message from this task would end the actor before the hub has finished writing to it.
-        if not self.context.system.stopping.is_set():
-            await self.context.ref.send(msg)
+            await self.push(f"* error: {error}".encode())
 
     @handles(bytes)
-    async def write(self, line: bytes) -> None:
-        """Write queued lines together. One write for each line could not keep up with many senders."""
-        self.unsent += line + b"\n"
-        if self.context.ref.depth == 0 or len(self.unsent) >= MAX_UNSENT:
-            await self.flush()
-
-    @handles(EndOfInput)
-    async def disconnect(self, msg: EndOfInput) -> None:
-        await self.flush()
-        self.context.stop()
-
-    async def flush(self) -> None:
-        data, self.unsent = self.unsent, bytearray()
-        shutdown_limit = self.context.system.deadline.end - SHUTDOWN_MARGIN  # infinite until a shutdown begins
-        try:
-            with trio.fail_at(min(trio.current_time() + SEND_TIMEOUT, shutdown_limit)):
-                await self.stream.send_all(data)
-        except (trio.TooSlowError, trio.BrokenResourceError) as error:  # The client's fault, so this is no crash.
-            self.context.log.warning("disconnecting a client that does not read", error=type(error).__name__)
-            self.context.stop()
-
-    async def stopping(self, reason: Exit) -> None:
-        """Let the client close first. Closing a socket that has unread input discards the output in transit."""
-        if reason.kind == "drained":
-            with trio.move_on_after(CLOSE_TIMEOUT), suppress(trio.BrokenResourceError):
-                await self.stream.send_eof()
-                async for _ in self.stream:
-                    pass
+    async def push(self, line: bytes) -> None:
+        await self.write(line + b"\n")
 
 
-class Listener(Actor[Never]):
-    """Accepts clients, and starts a `Connection` for each."""
-
-    def __init__(self, port: int, server: Supervision, hub: Ref[HubMessage]) -> None:
-        self.port = port
-        self.server = server
-        self.hub = hub
-
-    async def started(self) -> None:
-        (listener,) = await trio.open_tcp_listeners(self.port, host="127.0.0.1")
-        await self.context.enter(listener)
-        print("listening on {}:{}".format(*listener.socket.getsockname()), flush=True)
-        self.context.start_soon(self.accept, listener)
-
-    async def accept(self, listener: trio.SocketListener) -> None:
-        while True:
-            stream = await listener.accept()
-            if len(self.server.children()) > MAX_CONNECTIONS:  # One child is the hub.
-                await stream.aclose()
-                continue
-            try:
-                # A temporary child is never restarted, so its crash does not count toward the restart limit.
-                await self.server.start(Child(Connection, stream, self.hub, restart="temporary"))
-            except ActorError:  # the gateway is shutting down
-                await stream.aclose()
+async def start_hub(system: System) -> Ref[Call[Hub]]:
+    # A restart would forget the clients, and each method checks its request before it changes anything.
+    supervision = await system.supervise(one_for_one(on={Exception: "resume"}))
+    return await supervision.start(Child(Hub, name="hub"))
 
 
 async def serve(context: ServiceContext, port: int) -> None:
     async with open_system(context, name="gateway") as system:
-        server = await system.supervise(one_for_one(), name="server")
-        members: dict[AnyRef, Member] = {}
-        hub = await server.start(Child(Hub, members, name="hub"))
-        # Its own supervisor stops it as soon as a shutdown begins.
-        await system.supervise(one_for_one(), Child(Listener, port, server, hub, name="listener"), name="network")
+        hub = await start_hub(system)
+        server = await listen(system, port, Client, hub, name="server", needs=[hub], max_frame=MAX_LINE)
+        print("listening on {}:{}".format(*server.addresses[0]), flush=True)
         await system.wait_stopped()
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(prog="python -m examples.gateway", description="Relay lines between TCP clients.")
+def main(serve: Callable[[ServiceContext, int], Awaitable[None]] = serve) -> int:
+    parser = argparse.ArgumentParser(description="Relay lines between clients.")
     parser.add_argument("--port", type=int, default=0, help="loopback port (default: any free port)")
     report = Runtime.plan(RuntimeConfig(name="gateway")).build().run(serve, parser.parse_args().port)
     print(report)

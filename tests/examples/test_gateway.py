@@ -12,9 +12,11 @@ import pytest
 import trio
 import trio.testing
 
-from actors import Child, Mailbox, one_for_one
+from actors import Actor, ActorError, method
+from actors.net import Connection, listen
 from actors.testing import open_test_system
-from examples.gateway import MAX_LINE, MAX_UNSENT, Broadcast, Connection, Hub
+from examples import gateway as example
+from examples.gateway import MAX_LINE, Hub, start_hub
 from tests import _subprocess
 from tests._subprocess import ROOT, TIMEOUT
 from tests.examples.programs import until
@@ -71,27 +73,26 @@ def test_client_that_has_finished_sending_gets_its_lines_and_is_disconnected(gat
 
 def test_client_that_leaves_during_a_send_ends_only_its_own_actor(gateway):
     staying, leaving = gateway.connect(), gateway.connect()
-    line = b"x" * MAX_LINE + b"\n"
+    line = b"x" * (MAX_LINE - 1) + b"\n"
     for _ in range(140):  # 6 MB, which is more than the socket buffers of the client that does not read
         staying.socket.sendall(line * 10)
         assert {staying.lines.readline() for _ in range(10)} == {line}
     leaving.reset()
-    until(lambda: any("disconnecting a" in line for line in gateway.errors), gateway.process)
     gateway.connect().socket.sendall(b"still here\n")
     assert staying.lines.readline() == b"still here\n"
-    assert "Connection-1" not in shut_down(gateway)
+    assert shut_down(gateway) == ""
 
 
-def test_any_number_of_clients_can_crash_their_actors(gateway):
+def test_any_number_of_clients_can_send_a_line_that_is_too_long(gateway):
     staying = gateway.connect()
     for _ in range(20):  # more than a supervisor's restart limit
         client = gateway.connect()
         client.socket.sendall(b"x" * (MAX_LINE + 1))
-        with suppress(ConnectionResetError):
-            assert client.lines.read() == b""
+        assert client.lines.read() == b""
     staying.socket.sendall(b"still here\n")
     assert staying.lines.readline() == b"still here\n"
-    assert f"A line must have at most {MAX_LINE} bytes" in shut_down(gateway)
+    (logged,) = shut_down(gateway).splitlines()
+    assert f"max_frame={MAX_LINE}" in logged
 
 
 def test_names_are_unique_and_free_again_after_a_departure(gateway):
@@ -115,17 +116,18 @@ def test_names_are_unique_and_free_again_after_a_departure(gateway):
 @pytest.mark.system
 def test_bad_requests_and_a_stalled_reader_do_not_affect_the_other_clients(gateway):
     bad, stalled, *others = [gateway.connect() for _ in range(20)]
-    line = b"x" * MAX_LINE + b"\n"
+    line = b"x" * (MAX_LINE - 1) + b"\n"
     for _ in range(100):
         bad.socket.sendall(b"/tell nobody hello\n")
         assert bad.lines.readline() == b"* error: no client has that name\n"
-        others[0].socket.sendall(line * 30)  # 12 MB in all, which is more than the socket buffers and the mailbox
+        others[0].socket.sendall(line * 30)  # 12 MB in all, which is more than the socket buffers
         for client in (bad, *others):
             assert client.lines.read(30 * len(line)) == line * 30
+    until(lambda: gateway.errors, gateway.process)
     with suppress(ConnectionResetError):
         assert len(stalled.lines.read()) < 3000 * len(line)
     (logged,) = shut_down(gateway).splitlines()
-    assert "disconnecting a" in logged
+    assert "write_timeout=10 s" in logged
 
 
 @pytest.mark.system
@@ -155,60 +157,51 @@ def test_shutdown_under_load_gives_every_client_the_same_lines_without_a_gap(gat
 async def test_shutdown_delivers_the_backlog_of_the_hub(autojump_clock):
     streams = [trio.testing.memory_stream_pair() for _ in range(3)]
     async with open_test_system(shutdown_within=30) as system:
-        server = await system.supervise(one_for_one())
-        hub = await server.start(Child(Hub, {}))
+        hub = await start_hub(system)
+        server = await listen(system, [], example.Client, hub, needs=[hub])
         for ours, _ in streams:
-            await server.start(Child(Connection, ours, hub, restart="temporary"))
+            server.attach(ours)
         await trio.testing.wait_all_tasks_blocked()
         for number in range(900):
-            hub.tell(Broadcast(b"%d" % number))
+            hub.tell(Hub.broadcast(b"%d" % number))
     for _, theirs in streams:
         assert b"".join([data async for data in theirs]).split()[2:] == [b"%d" % number for number in range(900)]
-
-
-async def test_broadcast_reaches_the_others_when_it_disconnects_its_sender(autojump_clock):
-    ours, stalled = trio.testing.lockstep_stream_pair()
-    ours_too, reader = trio.testing.memory_stream_pair()
-    async with open_test_system(shutdown_within=30) as system:
-        server = await system.supervise(one_for_one())
-        hub = await server.start(Child(Hub, {}))
-        sender = await server.start(Child(Connection, ours, hub, restart="temporary", mailbox=Mailbox(1)))
-        await server.start(Child(Connection, ours_too, hub, restart="temporary"))
-        await trio.testing.wait_all_tasks_blocked()
-        sender.tell(b"fills the mailbox")
-        await stalled.send_all(b"hello\n")
-        assert (await sender.wait_stopped()).kind == "killed"
-    assert b"".join([data async for data in reader]) == b"* connected\nhello\n"
-
-
-async def test_slow_reader_is_disconnected_in_time_for_a_healthy_shutdown(autojump_clock):
-    async def read_slowly():
-        while await theirs.receive_some(MAX_UNSENT):  # noqa: ASYNC110
-            await trio.sleep(2)
-
-    ours, theirs = trio.testing.lockstep_stream_pair()
-    async with trio.open_nursery() as nursery, open_test_system(shutdown_within=30) as system:
-        nursery.start_soon(read_slowly)
-        server = await system.supervise(one_for_one())
-        hub = await server.start(Child(Hub, {}))
-        connection = await server.start(Child(Connection, ours, hub, restart="temporary"))
-        for _ in range(900):
-            connection.tell(b"x" * MAX_LINE)
-    assert system.report.is_healthy()
-    assert any("dropped" in note for note in system.report.annotations)
 
 
 @pytest.mark.system
 def test_stalled_reader_does_not_make_the_shutdown_unhealthy(gateway):
     sender, _ = gateway.connect(), gateway.connect()
-    line = b"x" * MAX_LINE + b"\n"
-    for _ in range(140):  # more than the socket buffers, but not the mailbox as well
+    line = b"x" * (MAX_LINE - 1) + b"\n"
+    for _ in range(140):  # more than the socket buffers
         sender.socket.sendall(line * 10)
         assert sender.lines.read(10 * len(line)) == line * 10
-    assert "disconnecting a" in shut_down(gateway)
+    assert "disconnected client" in shut_down(gateway)
 
 
-def test_excerpts_in_the_guide_are_from_the_example():
-    source = (ROOT / "examples" / "gateway.py").read_text()
-    for excerpt in marked_blocks("test_excerpts_in_the_guide_are_from_the_example"):
+def test_excerpts_in_the_guide_are_from_the_examples():
+    source = "".join((ROOT / "examples" / name).read_text() for name in ("gateway.py", "websocket_gateway.py"))
+    for excerpt in marked_blocks("test_excerpts_in_the_guide_are_from_the_examples"):
         assert any(textwrap.indent(excerpt, " " * depth) in source for depth in range(0, 20, 4)), excerpt
+
+
+async def test_connection_in_the_guide_answers_during_an_outage(actor_system):
+    class Database(Actor):
+        @method(raises=OSError)
+        async def lookup(self, key: bytes) -> bytes:
+            if key == b"refused":
+                raise ConnectionRefusedError
+            await trio.sleep(60 if key == b"hangs" else 1)
+            return key.upper()
+
+    names = {"Database": Database, "ActorError": ActorError, "trio": trio}
+    exec(*marked_blocks("test_connection_in_the_guide_answers_during_an_outage"), names)
+
+    class Lookups(Connection):
+        received = names["received"]
+
+    Lookups.database = await actor_system.spawn(Database)
+    client, accepted = trio.testing.memory_stream_pair()
+    (await listen(actor_system, [], Lookups)).attach(accepted)
+    await client.send_all(b"refused\nhangs\nkey\n")
+    await client.send_eof()
+    assert b"".join([data async for data in client]) == b"unavailable, try again later\n" * 2 + b"KEY\n"

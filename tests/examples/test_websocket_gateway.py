@@ -1,0 +1,155 @@
+"""`examples.websocket_gateway` survives the trials of a TCP server: bad clients, no descriptors and a busy SIGTERM."""
+
+from __future__ import annotations
+
+import resource
+import signal
+from contextlib import ExitStack, suppress
+
+import pytest
+import trio
+from trio_websocket import ConnectionClosed, wrap_client_stream
+
+from examples.gateway import MAX_LINE
+from examples.websocket_gateway import MAX_MESSAGE
+from tests import _subprocess
+from tests._polling import until
+
+pytestmark = pytest.mark.system
+
+HANDSHAKE = (
+    b"GET / HTTP/1.1\r\nHost: 127.0.0.1\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"
+    b"Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\nSec-WebSocket-Version: 13\r\n\r\n"
+)
+MASKED_PING = b"\x89\x80\x00\x00\x00\x00"
+
+
+@pytest.fixture
+def gateway():
+    with _subprocess.Child("-m", "examples.websocket_gateway") as process, ExitStack() as process.sockets:
+        process.port = int(process.read_line().removeprefix("listening on 127.0.0.1:"))
+        yield process
+
+
+async def connect(nursery, gateway):
+    websocket = await wrap_client_stream(nursery, await send_raw(gateway, b""), "127.0.0.1", "/")
+    assert await websocket.get_message() == "* connected"
+    return websocket
+
+
+async def send_raw(gateway, data):
+    stream = await trio.open_tcp_stream("127.0.0.1", gateway.port)
+    gateway.sockets.callback(stream.socket.close)
+    await stream.send_all(data)
+    return stream
+
+
+async def read_to_end(stream):
+    async with stream:
+        with suppress(trio.BrokenResourceError):
+            async for _ in stream:
+                pass
+
+
+async def messages_until_close(websocket):
+    """Return the remaining messages, and the code with which the server has closed. A reset gives 1006."""
+    messages = []
+    try:
+        while True:
+            messages.append(await websocket.get_message())
+    except ConnectionClosed as closed:
+        return messages, closed.reason.code
+
+
+async def finish(gateway):
+    """Assert that the shutdown is healthy, and return the log."""
+    status, _, errors = await trio.to_thread.run_sync(gateway.finish)
+    assert status == 0, errors
+    return errors
+
+
+async def test_bad_clients_do_not_affect_the_others(gateway, nursery):
+    stalled_handshake = await send_raw(gateway, HANDSHAKE[:20])
+    stalled_reader = await send_raw(gateway, HANDSHAKE)
+    await read_to_end(await send_raw(gateway, b"\xff" * 100 + b"\r\n\r\n"))
+    malformed = await send_raw(gateway, HANDSHAKE)
+    await malformed.receive_some()
+    await malformed.send_all(b"\xff" * 100)
+    await read_to_end(malformed)
+    for size, code in [(MAX_LINE, 1000), (MAX_MESSAGE + 1, 1009)]:
+        verbose = await connect(nursery, gateway)
+        await verbose.send_message("x" * size)
+        assert await messages_until_close(verbose) == ([], code)
+
+    bad, sender, other = clients = [await connect(nursery, gateway) for _ in range(3)]
+    line = "x" * (MAX_LINE - 1)
+    for _ in range(100):  # 8 MB, which is more than the socket buffers of the client that does not read
+        await bad.send_message("/tell nobody hello")
+        assert await bad.get_message() == "* error: no client has that name"
+        for _ in range(20):
+            await sender.send_message(line)
+        for client in clients:
+            assert {await client.get_message() for _ in range(20)} == {line}
+    await until(lambda: any("write_timeout=10 s" in line for line in gateway.errors))
+    await read_to_end(stalled_reader)
+    await read_to_end(stalled_handshake)
+
+    await other.send_message(b"still here \xff")
+    assert {await client.get_message() for client in clients} == {"still here \ufffd"}
+    gateway.signal(signal.SIGTERM)
+    assert [await messages_until_close(client) for client in clients] == [([], 1000)] * 3
+    assert len((await finish(gateway)).splitlines()) == 2  # max_frame and write_timeout
+
+
+async def test_accepted_clients_are_served_while_descriptors_run_out(gateway, nursery):
+    resource.prlimit(gateway.process.pid, resource.RLIMIT_NOFILE, (64, 64))
+    early = await connect(nursery, gateway)
+    crowd = [await send_raw(gateway, b"") for _ in range(100)]
+    await until(lambda: any("Too many open files" in line for line in gateway.errors))
+    await early.send_message("hello")
+    assert await early.get_message() == "hello"
+    for stream in crowd:
+        await stream.aclose()
+    late = await connect(nursery, gateway)
+    gateway.signal(signal.SIGTERM)
+    assert [await messages_until_close(client) for client in (early, late)] == [([], 1000)] * 2
+    await finish(gateway)
+
+
+async def test_sigterm_gives_pipelining_clients_the_same_lines_without_a_gap(gateway, nursery):
+    async def pipeline(number, websocket):
+        with suppress(ConnectionClosed):
+            for count in range(1_000_000):
+                await websocket.send_message(f"{number} {count}")
+                await trio.sleep(0.001)
+
+    async def read(websocket):
+        first = [await websocket.get_message() for _ in range(200)]
+        if websocket is clients[0]:
+            gateway.signal(signal.SIGTERM)
+        rest, code = await messages_until_close(websocket)
+        results.add(((*first, *rest), code))
+
+    async def ping_until_closed(stream):
+        with suppress(trio.BrokenResourceError, trio.ClosedResourceError):
+            while True:
+                await stream.send_all(MASKED_PING)  # After the server's close frame, `trio-websocket` raises for this.
+                await trio.sleep(0.05)
+
+    clients, results = [await connect(nursery, gateway) for _ in range(10)], set()
+    stalled_handshake, pinging = await send_raw(gateway, b"GET"), await send_raw(gateway, HANDSHAKE)
+    await pinging.receive_some()
+    async with trio.open_nursery() as tasks:
+        tasks.start_soon(ping_until_closed, pinging)
+        tasks.start_soon(read_to_end, pinging)
+        tasks.start_soon(read_to_end, stalled_handshake)
+        for number, client in enumerate(clients):
+            tasks.start_soon(pipeline, number, client)
+            tasks.start_soon(read, client)
+    assert await finish(gateway) == ""
+    ((received, code),) = results
+    assert code == 1000
+    lines = [tuple(map(int, line.split())) for line in received]
+    for number in range(10):
+        counts = [count for sender, count in lines if sender == number]
+        assert counts == list(range(len(counts)))
