@@ -1,4 +1,4 @@
-"""The gateway of `examples.gateway`, for WebSocket clients. Each message is a line.
+"""The gateway of `examples.gateway`, for WebSocket clients. Each message has one or more lines.
 
     python -m examples.websocket_gateway --port 7000    then connect to ws://127.0.0.1:7000/
 
@@ -47,10 +47,11 @@ class WebSocketLines(trio.abc.HalfCloseableStream):
         return (message.encode() if isinstance(message, str) else message) + b"\n"
 
     async def send_all(self, data: bytes | bytearray | memoryview) -> None:
-        *lines, self.incomplete_line = (self.incomplete_line + data).split(b"\n")
+        """Send all complete lines in one message. One message for each line could not keep up with many senders."""
+        lines, line_feed, self.incomplete_line = (self.incomplete_line + data).rpartition(b"\n")
         try:
-            for line in lines:
-                await self.websocket.send_message(line.decode(errors="replace"))
+            if line_feed:
+                await self.websocket.send_message(lines.decode(errors="replace"))
         except ConnectionClosed as error:
             raise trio.BrokenResourceError from error
 

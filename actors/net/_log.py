@@ -29,7 +29,7 @@ class ServerLog:
 
     def too_many_clients(self, peer: object) -> None:
         limit = self._limits.max_connections
-        self._warn("max_connections", f"refused client {peer!r}: the server has reached max_connections={limit}")
+        self._warn("max_connections", f"refused {_describe(peer)}: the server has reached max_connections={limit}")
 
     def handshake_failed(self, peer: object, error: Exception) -> None:
         self._disconnected("handshake", peer, f"its TLS handshake failed with {error.__cause__ or error!r}")
@@ -60,8 +60,13 @@ class ServerLog:
         self._disconnected("shutdown_within", peer, reason)
 
     def _disconnected(self, cause: str, peer: object, reason: str) -> None:
-        self._warn(cause, f"disconnected client {peer!r}: {reason}")
+        self._warn(cause, f"disconnected {_describe(peer)}: {reason}")
 
     def _warn(self, cause: str, event: str) -> None:
         self._warnings.warning(cause, "actor %s %s. (Logged at most once in %g s.)", self._path, event, INTERVAL)
         _log.debug("actor %s %s", self._path, event)
+
+
+def _describe(peer: object) -> str:
+    """A client has no address on a Unix socket or an attached stream."""
+    return f"client {peer!r}" if peer else "a client"

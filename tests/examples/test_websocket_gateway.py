@@ -25,7 +25,7 @@ MASKED_PING = b"\x89\x80\x00\x00\x00\x00"
 
 
 @pytest.fixture
-def gateway():
+async def gateway():
     with _subprocess.Child("-m", "examples.websocket_gateway") as process, ExitStack() as process.sockets:
         process.port = int(process.read_line().removeprefix("listening on 127.0.0.1:"))
         yield process
@@ -51,14 +51,21 @@ async def read_to_end(stream):
                 pass
 
 
-async def messages_until_close(websocket):
-    """Return the remaining messages, and the code with which the server has closed. A reset gives 1006."""
-    messages = []
+async def read_lines(websocket, at_least):
+    lines = []
+    while len(lines) < at_least:
+        lines += (await websocket.get_message()).split("\n")
+    return lines
+
+
+async def lines_until_close(websocket):
+    """Return the remaining lines, and the code with which the server has closed. A reset gives 1006."""
+    lines = []
     try:
         while True:
-            messages.append(await websocket.get_message())
+            lines += await read_lines(websocket, 1)
     except ConnectionClosed as closed:
-        return messages, closed.reason.code
+        return lines, closed.reason.code
 
 
 async def finish(gateway):
@@ -79,7 +86,7 @@ async def test_bad_clients_do_not_affect_the_others(gateway, nursery):
     for size, code in [(MAX_LINE, 1000), (MAX_MESSAGE + 1, 1009)]:
         verbose = await connect(nursery, gateway)
         await verbose.send_message("x" * size)
-        assert await messages_until_close(verbose) == ([], code)
+        assert await lines_until_close(verbose) == ([], code)
 
     bad, sender, other = clients = [await connect(nursery, gateway) for _ in range(3)]
     line = "x" * (MAX_LINE - 1)
@@ -89,7 +96,7 @@ async def test_bad_clients_do_not_affect_the_others(gateway, nursery):
         for _ in range(20):
             await sender.send_message(line)
         for client in clients:
-            assert {await client.get_message() for _ in range(20)} == {line}
+            assert await read_lines(client, 20) == [line] * 20
     await until(lambda: any("write_timeout=10 s" in line for line in gateway.errors))
     await read_to_end(stalled_reader)
     await read_to_end(stalled_handshake)
@@ -97,7 +104,7 @@ async def test_bad_clients_do_not_affect_the_others(gateway, nursery):
     await other.send_message(b"still here \xff")
     assert {await client.get_message() for client in clients} == {"still here \ufffd"}
     gateway.signal(signal.SIGTERM)
-    assert [await messages_until_close(client) for client in clients] == [([], 1000)] * 3
+    assert [await lines_until_close(client) for client in clients] == [([], 1000)] * 3
     assert len((await finish(gateway)).splitlines()) == 2  # max_frame and write_timeout
 
 
@@ -112,7 +119,7 @@ async def test_accepted_clients_are_served_while_descriptors_run_out(gateway, nu
         await stream.aclose()
     late = await connect(nursery, gateway)
     gateway.signal(signal.SIGTERM)
-    assert [await messages_until_close(client) for client in (early, late)] == [([], 1000)] * 2
+    assert [await lines_until_close(client) for client in (early, late)] == [([], 1000)] * 2
     await finish(gateway)
 
 
@@ -124,10 +131,10 @@ async def test_sigterm_gives_pipelining_clients_the_same_lines_without_a_gap(gat
                 await trio.sleep(0.001)
 
     async def read(websocket):
-        first = [await websocket.get_message() for _ in range(200)]
+        first = await read_lines(websocket, 2000)
         if websocket is clients[0]:
             gateway.signal(signal.SIGTERM)
-        rest, code = await messages_until_close(websocket)
+        rest, code = await lines_until_close(websocket)
         results.add(((*first, *rest), code))
 
     async def ping_until_closed(stream):

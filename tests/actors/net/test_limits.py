@@ -24,7 +24,7 @@ async def test_frame_may_have_max_frame_bytes_with_its_delimiter(system, caplog,
         await trio.sleep(0.1)
     assert await read_all(client) == b"123456789\n"
     (warning,) = warnings_of(caplog)
-    assert warning.startswith("actor /chat disconnected client None: it sent a frame longer than max_frame=10 bytes.")
+    assert warning.startswith("actor /chat disconnected a client: it sent a frame longer than max_frame=10 bytes.")
 
 
 async def test_client_that_never_stops_sending_is_closed_within_the_write_timeout(system):
