@@ -103,9 +103,10 @@ class MessageRefused(ActorError):
     def __str__(self) -> str:
         if (mistake := describe_non_message(self.message_type)) is not None:
             return f"Actor {self.path} {mistake}"
+        renamed = " If it was renamed, set stored_name to its old name." if _is_entity(self.path) else ""
         return (
             f"Actor {self.path} does not accept {_named(self.message_type)}. Add a handler for it, or send it to"
-            " another actor. A type checker can detect this error."
+            f" another actor. A type checker can detect this error.{renamed}"
         )
 
 

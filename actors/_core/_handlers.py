@@ -66,8 +66,8 @@ class _Handles(Generic[Q, R]):
     @overload
     def __call__(self, fn: Callable[[S, Q], R | DeferredReply[R]], /) -> Callable[[S, Q], R | DeferredReply[R]]: ...
     def __call__(self, fn: Callable[[S, Q], object], /) -> Callable[[S, Q], object]:
-        if isinstance(fn, Method):
-            raise _both_decorators(fn.title)
+        if isinstance(given := cast("object", fn), Method):
+            raise _both_decorators(given.title)
         setattr(fn, _MARK, self._mark)
         if inspect.isfunction(fn):
             # The message loop is protected from KeyboardInterrupt so that it loses no message; user code is not.

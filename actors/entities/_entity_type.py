@@ -18,7 +18,7 @@ from actors._core._handlers import (
     message_classes,
 )
 from actors._core._message import Request
-from actors._core._methods._message_class import MethodMessage, reply_type
+from actors._core._methods._message_class import MethodMessage
 from actors._errors import InvalidSetting, MessageRefused, NameInvalid, NotABody
 from actors._job_table._ends import MESSAGE_TYPE as JOB_ENDED
 from lifecycle import LifecycleError
@@ -241,15 +241,16 @@ def _message_types(cls: type[object], protocol: object) -> dict[type[object], Me
         awaits = message in table.async_handlers
         kind = _merged(message, kinds)
         (reply,) = _type_arguments(kind, Request) or (None,)
-        name, is_method = _stored_name(message), issubclass(message, MethodMessage)
-        title = f"{cls.__name__}.{message.__name__}" if is_method else message.__name__
+        name = title = _stored_name(message)
+        if issubclass(message, MethodMessage):
+            title, reply = f"{cls.__name__}.{message.__name__}", message.__tenure_reply__()
         found[message] = MessageType(
             name,
-            title if is_method else name,
+            title,
             (table.async_handlers if awaits else table.sync_handlers)[message],
             awaits,
             codec := _codec(f"the message {title}", kind),
-            _codec(f"the reply to {title}", reply_type(message, reply)),
+            _codec(f"the reply to {title}", reply),
             codec.decode,
         )
     return found

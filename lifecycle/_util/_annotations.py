@@ -49,8 +49,8 @@ def expand(kind: Any) -> Any:
         return get_args(kind)[0]
     if isinstance(kind, typing.NewType):
         return kind.__supertype__
-    if isinstance(origin, type) and "__tenure_alias__" in vars(origin):
-        return vars(origin)["__tenure_alias__"](*get_args(kind))
+    if (expand_alias := getattr(origin, "__dict__", {}).get("__tenure_alias__")) is not None:
+        return expand_alias(*get_args(kind))
     if is_alias(origin):
         return substitute(origin.__value__, dict(zip(origin.__type_params__, get_args(kind), strict=False)))
     return kind.__value__ if is_alias(kind) else kind

@@ -18,6 +18,7 @@ HERE = Path(__file__).parent
 FILES = (
     "surface.py",
     "planted.py",
+    "methods_planted.py",
     "runtime_surface.py",
     "runtime_planted.py",
     "leases_surface.py",

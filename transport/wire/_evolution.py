@@ -30,7 +30,7 @@ class UnknownFields(ValueError):
         self.paths = sorted(paths)[:10]
         super().__init__(
             f"it has the unknown fields {self.paths}; use a release that has them, or list them in `removed_fields` of "
-            "their class to ignore them"
+            "their class or @method to ignore them"
         )
 
 

@@ -85,7 +85,7 @@ class Messages:
         Args:
             name: The wire name, which must match on both sides. Defaults to the module and qualified name, so set it if
                 the class may move.
-            answer: The reply type, as an annotation.
+            answer: The reply type, as an annotation. For a method of an actor, it defaults to the return annotation.
 
         Raises `ClassUnfit` if a field or the reply is not serializable, or if the name or class is already registered.
         """
@@ -100,6 +100,8 @@ class Messages:
             raise ClassUnfit(name, "", "the name is taken, or the class is already registered")
         if not 0 < len(name.encode()) <= LONGEST_NAME:
             raise ClassUnfit(name[:100], "", f"a name must be 1 to {LONGEST_NAME} bytes")
+        if answer is None:
+            answer = _declared_answer(cls, name)
         has_references = self._build(kind, name, answer)
         self._untagged.register(kind, answer)
         if has_references:
@@ -240,3 +242,11 @@ MAX_FIELD_BYTES: Final = (1 << 20) - 2048
 """The upper bound of `longest`. It leaves space in the meta for the class name."""
 
 _unpack_pair: Final = msgspec.msgpack.Decoder(tuple[int | str, msgspec.Raw]).decode
+
+
+def _declared_answer(cls: Any, name: str) -> object:
+    """Return the reply type of the message that `actors.method` derives from a method, or None for other classes."""
+    try:
+        return cls.__tenure_reply__() if hasattr(cls, "__tenure_reply__") else None
+    except Exception as error:
+        raise ClassUnfit(name, "(answer)", f"the annotation cannot be evaluated at run time ({error})") from error

@@ -109,7 +109,7 @@ class Method(Generic[P, T_co]):
     def __set_name__(self, owner: type[object], name: str) -> None:
         if self.message is not None:  # An alias, or a class that `slots=True` creates twice.
             return
-        base = next((one for one in _defined_in(owner.__mro__[1:]) if one.name == name), None)
+        base = next((one for one in defined_in(owner.__mro__[1:]) if one.name == name), None)
         self.name = name
         if base is None:
             attributes = {"__doc__": self.__doc__, **self.options}
@@ -154,7 +154,8 @@ def _check_function(fn: object) -> None:
         raise TypeError(f"@method takes no message class (got {fn.__qualname__}). Use @handles({fn.__name__}) instead.")
     if isinstance(fn, Method):
         raise TypeError("A method takes only one @method. Put all its options in that one.")
-    is_bound_to_instance = callable(fn) and hasattr(type(fn), "__get__") and type(fn) is not staticmethod
+    kind = type(fn)
+    is_bound_to_instance = kind is not staticmethod and hasattr(kind, "__get__") and callable(fn)
     if not is_bound_to_instance:
         raise TypeError(f"@method requires a function that takes `self` (got {fn!r}). Pass its options by keyword.")
     if inspect.isgeneratorfunction(fn) or inspect.isasyncgenfunction(fn):
@@ -164,14 +165,15 @@ def _check_function(fn: object) -> None:
         )
 
 
-def _defined_in(classes: tuple[type[object], ...]) -> list[Method[Any, Any]]:
+def defined_in(classes: tuple[type[object], ...]) -> list[Method[Any, Any]]:
+    """Return the `@method`s in the bodies of these classes, in order."""
     values: list[Any] = [value for cls in classes for value in vars(cls).values()]
     return [value for value in values if type(value) is Method and value.message is not None]
 
 
 def methods_of(cls: type[object]) -> list[Method[Any, Any]]:
     """Return the nearest `@method` for each message of `cls`. A subclass disables one by setting it to None."""
-    nearest = {one.message: one for one in reversed(_defined_in(cls.__mro__))}
+    nearest = {one.message: one for one in reversed(defined_in(cls.__mro__))}
     return [one for one in nearest.values() if inspect.getattr_static(cls, one.name, None) is not None]
 
 

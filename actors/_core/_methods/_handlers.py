@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import ast
 import inspect
-from functools import update_wrapper
-from operator import attrgetter
+from functools import partial, update_wrapper
+from types import FunctionType
 from typing import TYPE_CHECKING, Any, ForwardRef, get_args, get_origin
 
 import attrs
@@ -14,7 +14,7 @@ import trio
 from lifecycle._util._annotations import alternatives
 from lifecycle._util._callables import layers
 
-from ._decorator import Call, Method, methods_of
+from ._decorator import Call, Method, defined_in, methods_of
 from ._message_class import read_signature
 
 if TYPE_CHECKING:
@@ -53,41 +53,27 @@ def method_handlers(cls: type[object]) -> list[MethodHandler]:
 
 def _first_definition(cls: type[object], one: Method[Any, Any]) -> Method[Any, Any]:
     """Return the method whose signature the message of `one` was derived from."""
-    candidates: list[Any] = [vars(base).get(one.name) for base in reversed(cls.__mro__)]
-    return next((each for each in candidates if type(each) is Method and each.message is one.message), one)
+    return next(each for each in defined_in(cls.__mro__[::-1]) if each.message is one.message)
 
 
 def _passing_fields(fn: Any, fields: Sequence[inspect.Parameter]) -> Callable[[Any, Any], Any]:
-    """Return a handler that calls `fn` with the fields of its message. The common signatures take the fewest steps."""
-    positional = [one.name for one in fields if one.kind is not one.KEYWORD_ONLY]
-    keywords = [one.name for one in fields if one.kind is one.KEYWORD_ONLY]
-    handler: Callable[[Any, Any], Any]
-    if keywords or not inspect.isfunction(fn):
+    """Return a handler that calls `fn` with the fields of its message.
 
-        def handler(actor: object, msg: object) -> object:
-            bound = fn.__get__(actor, type(actor)) if hasattr(type(fn), "__get__") else fn
-            arguments = [getattr(msg, name) for name in positional]
-            return bound(*arguments, **{name: getattr(msg, name) for name in keywords})
-
-    elif not positional:
-
-        def handler(actor: object, msg: object) -> object:
-            return fn(actor)
-
-    elif len(positional) == 1:
-        get_only = attrgetter(*positional)
-
-        def handler(actor: object, msg: object) -> object:
-            return fn(actor, get_only(msg))
-
-    else:
-        get_all = attrgetter(*positional)
-
-        def handler(actor: object, msg: object) -> object:
-            return fn(actor, *get_all(msg))
-
+    Like attrs, this generates code, because a general handler would loop over the fields of each message. The text has
+    only the names of parameters, which `inspect.Parameter` has checked to be identifiers.
+    """
+    arguments = [f"{one.name}=msg.{one.name}" if one.kind is one.KEYWORD_ONLY else f"msg.{one.name}" for one in fields]
+    source = f"lambda actor, msg: call({', '.join(['actor', *arguments])})"
+    call = fn if type(fn) is FunctionType else partial(_call_bound, fn)
+    handler = eval(compile(source, "<@method>", "eval"), {"call": call, "__name__": __name__})
     trio.lowlevel.disable_ki_protection(handler)
     return update_wrapper(handler, fn, assigned=("__module__", "__name__", "__qualname__"), updated=())
+
+
+def _call_bound(fn: Any, actor: object, /, *args: object, **kwargs: object) -> object:
+    """Call a class attribute that is not a function, such as a cache or a mock, as `actor.name(...)` would."""
+    bound = fn.__get__(actor, type(actor)) if hasattr(fn.__class__, "__get__") else fn
+    return bound(*args, **kwargs)
 
 
 # -- mistakes

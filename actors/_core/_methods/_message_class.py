@@ -5,14 +5,15 @@ from __future__ import annotations
 import inspect
 import sys
 from collections.abc import Awaitable, Coroutine
+from contextlib import suppress
 from types import GenericAlias, new_class
-from typing import TYPE_CHECKING, Any, Final, Never, NoReturn, Union, get_args
+from typing import TYPE_CHECKING, Any, Final, ForwardRef, Never, NoReturn, Union, get_args
 
 import attrs
 
 from actors._core._message import Request
 from actors._core._reply import DeferredReply
-from lifecycle._util._annotations import DEFINED_IN, runtime_class, union_members
+from lifecycle._util._annotations import DEFINED_IN, base_arguments, evaluate, runtime_class, union_members
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -25,6 +26,12 @@ class MethodMessage:
     """The base class of the messages that `@method` defines."""
 
     __slots__ = ()
+
+    @classmethod
+    def __tenure_reply__(cls) -> object:
+        """Return the type of the reply, for serialization. Raises whatever evaluating the return annotation raises."""
+        ((returned,),) = base_arguments(cls, Request, evaluate)
+        return _delivered(returned)
 
     if not TYPE_CHECKING:  # Type checkers must go on rejecting the `await`.
 
@@ -70,7 +77,7 @@ def derive(
     body: dict[str, Any] = {
         "__module__": owner.__module__,
         "__qualname__": f"{owner.__qualname__}.{name}",
-        "__annotations__": {one.name: _or_any(one.annotation) for one in fields},
+        "__annotations__": {one.name: _field_type(one.annotation) for one in fields},
         DEFINED_IN: owner,
         **attributes,
     }
@@ -82,26 +89,27 @@ def derive(
     return attrs.frozen(new_class(name, bases, exec_body=lambda namespace: namespace.update(body)))
 
 
+def _field_type(annotation: object) -> object:
+    # cattrs would evaluate a string itself, with the fields in scope instead of the actor's attributes
+    # (`test_on_another_node`).
+    if isinstance(annotation, str):
+        with suppress(SyntaxError):  # Any text is allowed until the message has to be serialized.
+            return ForwardRef(annotation)
+    return _or_any(annotation)
+
+
 def _or_any(annotation: object) -> object:
     return Any if annotation is inspect.Parameter.empty else annotation
 
 
-def reply_type(message_type: object, declared: object) -> object:
-    """Return the type of the reply to a `Request[declared]`, for serialization.
-
-    For a method, `declared` is its return annotation, which may describe how the reply is delivered.
-    """
-    is_method = isinstance(message_type, type) and issubclass(message_type, MethodMessage)
-    return _delivered(declared) if is_method else declared
-
-
 def _delivered(returned: object) -> object:
+    """Return the type that the caller gets, if a method has this return annotation, such as `DeferredReply[int]`."""
     members = union_members(returned)
     replies = [_delivered_member(one) for one in members]
     return returned if replies == members else Union[tuple(replies)]  # noqa: UP007
 
 
-def _delivered_member(returned: object) -> object:
+def _delivered_member(returned: Any) -> object:
     if runtime_class(returned) in (DeferredReply, Awaitable, Coroutine):
         return _delivered((Any, *get_args(returned))[-1])
     return type(None) if returned in (Never, NoReturn) else returned

@@ -11,7 +11,6 @@ from actors._core._actor import Actor, is_actor
 from actors._core._body import inbox_protocol, original, takes_inbox
 from actors._core._handlers import message_annotations, supertypes
 from actors._core._message import Request
-from actors._core._methods._message_class import reply_type
 from actors.node._errors import NotSerializable
 from lifecycle._util import _annotations
 from lifecycle._util._annotations import base_arguments, runtime_class, union_members
@@ -153,8 +152,9 @@ def _evaluate_if_possible(annotation: object, cls: type[object]) -> object:
 def answer_of(kind: Any) -> object:
     """Return the `R` of a `Request[R]`, or None for other messages. Raises `ClassUnfit`."""
     try:
-        declared = next((answer for (answer,) in base_arguments(kind, Request, _annotations.evaluate)), None)
-        return reply_type(kind, declared)
+        if hasattr(kind, "__tenure_reply__"):
+            return kind.__tenure_reply__()
+        return next((answer for (answer,) in base_arguments(kind, Request, _annotations.evaluate)), None)
     except Exception as error:
         raise ClassUnfit(wire_name(kind), "(answer)", _NOT_EVALUATED.format(error)) from error
 

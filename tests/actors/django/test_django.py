@@ -414,3 +414,28 @@ def test_the_celery_recipe_follows_an_edited_schedule(project):
                 print("tick")
     """)
     assert output.splitlines() == ["report 1", "tick", "tick", "report 2", "tick"]
+
+
+VISITS = """
+from actors import Call, method
+from actors.entities import Entity
+
+@app.entity
+class Visits(Entity[Call["Visits"], int]):
+    @method
+    def add(self, count: int = 1) -> int:
+        self.state += count
+        return self.state
+"""
+
+
+@pytest.mark.system
+def test_a_script_calls_the_method_of_an_entity_that_a_worker_hosts(project):
+    with (project.folder / "shop/jobs.py").open("a") as file:
+        file.write(VISITS)
+    project.manage("migrate")
+    with project.start("tenure_worker") as worker:
+        ask = "print(jobs.app.ref(jobs.Visits, 'home').ask_sync(jobs.Visits.add({}), timeout=60))\n"
+        assert project.shell(ask.format("") + ask.format("count=2")).split() == ["1", "3"]
+        worker.signal(signal.SIGTERM)
+        assert worker.finish(60)[0] == 0

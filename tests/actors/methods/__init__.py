@@ -1,0 +1,1 @@
+"""Methods as messages: `method` and `Call`."""

@@ -1,0 +1,116 @@
+"""Overrides, mixins and behaviors share the message of the method that defined it."""
+
+from __future__ import annotations
+
+import pytest
+
+from actors import Actor, ActorCrashed, Call, Child, HandlerMissing, MessageRefused, handles, method, one_for_one
+
+
+class Bank(Actor[Call["Bank"]]):
+    @method(raises=KeyError, shield=True)
+    def charge(self, card: str, cents: int = 100) -> str:
+        return {"visa": f"charged {cents}"}[card]
+
+    @method
+    def close(self) -> None:
+        self.context.become(ClosedBank())
+
+
+class ClosedBank(Bank):
+    @method
+    async def charge(self, card: str, cents: int = 100) -> str:
+        return "closed"
+
+
+class Repeated(Bank):
+    @method(shield=True)
+    def charge(self, card: str, cents: int = 100) -> str:
+        return super().charge(card, cents + 1)
+
+
+class Undecorated(Bank):
+    def charge(self, card, cents=100):
+        return super().charge(card, cents + 1)
+
+
+class Variadic(Bank):
+    def charge(self, *args, **kwargs):
+        return super().charge(args[0], args[1] + 1)
+
+
+@pytest.mark.parametrize("cls", [Repeated, Undecorated, Variadic])
+async def test_an_override_handles_the_message_of_its_base_and_inherits_raises(system, cls):
+    bank = await system.spawn(cls)
+    with pytest.raises(KeyError):
+        await bank.ask(Bank.charge("amex"))
+    assert await bank.ask(Bank.charge("visa")) == "charged 101"
+
+
+async def test_an_override_can_replace_raises(system):
+    class Strict(Bank):
+        @method(raises=())
+        def charge(self, card: str, cents: int = 100) -> str:
+            return super().charge(card, cents)
+
+    assert Strict.charge is Bank.charge
+    with pytest.raises(ActorCrashed):
+        await (await (await system.supervise(one_for_one())).start(Child(Strict))).ask(Bank.charge("amex"))
+
+
+async def test_a_behavior_takes_the_same_messages(system):
+    bank = await system.spawn(Bank)
+    bank.tell(Bank.close())
+    assert await bank.ask(Bank.charge("visa")) == "closed"
+
+
+async def test_none_disables_a_method(system):
+    class AlwaysOpen(Bank):
+        close = None
+
+    with pytest.raises(MessageRefused, match=r"Bank\.close"):
+        await (await system.spawn(AlwaysOpen)).ask(Bank.close())
+
+
+class Listener:
+    @method
+    def hear(self, line: str) -> int:
+        return len(line)
+
+
+class Reader:
+    @method
+    def hear(self, line: str) -> int:
+        return 0
+
+
+async def test_mixins_with_the_same_method_follow_the_resolution_order(system):
+    class Guest(Listener, Reader, Actor[Call[Listener] | Call[Reader]]): ...
+
+    guest = await system.spawn(Guest)
+    assert [await guest.ask(Listener.hear("abc")), await guest.ask(Reader.hear("abc"))] == [3, 3]
+
+
+async def test_an_unrelated_class_can_handle_the_message(system):
+    class Recorder(Actor[Call[Listener]]):
+        @handles(Listener.hear)
+        def record(self, msg):
+            return -len(msg.line)
+
+    assert await (await system.spawn(Recorder)).ask(Listener.hear("abc")) == -3
+
+
+def test_a_class_must_handle_the_methods_that_it_declares():
+    with pytest.raises(HandlerMissing, match=r"Listener\.hear"):
+
+        class Deaf(Actor[Call[Listener]]): ...
+
+
+def test_an_override_may_send_the_message_of_its_base():
+    class Retrying(Bank):
+        @method
+        def charge(self, card: str, cents: int = 100) -> str:
+            return Bank.charge(self.card)
+
+    (bank := Retrying()).card = "visa"
+    assert bank.charge("amex") == Bank.charge("visa")
