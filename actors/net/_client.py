@@ -22,7 +22,7 @@ from actors._core._links import links_of
 from ._closing import linger
 from ._input import read_input
 from ._output import Output
-from ._streams import STREAM_ERRORS, as_tls
+from ._streams import STREAM_ERRORS
 from ._timeouts import Timeouts
 
 if TYPE_CHECKING:
@@ -57,13 +57,6 @@ class Client:
         self._work_deadline = inf
         links_of(actor).exit_callbacks.append(self._on_actor_ended)
         actor.mailbox.on_drop = self._on_message_dropped
-
-    @property
-    def certificate(self) -> dict[str, Any] | None:
-        """See `Connection.peer_certificate`."""
-        tls = as_tls(self._stream)
-        certificate: dict[str, Any] | None = None if tls is None else tls.getpeercert()
-        return certificate
 
     async def serve(self) -> None:
         """Move data in both directions, until the actor has ended and its output is sent, or the client is lost."""

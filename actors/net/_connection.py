@@ -103,14 +103,6 @@ class Connection(Actor[M_contra], ABC):
         """The client's address, as from `socket.getpeername`, or None without a socket. Use it from `started` on."""
         return _find_client(self).peer
 
-    @property
-    def peer_certificate(self) -> dict[str, Any] | None:
-        """The client's verified TLS certificate, as from `ssl.SSLSocket.getpeercert`, or None if it has shown none.
-
-        A client shows one only if the server's `SSLContext` asks for it with `verify_mode`. Use it from `started` on.
-        """
-        return _find_client(self).certificate
-
     @handles(ClientInput)
     async def on_client_input_(self, msg: ClientInput) -> None:
         if msg.frame is None:

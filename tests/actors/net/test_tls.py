@@ -11,7 +11,7 @@ import trustme
 
 from actors.net import listen
 from actors.testing import open_test_system, simulated
-from tests.actors.net._clients import Echo, assert_served, expect, read_all, warnings_of
+from tests.actors.net._clients import Echo, assert_served, read_all, warnings_of
 
 AUTHORITY = trustme.CA()
 
@@ -40,16 +40,9 @@ def connect_tls(server, ours=None, theirs=None):
     return trio.SSLStream(client, theirs or client_context(), server_hostname="localhost")
 
 
-class Identifying(Echo):
-    async def started(self):
-        certificate = self.peer_certificate
-        await self.write(b"anonymous" if certificate is None else certificate["subjectAltName"][0][1].encode())
-
-
-async def test_connection_sees_the_certificate_of_its_client(system):
-    server, ours = await listen(system, [], Identifying), server_context(ssl.CERT_OPTIONAL)
-    await expect(connect_tls(server, ours, client_context(AUTHORITY.issue_cert("ada.example"))), b"ada.example")
-    await expect(connect_tls(server, ours), b"anonymous")
+async def test_client_with_a_required_certificate_is_served(system):
+    server, theirs = await listen(system, [], Echo), client_context(AUTHORITY.issue_cert("ada.example"))
+    await assert_served(connect_tls(server, server_context(ssl.CERT_REQUIRED), theirs))
 
 
 @pytest.mark.parametrize("certificate", [None, trustme.CA().issue_cert("ada.example")], ids=["none", "untrusted"])
