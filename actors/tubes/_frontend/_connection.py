@@ -49,6 +49,10 @@ class ClientConnection(Protocol):
         """Return buffered input, empty at EOF, or None if the session must wait. `wanted` is a size hint, or 0."""
         ...
 
+    def read_nowait(self) -> bytes | None:
+        """Return input that has arrived but has not woken the session, empty at EOF, or None if there is none."""
+        ...
+
     def send(self, data: bytes) -> bool:
         """Start sending `data`. Return False if the session must wait for the write to complete."""
         ...
@@ -125,6 +129,13 @@ class SocketConnection:
         if self.is_paused:
             self.is_paused = False
             self._update_events()
+
+    def read_nowait(self) -> bytes | None:
+        """See `ClientConnection.read_nowait`."""
+        try:
+            return self._socket.recv(self._read_size)
+        except BlockingIOError:
+            return None
 
     def send(self, data: bytes | memoryview) -> bool:
         """See `ClientConnection.send`."""
@@ -243,6 +254,10 @@ class StreamConnection:
             return b"" if self.has_hung_up else None
         self._reader.unpark()
         return self._chunks.pop(0)
+
+    def read_nowait(self) -> bytes | None:
+        """See `ClientConnection.read_nowait`."""
+        return self.resume_reading(0)
 
     def send(self, data: bytes) -> bool:
         """See `ClientConnection.send`."""

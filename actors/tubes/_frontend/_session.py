@@ -164,6 +164,8 @@ class Session:
         data = self._wire.resume_reading(parser.missing)
         if data is None and parser.missing:
             data = yield from self._task.wait("input", trio.current_time() + self._server.settings.stall_timeout)
+            if data is None:  # a slow write may have blocked the event loop while the bytes arrived
+                data = self._wire.read_nowait()
         elif data is None:
             data = yield "input"
         if not data:

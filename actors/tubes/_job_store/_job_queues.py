@@ -24,7 +24,7 @@ SAFETY_MARGIN: Final = 1.0
 """Seconds before a reservation expires at which a waiting client gets `DEADLINE_SOON`."""
 
 NEGLIGIBLE_DELAY: Final = 0.05
-"""Seconds of waiting for the log that are too few to adjust the time to run."""
+"""Seconds that a reply may wait for the log without restarting the time to run."""
 
 SLACK: Final = 64
 """Stale entries tolerated in a client's deadline heap, beyond its live size, before it is rebuilt."""
@@ -117,6 +117,8 @@ class JobQueues:
         """Waiting clients to notify, each with its reserved job, or None for `DEADLINE_SOON`."""
         self.offered: list[ClientState] = []
         """Waiting clients to notify of an offer."""
+        self.grace_ends: float = -inf
+        """The time before which no reservation expires, because its `touch` or `delete` may still be unread."""
         self.timeouts: int = 0
         self._burials: int = 0
 
@@ -318,12 +320,6 @@ class JobQueues:
                 self._set_deadline(job, client)
         self.timers.arm(client, self._next_expiry(client) - (SAFETY_MARGIN if client.is_waiting else 0.0))
 
-    def extend_reservations(self, client: ClientState, seconds: float, now: float) -> None:
-        """Add `seconds` to the time that each of the client's jobs has left, up to its full time to run."""
-        for job in client.reserved.values():
-            job.due = min(job.due + seconds, now + job.ttr)
-        client.deadlines = sorted((job.due, job.id) for job in client.reserved.values())  # a sorted list is a heap
-
     def _on_tube_timer(self, tube: Tube) -> None:
         if tube.is_paused and tube.resumes <= self.now:
             self._resume(tube)
@@ -339,7 +335,8 @@ class JobQueues:
         if client.unsent:
             return  # `reply_sent` arms the timer again
         is_deadline_soon = self.is_deadline_soon(client)
-        while (due := self._next_expiry(client)) <= self.now:
+        may_expire = self.now >= self.grace_ends
+        while (due := self._next_expiry(client)) <= self.now and may_expire:
             job = client.reserved[heappop(client.deadlines)[1]]
             self._unreserve(client, job)
             job.timeouts += 1
@@ -352,4 +349,4 @@ class JobQueues:
             else:
                 due -= SAFETY_MARGIN
         if client.reserved:
-            self.timers.arm(client, due)
+            self.timers.arm(client, due if due > self.now else self.grace_ends)

@@ -149,8 +149,6 @@ class Owner(Actor[Batch]):
         self._clients: dict[SessionRef, ClientState] = {}
         self._generation = 0
         self._is_stopping = False
-        self._credited_stalls = 0.0
-        """The part of `Slot.stalls` that has been added to the reservations."""
         self._timer_scope = trio.CancelScope()
         self._deferred: dict[SessionRef, None] = {}
         """Sessions whose request is being handled by a background task."""
@@ -174,7 +172,7 @@ class Owner(Actor[Batch]):
             run_blocking = DrainingLane(service, service.lanes.storage_io, SHUTDOWN_CALLS)
             self._log, saved = await slot.log.open(run_blocking)
             self._log.on_commit = self._send_committed
-            self._log.on_blocked = slot.stalls.add
+            self._log.report_stalls_to(slot.stalls)
             self._admission = WriteAdmission(self._log, slot.numbers)
             store = new_store(slot.numbers, self._log, now=trio.current_time())
             context.start_soon(self._log.run, run_blocking, store.jobs)
@@ -224,20 +222,12 @@ class Owner(Actor[Batch]):
         store, now = self._store, trio.current_time()
         if self._log is not None:
             self._log.set_offset(wall_time() - now)
-            if self._slot.stalls.seconds > self._credited_stalls:
-                self._credit_stalls(now)
         if now < store.timers.next:
             store.now = now
         else:
+            store.grace_ends = self._slot.stalls.grace_ends
             store.advance(now)
             self._notify_clients()
-
-    def _credit_stalls(self, now: float) -> None:
-        """Give workers back the time in which a slow write kept the server from reading their `touch` or `delete`."""
-        total = self._slot.stalls.seconds
-        for client in self._clients.values():
-            self._store.extend_reservations(client, total - self._credited_stalls, now)
-        self._credited_stalls = total
 
     # ---------------------------------------------------------------- requests
 

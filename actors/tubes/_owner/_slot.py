@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING, final
 import trio
 
 from actors.tubes._datadir._fence import FencedFiles
-from actors.tubes._job_store._job_queues import NEGLIGIBLE_DELAY
 from actors.tubes._job_store._pauses import Pauses
 from actors.tubes._job_store._saved_job import in_order, save
 from actors.tubes._wal._blocking import run_to_completion
 from actors.tubes._wal._settings import LogLabel
+from actors.tubes._wal._stalls import DiskStalls
 from lifecycle._util._environment import wall_time
 
 if TYPE_CHECKING:
@@ -74,21 +74,6 @@ class LogLocation:
 
 def _owns(slot_of: Callable[[bytes], int], number: int, name: bytes) -> bool:
     return slot_of(name) == number
-
-
-@final
-class DiskStalls:
-    """The total time for which slow log writes have blocked the event loop, and with it every slot of this process."""
-
-    __slots__ = ("seconds",)
-
-    def __init__(self) -> None:
-        self.seconds: float = 0.0
-
-    def add(self, seconds: float) -> None:
-        """Count one write, unless it was too short to matter."""
-        if seconds > NEGLIGIBLE_DELAY:
-            self.seconds += seconds
 
 
 @final

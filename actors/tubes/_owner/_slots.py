@@ -13,11 +13,12 @@ from actors.tubes._job_store._tube import DEFAULT
 from actors.tubes._limits import JobMemory
 from actors.tubes._wal._blocking import run_to_completion
 from actors.tubes._wal._settings import LogSettings
+from actors.tubes._wal._stalls import DiskStalls
 from lifecycle import LeaseExpired
 from lifecycle._lanes._draining import DrainingLane
 from lifecycle._util._logs import get_logger
 
-from ._slot import DiskStalls, LogLocation, Slot
+from ._slot import LogLocation, Slot
 
 if TYPE_CHECKING:
     from actors.tubes._datadir._directory import DataDirectory

@@ -17,7 +17,8 @@ bounded steps. It reads the store's live jobs in the owner's thread, so it needs
 
 The writer is a task that passes each group to a thread. That costs several times as much as a small write, which only
 copies into the page cache. So with `LogSettings.may_block`, such a group is written *directly*, in the Trio thread. If
-the writer is parked, `end_batch` does that without waking it, so the replies need no switch between tasks.
+the writer is parked, `end_batch` does that without waking it, so the replies need no switch between tasks. For direct
+writes that turn out to be slow, see `_stalls`.
 
 Rejected:
     - Direct writes in every process. A slow disk would stall an application's other actors, which may hold leases.
@@ -45,6 +46,7 @@ from ._buffer import WalBuffer
 from ._files import sync_file, write_chunks
 from ._segments import Compactor, SegmentManager
 from ._settings import MIN_FILE_SIZE
+from ._stalls import DiskStalls
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -98,6 +100,7 @@ class SlotLog(WalBuffer):
         "_run_blocking",
         "_scope",
         "_segments",
+        "_stalls",
         "_sync",
         "_sync_lock",
         "_sync_wakeup",
@@ -122,6 +125,7 @@ class SlotLog(WalBuffer):
         self._directory = log_dir.path
         self._sync = settings.sync
         self._may_write_directly = settings.may_block and settings.sync != "always"
+        self._stalls = DiskStalls()
         self._file_size = max(settings.file_size, MIN_FILE_SIZE)
         self._segments = SegmentManager(self, log_dir, self._file_size, found.last.number if found.last else 0)
         self._run_blocking: RunBlocking | None = None
@@ -156,6 +160,11 @@ class SlotLog(WalBuffer):
     def has_failed(self) -> bool:
         """Whether `run` has raised `LogFailed`, or is about to."""
         return self._failure is not None
+
+    def report_stalls_to(self, stalls: DiskStalls) -> None:
+        """Record slow direct writes in `stalls`, and write in a thread whenever it requires that."""
+        self._stalls = stalls
+        self.on_blocked = partial(stalls.add, self._directory)
 
     async def wait_for_space(self, size: int) -> bool:
         """Wait until `admits(size)` is true, or return False if the disk is full or the log has stopped.
@@ -299,6 +308,8 @@ class SlotLog(WalBuffer):
         segments = self._segments
         return (
             self._may_write_directly
+            # The first test spares a fast disk the call.
+            and (self._stalls.threaded_until is None or self._stalls.end_threaded_period_if_due())
             and self.is_small_append(MAX_DIRECT_WRITE)
             # Only the writer compacts, and the trips to a thread let other tasks run between its steps.
             and not segments.compactor.is_wanted(segments.is_full)
