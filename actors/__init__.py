@@ -22,7 +22,8 @@ if TYPE_CHECKING:
         Request as Request,
         Terminated as Terminated,
     )
-    from ._core._methods._decorator import Call as Call, method as method
+    from ._core._methods._decorator import method as method
+    from ._core._methods._message_class import Call as Call
     from ._core._open_system import open_system as open_system
     from ._core._ref import AnyRef as AnyRef, Ref as Ref
     from ._core._reply import DeferredReply as DeferredReply, Later as Later

@@ -434,6 +434,8 @@ class HandlerMissing(ActorError):
 
     def __str__(self) -> str:
         names = ", ".join(_named(message) for message in self.messages)
+        if owners := [vars(message)[DEFINED_IN] for message in self.messages if DEFINED_IN in vars(message)]:
+            return f"{_named(self.actor_class)} has no handler for {names}. Make it a subclass of {_named(owners[0])}."
         return (
             f"{_named(self.actor_class)} has no handler for {names}. Add a @handles method for each message "
             "class, or remove the class from Actor[...]."

@@ -140,7 +140,9 @@ class HandlerTable:
     sync_handlers: dict[type[object], Callable[[Any, Any], Any]]
     async_handlers: dict[type[object], Callable[[Any, Any], Coroutine[Any, Any, Any]]]
     declared: list[object] = attrs.field(factory=list[object])
-    """The arguments of `@handles`, such as `Batch[int]`."""
+    """The message classes with their type arguments, such as `Batch[int]`."""
+    explains_calls: bool = False
+    """Whether the refs of such an actor must explain a call of one of its methods. See `_methods._ref_errors`."""
     methods_with_raises: list[str] = attrs.field(factory=list[str])
     adopted: set[type[object]] = attrs.field(factory=set[type[object]])
     """The classes that are in the tables only as a cache of `adopt`."""
@@ -183,6 +185,7 @@ def compile_handlers(cls: type[object]) -> HandlerTable:
             raise _both_decorators(f"{cls.__qualname__}.{one.name}")
         found[message_type] = (one.name, one.implementation, one.raises)
         methods.pop(one.name, None)
+        table.declared.append(one.annotation)
     # A mark below a decorator that hides it comes last, because a helper may also refer to a handler.
     for guess in (False, True):
         for name, method in list(methods.items()):

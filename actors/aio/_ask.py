@@ -13,6 +13,7 @@ from trio.lowlevel import in_trio_task
 from actors._core._current import current_cell
 from actors._core._deferred import take_inline_ask
 from actors._core._inline import PENDING, run_inline
+from actors._core._methods._ref_errors import original_class
 from actors._core._ref import Ref
 from actors._core._reply import check_timeout
 from actors._mailbox._envelopes import INLINE
@@ -81,7 +82,8 @@ async def ask(
         return await call(ref.ask(msg, request_id=request_id, timeout=timeout))
     if in_trio_task():
         return await ref.ask(msg, timeout=timeout)
-    if type(ref) is not Ref or ref.mailbox_.slice.thread != get_ident() or current_cell() is not None:
+    is_plain = type(ref) is Ref or original_class(ref) is Ref
+    if not (is_plain and isinstance(ref, Ref) and ref.mailbox_.slice.thread == get_ident() and current_cell() is None):
         return await call(ref.ask(msg, timeout=timeout))
     box = ref.mailbox_
     cell = box.cell

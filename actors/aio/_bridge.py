@@ -13,6 +13,7 @@ import trio
 from trio.lowlevel import RunVar
 
 from actors import aio
+from actors._core._methods._ref_errors import explain_calls_on, explains_calls
 from actors._core._raises import declared_for, log_unreceived
 from actors._core._ref import Ref
 from actors._errors import SystemStopped
@@ -176,6 +177,8 @@ class BridgedRef(Ref[M_contra]):
         super().__init__(ref.mailbox_)
         self._ref = ref
         self._bridge = bridge
+        if explains_calls(ref):
+            explain_calls_on(self)
 
     def __eq__(self, other: object) -> bool:
         return other is self or other is self._ref

@@ -5,13 +5,13 @@ from __future__ import annotations
 from datetime import timedelta
 from functools import partial
 from threading import get_ident
-from typing import TYPE_CHECKING, Any, Generic, TypeVar, final
+from typing import TYPE_CHECKING, Any, Generic, NoReturn, TypeVar, final
 
 import trio
 
 from actors._core._current import current_cell
 from actors._core._deadlock import TrackedWait
-from actors._core._methods._ref_errors import RefLike
+from actors._core._methods._ref_errors import missing_attribute
 from actors._core._reply import check_timeout
 from actors._errors import ActorStopped, AskCycle, WrongThread
 from actors._job_table._ends import EndMessage, Recipient
@@ -170,7 +170,7 @@ class Entities:
         return self._context.snapshot(self._router.in_flight)
 
 
-class EntityRef(RefLike, Generic[M_contra]):
+class EntityRef(Generic[M_contra]):
     """A reference to an entity, valid wherever the entity runs. Refs to the same entity compare equal.
 
     Example::
@@ -210,7 +210,13 @@ class EntityRef(RefLike, Generic[M_contra]):
         return hash(self._entity)
 
     def actor_class_(self) -> type[object]:
+        """See `Ref.actor_class_`."""
         return self._type.cls
+
+    if not TYPE_CHECKING:
+
+        def __getattr__(self, name: str) -> NoReturn:
+            raise missing_attribute(self, name)
 
     @property
     def key(self) -> str:

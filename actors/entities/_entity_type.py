@@ -18,7 +18,7 @@ from actors._core._handlers import (
     message_classes,
 )
 from actors._core._message import Request
-from actors._core._methods._message_class import MethodMessage
+from actors._core._methods._message_class import Call, is_call
 from actors._errors import InvalidSetting, MessageRefused, NameInvalid, NotABody
 from actors._job_table._ends import MESSAGE_TYPE as JOB_ENDED
 from lifecycle import LifecycleError
@@ -67,9 +67,12 @@ class EntityType:
         cls = _class_of(factory)
         if Entity not in getattr(cls, "__mro__", ()):
             raise InvalidSetting(f"{_EXPECTED} (got {factory!r})")
+        for as_written, _ in base_arguments(cls, Entity):
+            check_decorated(cls, as_written)
         arguments = _type_arguments(next((one for one in layers(factory) if get_origin(one) is cls), cls), Entity)
         if not arguments:
-            raise InvalidSetting(f"{cls.__name__} must declare its types: class {cls.__name__}(Entity[Message, State])")
+            header = f'class {cls.__name__}(Entity[Call["{cls.__name__}"], State])'
+            raise InvalidSetting(f"{cls.__name__} must declare its messages and the type of its state: {header}")
         _check_constructor(cls, self.factory)
         protocol, state_type = arguments
         self.cls: type[Entity[Any, Any]] = cls
@@ -223,8 +226,6 @@ def _check_constructor(cls: type[object], factory: Callable[[], object]) -> None
 def _message_types(cls: type[object], protocol: object) -> dict[type[object], MessageType]:
     table = compile_handlers(cls)
     check_complete(cls, protocol, table)
-    for as_written, _ in base_arguments(cls, Entity):
-        check_decorated(cls, as_written)
     if table.methods_with_raises:
         raise InvalidSetting(
             f"{cls.__name__}.{table.methods_with_raises[0]} cannot use raises=, because an entity rolls back every turn"
@@ -242,8 +243,8 @@ def _message_types(cls: type[object], protocol: object) -> dict[type[object], Me
         kind = _merged(message, kinds)
         (reply,) = _type_arguments(kind, Request) or (None,)
         name = title = _stored_name(message)
-        if issubclass(message, MethodMessage):
-            title, reply = f"{cls.__name__}.{message.__name__}", message.__tenure_reply__()
+        if is_call(message):
+            title, reply = f"{cls.__name__}.{message.__name__}", Call.__tenure_reply__(kind)
         found[message] = MessageType(
             name,
             title,
@@ -283,7 +284,9 @@ def _type_arguments(kind: object, generic: type[Any]) -> tuple[Any, ...]:
         found = base_arguments(kind, generic, partial(evaluate, include_extras=False))
         return tuple(expand(argument) for argument in found[0]) if found else ()
     except NameError as error:
-        raise InvalidSetting(f"Cannot evaluate the type arguments of {name_of(kind)}: {error}") from None
+        what = "return annotation" if is_call(kind) else "type arguments"
+        name = name_of(kind, qualified=is_call(kind))
+        raise InvalidSetting(f"Cannot evaluate the {what} of {name}: {error}") from None
 
 
 def _merged(cls: Any, kinds: list[Any]) -> object:

@@ -13,7 +13,7 @@ import trio
 from actors import Request, Terminated
 from actors._core._links import links_of
 from actors._core._ref import cell_of
-from lifecycle._util._annotations import runtime_class, union_members
+from lifecycle._util._annotations import is_computed_alias, runtime_class, union_members
 from lifecycle._util._callables import name_of, resolved
 from lifecycle._util._durations import to_seconds
 
@@ -52,7 +52,7 @@ class Probe(Generic[M]):
     """
 
     def __init__(self, takes: tuple[type[Any], ...]) -> None:
-        self._takes = tuple(runtime_class(one) or one for kind in takes for one in union_members(kind))
+        self._takes = tuple(_expanded(kind) for kind in takes)
         self._context: ActorContext[Any] | None = None
         self._unread: deque[_Received[M]] = deque()
         self._taken: list[_Received[M]] = []
@@ -93,11 +93,11 @@ class Probe(Generic[M]):
     async def expect(self, what: M, /, *, within: float | timedelta = DEFAULT_TIMEOUT) -> M: ...
     async def expect(self, what: Any, /, *, within: float | timedelta = DEFAULT_TIMEOUT) -> Any:
         """Return the next message, asserting that it is an instance of the class `what` or equals the value `what`."""
-        within, what = to_seconds(within), runtime_class(what) or what
+        within, what = to_seconds(within), _expanded(what)
         received = await self._next(trio.current_time() + within)
         if received is None:
             raise self._unexpected(_text(what), self._nothing(within))
-        if not (isinstance(received.message, what) if isinstance(what, type) else received.message == what):
+        if not (isinstance(received.message, what) if _is_class(what) else received.message == what):
             raise self._unexpected(_text(what), repr(received.message), self.unread)
         return received.message
 
@@ -117,7 +117,7 @@ class Probe(Generic[M]):
 
         `within` limits the total time.
         """
-        within, wanted = to_seconds(within), runtime_class(wanted) or wanted
+        within, wanted = to_seconds(within), _expanded(wanted)
         end = trio.current_time() + within
         passed: list[object] = []
         while True:
@@ -125,7 +125,7 @@ class Probe(Generic[M]):
             if received is None:
                 raise self._unexpected(_text(wanted), self._nothing(within), tuple(passed))
             message = received.message
-            if isinstance(message, wanted) if isinstance(wanted, type) else await resolved(wanted(message)):
+            if isinstance(message, wanted) if _is_class(wanted) else await resolved(wanted(message)):
                 return message
             passed.append(message)
 
@@ -266,7 +266,28 @@ async def open_probe(
     return probe
 
 
+class _Methods(tuple[type[Any], ...]):
+    """The message classes of a `Call[...]`, in the form that `isinstance` takes."""
+
+    __slots__ = ()
+
+
+def _expanded(what: Any) -> Any:
+    """Return what `isinstance` needs for a class with type arguments, and any other argument unchanged."""
+    if not is_computed_alias(what):
+        return runtime_class(what) or what
+    if Any in (members := union_members(what)):
+        raise TypeError(f"A probe requires the class itself in Call[...], without quotes (got {what})")
+    return _Methods(cls for cls in map(runtime_class, members) if cls is not None)
+
+
+def _is_class(what: object) -> bool:
+    return isinstance(what, type | _Methods)
+
+
 def _text(what: object) -> str:
+    if isinstance(what, _Methods):
+        return " or ".join(map(_text, what))
     if isinstance(what, type):
         return f"a {what.__qualname__}"
     if callable(what):

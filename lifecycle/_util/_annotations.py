@@ -21,17 +21,32 @@ def evaluate(annotation: object, cls: type[object], *, include_extras: bool = Tr
     module = getattr(sys.modules.get(cls.__module__), "__dict__", {})
     parameters = {parameter.__name__: parameter for parameter in getattr(cls, "__type_params__", ())}
     holder = type("Holder", (), {"__annotations__": {"value": annotation}})
-    # A method or a slot named `list` does not hide that type.
-    attributes = {name: value for name, value in vars(cls).items() if not _hides_builtin(name, value)}
-    # The module cannot supply a class that is defined in a function and names itself, as in `Call["Cart"]`.
-    itself = {cls.__name__: cls} if cls.__qualname__.endswith(f"<locals>.{cls.__name__}") else {}
+    attributes, outer = dict(vars(cls)), {**module, **parameters}
+    if any(_is_method(value) for base in cls.__mro__ for value in vars(base).values()):
+        # A method named `list` does not hide that type in the annotations of methods.
+        attributes = {name: value for name, value in attributes.items() if not _hides_builtin(name, value)}
+        # Such a class names itself, as in `Call["Cart"]`, also where its module cannot supply that name.
+        is_local = cls.__qualname__.endswith(f"<locals>.{cls.__name__}")
+        (outer if is_local else attributes)[cls.__name__] = cls
     # Module names come before class attributes, so that `date: date = ...` means the type.
-    outer = {**module, **itself, **parameters}
-    return typing.get_type_hints(holder, {cls.__name__: cls, **attributes}, outer, include_extras)["value"]
+    return typing.get_type_hints(holder, attributes, outer, include_extras)["value"]
+
+
+def _is_method(value: object) -> bool:
+    """Return whether a class attribute is the result of `actors.method`."""
+    return hasattr(type(value), "__tenure_method__")
 
 
 def _hides_builtin(name: str, value: object) -> bool:
     return name in vars(builtins) and hasattr(type(value), "__get__")
+
+
+def evaluate_if_possible(annotation: object, cls: type[object]) -> object:
+    """Like `evaluate`, but return the annotation itself if that fails."""
+    try:
+        return evaluate(annotation, cls)
+    except Exception:  # Its names may be imported only for type checkers.
+        return annotation
 
 
 def is_alias(kind: object) -> bool:
@@ -39,18 +54,20 @@ def is_alias(kind: object) -> bool:
     return type(kind).__name__ == "TypeAliasType"  # From `typing` (3.12) or `typing_extensions`.
 
 
-def expand(kind: Any) -> Any:
-    """Remove one `Annotated`, `NewType` or type alias from `kind`. Raises whatever evaluating an alias raises.
+def is_computed_alias(kind: object) -> bool:
+    """Return whether `kind` is like `Call[Cart]`, which stands for the result of its class's `__tenure_alias__`."""
+    return "__tenure_alias__" in getattr(get_origin(kind), "__dict__", ())
 
-    A generic class with the static method `__tenure_alias__` is an alias for what that returns for its arguments.
-    """
-    origin = get_origin(kind)
+
+def expand(kind: Any) -> Any:
+    """Remove one `Annotated`, `NewType` or type alias from `kind`. Raises whatever evaluating an alias raises."""
+    origin: Any = get_origin(kind)
     if origin is Annotated:
         return get_args(kind)[0]
     if isinstance(kind, typing.NewType):
         return kind.__supertype__
-    if (expand_alias := getattr(origin, "__dict__", {}).get("__tenure_alias__")) is not None:
-        return expand_alias(*get_args(kind))
+    if is_computed_alias(kind):
+        return origin.__tenure_alias__(*get_args(kind))
     if is_alias(origin):
         return substitute(origin.__value__, dict(zip(origin.__type_params__, get_args(kind), strict=False)))
     return kind.__value__ if is_alias(kind) else kind

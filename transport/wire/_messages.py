@@ -101,7 +101,7 @@ class Messages:
         if not 0 < len(name.encode()) <= LONGEST_NAME:
             raise ClassUnfit(name[:100], "", f"a name must be 1 to {LONGEST_NAME} bytes")
         if answer is None:
-            answer = _declared_answer(cls, name)
+            answer = _declared_answer(kind, name)
         has_references = self._build(kind, name, answer)
         self._untagged.register(kind, answer)
         if has_references:
@@ -244,9 +244,10 @@ MAX_FIELD_BYTES: Final = (1 << 20) - 2048
 _unpack_pair: Final = msgspec.msgpack.Decoder(tuple[int | str, msgspec.Raw]).decode
 
 
-def _declared_answer(cls: Any, name: str) -> object:
+def _declared_answer(kind: Any, name: str) -> object:
     """Return the reply type of the message that `actors.method` derives from a method, or None for other classes."""
+    cls = class_of(kind)
     try:
-        return cls.__tenure_reply__() if hasattr(cls, "__tenure_reply__") else None
+        return cls.__tenure_reply__(kind) if hasattr(cls, "__tenure_reply__") else None
     except Exception as error:
         raise ClassUnfit(name, "(answer)", f"the annotation cannot be evaluated at run time ({error})") from error

@@ -16,7 +16,7 @@ from uuid import UUID
 import attrs
 import msgspec
 
-from lifecycle._util._annotations import evaluate, expand, is_alias, runtime_class, substitute
+from lifecycle._util._annotations import evaluate, expand, is_alias, is_computed_alias, runtime_class, substitute
 
 from ._attributes import slots_of
 from ._custom import INHERITING, NOT_STORABLE, CustomType, ReferenceType, SecretType, nearest, secret_type
@@ -138,6 +138,15 @@ def members(kind: Kind) -> list[Kind]:
     if Any in kinds:
         return [one for one in kinds if one not in (*PLAIN_SCALARS, _BARE[list], _BARE[dict])]
     return kinds
+
+
+def _has_computed_alias(kind: Kind) -> bool:
+    """Return whether `kind` or a member of it is an alias that msgspec would take for a class of its own."""
+    if is_computed_alias(kind):
+        return True
+    if not _is_json_value(kind) and (inner := peel(kind)) is not kind:
+        return _has_computed_alias(inner)
+    return origin_of(kind) in (Union, types.UnionType) and any(map(_has_computed_alias, arguments_of(kind)))
 
 
 def _with_item_types(kind: Kind) -> Kind:
@@ -302,6 +311,9 @@ class TypeChecker:
 
     def is_simple(self, kind: Kind) -> bool:
         """Return whether msgspec handles `kind` without hooks. Raises `UnsupportedType` if it is not serializable."""
+        return self._is_simple(kind) and not _has_computed_alias(kind)
+
+    def _is_simple(self, kind: Kind) -> bool:
         kinds = members(kind)
         if Any in kinds:
             if others := [one for one in kinds if one is not Any]:

@@ -1,20 +1,20 @@
-"""`@method`, and `Call`, the type of the messages that it defines."""
+"""The `@method` decorator."""
 
 from __future__ import annotations
 
 import inspect
+from copy import copy
 from functools import partial
-from typing import TYPE_CHECKING, Any, Concatenate, Generic, Never, ParamSpec, Protocol, TypeVar, Union, final, overload
+from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, Protocol, TypeVar, final, overload
 
 import trio
 
 from actors._core._message import Request
 from actors._core._raises import check_raises, declare
-from lifecycle._util._annotations import runtime_class
+from lifecycle._util._annotations import base_arguments, evaluate_if_possible, runtime_class
 from lifecycle._util._callables import name_of
 
-from ._message_class import derive, fields_of, read_signature
-from ._ref_errors import explain_on_refs
+from ._message_class import Call, derive, fields_of, read_signature
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
@@ -28,42 +28,6 @@ A_contra = TypeVar("A_contra", contravariant=True)
 P = ParamSpec("P")
 R = TypeVar("R")
 T_co = TypeVar("T_co", covariant=True)
-
-
-class Call(Generic[A_contra]):
-    """The type of all messages that a class defines with `@method`, as in `Ref[Call[Counter]]`.
-
-    It stands for the union of those message classes, including the inherited ones. In the header of the class itself,
-    quote the name: `class Counter(Actor[Call["Counter"]])`. Add other messages with `|`, as in
-    `Actor[Call["Hub"] | Terminated]`.
-
-    Use it only as a type. To recognize a message, check for its method: `isinstance(msg, Counter.add)`.
-
-    Example::
-
-        class Greeter(Actor[Call["Greeter"]]):
-            @method
-            def greet(self, name: str) -> str:
-                return f"Hello, {name}!"
-
-        greeter: Ref[Call[Greeter]] = await system.spawn(Greeter)
-        assert await greeter.ask(Greeter.greet("Ada")) == "Hello, Ada!"
-    """
-
-    __slots__ = ()
-
-    if TYPE_CHECKING:
-
-        def __getattr__(self, parameter: str, /) -> Any: ...
-
-    @staticmethod
-    def __tenure_alias__(owner: object) -> object:
-        """Return the union that `Call[owner]` stands for. See `lifecycle._util._annotations.expand`."""
-        if (cls := runtime_class(owner)) is None:
-            # Its callers then treat it like any other name that cannot be resolved yet.
-            raise NameError(f"Call[...] requires a class (got {owner!r})")
-        messages = tuple(one.message for one in methods_of(cls))
-        return Union[messages] if messages else Never  # noqa: UP007
 
 
 if TYPE_CHECKING:
@@ -80,6 +44,9 @@ if TYPE_CHECKING:
 @final
 class Method(Generic[P, T_co]):
     """The result of `@method`: a message class when read from its class, and a bound method on an instance."""
+
+    __tenure_method__ = True
+    """See `lifecycle._util._annotations.evaluate`."""
 
     def __init__(self, fn: Any, *, raises: ErrorClasses | None, options: dict[str, object]) -> None:
         _check_function(fn)
@@ -119,7 +86,22 @@ class Method(Generic[P, T_co]):
             self._raises = base.raises if self._raises is None else self._raises
         if self.raises:
             declare(self.message, self.raises)
-        explain_on_refs(owner, name)
+
+    def overridden_by(self, fn: Any) -> Method[Any, Any]:
+        """Return the method for an override that has no `@method` of its own."""
+        override = copy(self)
+        override.fn, override.__closure__ = trio.lowlevel.disable_ki_protection(fn), fn.__closure__
+        return override
+
+    def annotation_in(self, kind: object) -> object:
+        """Return the message class with the type arguments that `kind` gives to the class that defined the method."""
+        if not self.message.__parameters__:
+            return self.message
+        # After `slots=True`, the defining class in `kind` is a copy of the one that the message knows.
+        classes = reversed((runtime_class(kind) or object).__mro__)
+        owner = next(cls for cls in classes if any(one.message is self.message for one in defined_in((cls,))))
+        arguments = base_arguments(kind, owner, evaluate_if_possible)
+        return self.message[arguments[0]] if arguments else self.message
 
     # The class comes from `owner`. As a type parameter of `Method`, it would make pyright reject every override.
     @overload
@@ -220,7 +202,8 @@ def method(
         removed_fields: Former parameters of an entity's method, whose stored arguments are discarded.
 
     Raises:
-        TypeError: The method takes `*args` or `**kwargs`, is a generator, or differs from the one that it overrides.
+        TypeError: The method takes `*args` or `**kwargs`, is a generator, differs from the one that it overrides, or
+            has the name of a hook or another part of its base class, such as `Entity.delete`.
 
     Example::
 

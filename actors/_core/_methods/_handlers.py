@@ -6,7 +6,7 @@ import ast
 import inspect
 from functools import partial, update_wrapper
 from types import FunctionType
-from typing import TYPE_CHECKING, Any, ForwardRef, get_args, get_origin
+from typing import TYPE_CHECKING, Any, ForwardRef, cast, get_args, get_origin
 
 import attrs
 import trio
@@ -14,8 +14,8 @@ import trio
 from lifecycle._util._annotations import alternatives
 from lifecycle._util._callables import layers
 
-from ._decorator import Call, Method, defined_in, methods_of
-from ._message_class import read_signature
+from ._decorator import Method, defined_in, methods_of
+from ._message_class import Call, read_signature
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -29,6 +29,8 @@ class MethodHandler:
 
     name: str
     message_type: type[object]
+    annotation: object
+    """The message class, with its type arguments if the method belongs to a generic class."""
     implementation: Any
     """The decorated function, or its override."""
     handler: Callable[[Any, Any], Any]
@@ -47,7 +49,10 @@ def method_handlers(cls: type[object]) -> list[MethodHandler]:
         _check_options(one, original)
         if fn is not original.fn:
             _check_override(cls, fn, original)
-        handlers.append(MethodHandler(one.name, one.message, fn, _passing_fields(fn, original.fields), one.raises))
+        if type(vars(cls).get(one.name)) is FunctionType:  # Otherwise `cls.name(5)` would run it with `self=5`.
+            setattr(cls, one.name, one.overridden_by(fn))
+        handler = _passing_fields(fn, original.fields)
+        handlers.append(MethodHandler(one.name, one.message, one.annotation_in(cls), fn, handler, one.raises))
     return handlers
 
 
@@ -83,17 +88,19 @@ def _check_none_is_hidden(cls: type[object]) -> None:
     """Refuse a decorator above `@method`, which would leave the class without that message."""
     for value in (value for base in cls.__mro__ for value in vars(base).values()):
         outermost: Any = value.fget if type(value) is property else value
-        if callable(outermost) or type(outermost) is classmethod:
+        if type(value) is not Method and (callable(outermost) or type(outermost) is classmethod):
+            # A proxy from the library wrapt passes `__set_name__` on, so its method has a message.
+            wrapped: object = getattr(cast("object", outermost), "__wrapped__", None)
             for layer in layers(outermost, guess=True):
-                if type(layer) is Method and layer.message is None:
+                if type(layer) is Method and (layer.message is None or layer is wrapped):
                     raise layer.misplaced()
 
 
 def _check_name(cls: type[object], one: Method[Any, Any]) -> None:
-    """Refuse a method that replaces a setting or property of one of Tenure's base classes, such as `Actor.mailbox`."""
+    """Refuse a method that replaces a part of one of Tenure's base classes, such as `Entity.delete` or a hook."""
     for base in cls.__mro__:
         is_own_class = base.__module__.startswith("actors.")
-        if is_own_class and one.name in vars(base) and not callable(vars(base)[one.name]):
+        if is_own_class and one.name in vars(base) and type(vars(base)[one.name]) is not Method:
             raise TypeError(f"{one.title} would replace {base.__name__}.{one.name}. Give the method another name.")
 
 
@@ -128,7 +135,16 @@ def _check_override(cls: type[object], fn: Any, original: Method[Any, Any]) -> N
 
 
 def _are_same(these: Sequence[inspect.Parameter], those: Sequence[inspect.Parameter]) -> bool:
-    return [(one.name, one.kind, one.default) for one in these] == [(one.name, one.kind, one.default) for one in those]
+    if [(one.name, one.kind) for one in these] != [(one.name, one.kind) for one in those]:
+        return False
+    return all(_is_same_default(this.default, that.default) for this, that in zip(these, those, strict=True))
+
+
+def _is_same_default(this: object, that: object) -> bool:
+    try:
+        return this is that or bool(this == that)
+    except (TypeError, ValueError):  # Comparing two arrays gives an array.
+        return repr(this) == repr(that)
 
 
 def _shown(fields: Sequence[inspect.Parameter]) -> list[str]:

@@ -1,4 +1,4 @@
-"""Derive a message class from the signature of a method."""
+"""`Call`, and the subclass of it that is derived from the signature of a method."""
 
 from __future__ import annotations
 
@@ -7,7 +7,21 @@ import sys
 from collections.abc import Awaitable, Coroutine
 from contextlib import suppress
 from types import GenericAlias, new_class
-from typing import TYPE_CHECKING, Any, Final, ForwardRef, Never, NoReturn, Union, get_args
+from typing import (
+    TYPE_CHECKING,
+    Any,
+    Final,
+    ForwardRef,
+    Generic,
+    Never,
+    NoReturn,
+    Protocol,
+    TypeVar,
+    Union,
+    cast,
+    get_args,
+    get_origin,
+)
 
 import attrs
 
@@ -18,22 +32,39 @@ from lifecycle._util._annotations import DEFINED_IN, base_arguments, evaluate, r
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
+A_contra = TypeVar("A_contra", contravariant=True)
+
 _RESERVED_FIELDS: Final = ("self", "stored_name", "removed_fields")
 """The message's constructor or the entity store would mistake a field with one of these names for its own."""
 
 
-class MethodMessage:
-    """The base class of the messages that `@method` defines."""
+class Call(Generic[A_contra]):
+    """The type of all messages that a class defines with `@method`, as in `Ref[Call[Counter]]`.
+
+    It stands for the union of those message classes, including the inherited ones. In the header of the class itself,
+    quote the name: `class Counter(Actor[Call["Counter"]])`. Add other messages with `|`, as in
+    `Actor[Call["Hub"] | Terminated]`.
+
+    Each such message is an instance of `Call`, and of its method, as in `isinstance(msg, Counter.add)`.
+
+    Example::
+
+        class Greeter(Actor[Call["Greeter"]]):
+            @method
+            def greet(self, name: str) -> str:
+                return f"Hello, {name}!"
+
+        greeter: Ref[Call[Greeter]] = await system.spawn(Greeter)
+        assert await greeter.ask(Greeter.greet("Ada")) == "Hello, Ada!"
+    """
 
     __slots__ = ()
 
-    @classmethod
-    def __tenure_reply__(cls) -> object:
-        """Return the type of the reply, for serialization. Raises whatever evaluating the return annotation raises."""
-        ((returned,),) = base_arguments(cls, Request, evaluate)
-        return _delivered(returned)
+    if TYPE_CHECKING:
 
-    if not TYPE_CHECKING:  # Type checkers must go on rejecting the `await`.
+        def __getattr__(self, parameter: str, /) -> Any: ...
+
+    else:  # Type checkers must go on rejecting the `await`.
 
         def __await__(self) -> NoReturn:
             call = f"{type(self).__qualname__.rpartition('<locals>.')[2]}(...)"
@@ -41,6 +72,28 @@ class MethodMessage:
                 f"Cannot await {call}, which only creates a message. Send it with `await ref.ask({call})`. Within the"
                 f" actor, call `self.{type(self).__name__}(...)`."
             )
+
+    @staticmethod
+    def __tenure_alias__(owner: object) -> object:
+        """Return the union that `Call[owner]` stands for. See `lifecycle._util._annotations.expand`."""
+        from ._decorator import methods_of
+
+        if (cls := runtime_class(owner)) is None:
+            # Its callers then treat it like any other name that cannot be resolved yet.
+            raise NameError(f"Call[...] requires a class (got {owner!r})")
+        messages = tuple(one.annotation_in(owner) for one in methods_of(cls))
+        return Union[messages] if messages else Never  # noqa: UP007
+
+    @staticmethod
+    def __tenure_reply__(message_type: object) -> object:
+        """Return the type of the reply, for serialization. Raises whatever evaluating the return annotation raises."""
+        ((returned,),) = base_arguments(message_type, Request, evaluate)
+        return _delivered(returned)
+
+
+def is_call(message_type: object) -> bool:
+    """Return whether a message class, which may have type arguments, was derived from a method."""
+    return DEFINED_IN in vars(runtime_class(message_type) or object)
 
 
 def read_signature(fn: Callable[..., object]) -> inspect.Signature:
@@ -85,8 +138,18 @@ def derive(
         default = attrs.NOTHING if one.default is one.empty else one.default
         # Without the alias, attrs would strip a leading underscore from the constructor's parameter.
         body[one.name] = attrs.field(default=default, kw_only=one.kind is one.KEYWORD_ONLY, alias=one.name)
-    bases = (MethodMessage, GenericAlias(Request, (_or_any(reply),)))
-    return attrs.frozen(new_class(name, bases, exec_body=lambda namespace: namespace.update(body)))
+    bases: list[object] = [Call, GenericAlias(Request, (_or_any(reply),))]
+    if parameters := _type_parameters(owner):
+        bases.append(cast("Any", Generic)[parameters])
+    return attrs.frozen(new_class(name, tuple(bases), exec_body=lambda namespace: namespace.update(body)))
+
+
+def _type_parameters(owner: type[object]) -> tuple[object, ...]:
+    """Return what will be the `__parameters__` of `owner`. Python sets those after it has called `__set_name__`."""
+    bases: tuple[Any, ...] = vars(owner).get("__orig_bases__", ())
+    explicit = [base for base in bases if get_origin(base) in (Generic, Protocol)]
+    generic = explicit or [base for base in bases if get_args(base)]
+    return tuple(dict.fromkeys(one for base in generic for one in base.__parameters__))
 
 
 def _field_type(annotation: object) -> object:

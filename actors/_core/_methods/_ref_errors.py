@@ -1,72 +1,80 @@
 """Explain `counter.add(5)`, which users of Pykka and Ray will write on a ref.
 
-Design: Refs inherit from `RefLike`, which gets an attribute for each name of a method. Reading that attribute raises
-an `AttributeError` with the right spelling, so `hasattr` stays false, and type checkers see nothing.
+Design: Only the ref of an actor with methods gets a `__getattr__`, by becoming an instance of a subclass. Python 3.11
+does not specialize any attribute access on a class that defines it, so `Ref.__getattr__` would slow every `tell` and
+`ask` of every actor.
 
-Rejected: `Ref.__getattr__`. Python 3.11 does not specialize any attribute access on a class that defines it, so every
-`tell` and `ask` would be slower.
+Rejected: An attribute on `Ref` for each name of a method, which raises when it is read. That costs nothing, but
+`Mock(spec=Ref)` and runtime-checkable protocols would take it for a real method.
 """
 
 from __future__ import annotations
 
 import inspect
-from typing import TYPE_CHECKING, Final, final
+from functools import cache
+from typing import Any, Final, NoReturn, cast
 
-if TYPE_CHECKING:
-    from typing import NoReturn
+from ._message_class import Call
 
-_MAX_NAMES: Final = 10_000
-_MAX_OWNERS: Final = 3
-
-
-class RefLike:
-    """The base class of refs, routers and entity refs."""
-
-    __slots__ = ()
-
-    def actor_class_(self) -> type[object] | None:
-        """Return the class of the recipient, if that is known in this process."""
-        raise NotImplementedError
-
-    def __dir__(self) -> list[str]:
-        return [name for name in super().__dir__() if type(inspect.getattr_static(self, name, None)) is not _Refusal]
+_MAX_SPELLINGS: Final = 3
 
 
-@final
-class _Refusal:
-    """An attribute that cannot be read. An instance or a subclass that has one of the same name hides it."""
-
-    def __init__(self, name: str) -> None:
-        self._name = name
-        self.owners: list[str] = []
-        """The first classes with a method of this name, for a ref whose actor is in another process."""
-
-    def __get__(self, ref: RefLike | None, ref_class: type[object]) -> NoReturn:
-        problem = f"{ref_class.__name__!r} object has no attribute {self._name!r}"
-        raise AttributeError(problem if ref is None else f"{problem}. {self._advice(ref)}", name=self._name, obj=ref)
-
-    def _advice(self, ref: RefLike) -> str:
-        name, cls = self._name, ref.actor_class_()
-        found: object = None if cls is None else inspect.getattr_static(cls, name, None)
-        if cls is not None and found is not None:
-            calls = [f"{cls.__name__}.{name}(...)"]
-        elif self.owners:
-            calls = [f"{owner}.{name}(...)" for owner in self.owners]
-        else:
-            calls = [f"{'ActorClass' if cls is None else cls.__name__}.method_name(...)"]
-        decorate = f"Put @method above `{name}`, and send" if inspect.isfunction(found) else "Send"
-        spellings = " or ".join(f"`await ref.ask({call})`" for call in calls)
-        return f"A ref does not have its actor's methods. {decorate} a message instead: {spellings}."
+def explain_calls_on(ref: Any) -> None:
+    """Make a missing attribute of `ref`, whose class defines `actor_class_`, raise `missing_attribute`."""
+    if not explains_calls(ref):
+        ref.__class__ = _explaining_subclass(ref.__class__)
 
 
-def explain_on_refs(owner: type[object], name: str) -> None:
-    """Make `ref.<name>` raise an `AttributeError` that shows how to send the method `name` of `owner`."""
-    if name.startswith("_") or len(vars(RefLike)) >= _MAX_NAMES:  # Libraries probe objects for such names.
-        return
-    if name not in vars(RefLike):
-        setattr(RefLike, name, _Refusal(name))
-    if "proxy" not in vars(RefLike):  # A call in Pykka begins with `ref.proxy()`.
-        RefLike.proxy = _Refusal("proxy")  # type: ignore[attr-defined]  # pyright: ignore[reportAttributeAccessIssue]
-    refusal = vars(RefLike)[name]
-    if type(refusal) is _Refusal and owner.__name__ not in refusal.owners and len(refusal.owners) < _MAX_OWNERS:
-        refusal.owners.append(owner.__name__)
+def explain_calls_on_remote(ref: object) -> None:
+    """Like `explain_calls_on`, for an actor whose class is unknown. A program without methods is left alone."""
+    if _message_classes():
+        explain_calls_on(ref)
+
+
+def explains_calls(ref: object) -> bool:
+    """Return whether `explain_calls_on` has been applied to `ref`."""
+    return vars(type(ref)).get("__getattr__") is _raise_missing_attribute
+
+
+def original_class(ref: object) -> type[object]:
+    """Return the class with which `ref` was created."""
+    return type(ref).__bases__[0] if explains_calls(ref) else type(ref)
+
+
+def _message_classes() -> list[type[object]]:
+    base: type[object] = cast("Any", Call)
+    return base.__subclasses__()
+
+
+@cache
+def _explaining_subclass(cls: type[object]) -> Any:
+    body = {"__slots__": (), "__module__": cls.__module__, "__getattr__": _raise_missing_attribute}
+    return type(cls.__name__, (cls,), body)
+
+
+def _raise_missing_attribute(ref: Any, name: str) -> NoReturn:
+    raise missing_attribute(ref, name)
+
+
+def missing_attribute(ref: Any, name: str) -> AttributeError:
+    """Return the error for `ref.<name>`, with the right spelling if the recipient has a method of that name."""
+    problem = f"{type(ref).__name__!r} object has no attribute {name!r}"
+    is_public = not (name.startswith("_") or name.endswith("_"))  # Libraries probe objects for the other names.
+    advice = _advice(ref.actor_class_(), name) if is_public else None
+    return AttributeError(problem if advice is None else f"{problem}. {advice}", name=name, obj=ref)
+
+
+def _advice(cls: type[object] | None, name: str) -> str | None:
+    found: object = None if cls is None else inspect.getattr_static(cls, name, None)
+    if cls is None:  # The actor is in another process, so any method of this name may be meant.
+        names = [one.__qualname__ for one in _message_classes() if one.__name__ == name]
+        titles = list(dict.fromkeys(one.rpartition("<locals>.")[2] for one in names))
+    else:
+        titles = [f"{cls.__name__}.{name}"] if callable(found) else []
+    if name == "proxy" and not titles:  # A call in Pykka begins with `ref.proxy()`.
+        titles = [f"{'ActorClass' if cls is None else cls.__name__}.method_name"]
+    if not titles:
+        return None
+    first_step = f"Put @method above `{name}`, and send" if inspect.isfunction(found) else "Send"
+    spellings = " or ".join(f"`await ref.ask({title}(...))`" for title in titles[:_MAX_SPELLINGS])
+    return f"A ref does not have its actor's methods. {first_step} a message instead: {spellings}."

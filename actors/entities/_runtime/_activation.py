@@ -220,7 +220,7 @@ class Activation:
             if isinstance(failure, str) and isinstance(result, bytes) and not turn.is_duplicate:
                 self._note_if_stopping("with an unconfirmed commit" if call.may_be_applied else "rolled back")
             if call.has_started and self.partition.is_closed and not self._table.partitions.is_leaving:
-                text = "Entity %s lost its partition before %s was committed. Check whether its handler blocks."
+                text = "Entity %s lost its partition before %s was committed. The store failed, or its handler blocks."
                 self._table.context.log.warning("lost", text, path_of(self.entity), self._title_of(call))
         self._uncommitted -= 1
         self._call_ended(call)

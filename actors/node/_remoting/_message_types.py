@@ -11,9 +11,10 @@ from actors._core._actor import Actor, is_actor
 from actors._core._body import inbox_protocol, original, takes_inbox
 from actors._core._handlers import message_annotations, supertypes
 from actors._core._message import Request
+from actors._core._methods._message_class import Call, is_call
 from actors.node._errors import NotSerializable
 from lifecycle._util import _annotations
-from lifecycle._util._annotations import base_arguments, runtime_class, union_members
+from lifecycle._util._annotations import base_arguments, evaluate_if_possible, runtime_class, union_members
 from lifecycle._util._callables import call_target, layers
 from transport.wire import ClassNotAdded, ClassUnfit
 from transport.wire._custom import REGISTERED
@@ -121,7 +122,7 @@ def messages_of(specimen: Any) -> list[Any]:
     if cls is None or Actor not in cls.__mro__:
         return [inbox_protocol(specimen), *getattr(specimen, "takes_", ())]
     actor = next((one for one in layers(specimen) if typing.get_origin(one) is cls), actor)
-    protocols = [protocol for (protocol,) in base_arguments(actor, Actor, _evaluate_if_possible)]
+    protocols = [protocol for (protocol,) in base_arguments(actor, Actor, evaluate_if_possible)]
     table = cls.handlers_
     return [*table.declared, *protocols, *table.sync_handlers, *table.async_handlers]
 
@@ -142,18 +143,11 @@ def _allows(kind: Any, message: object) -> bool:
         return True
 
 
-def _evaluate_if_possible(annotation: object, cls: type[object]) -> object:
-    try:
-        return _annotations.evaluate(annotation, cls)
-    except Exception:  # Its names may be imported only for type checkers.
-        return annotation
-
-
 def answer_of(kind: Any) -> object:
     """Return the `R` of a `Request[R]`, or None for other messages. Raises `ClassUnfit`."""
     try:
-        if hasattr(kind, "__tenure_reply__"):
-            return kind.__tenure_reply__()
+        if is_call(kind):
+            return Call.__tenure_reply__(kind)
         return next((answer for (answer,) in base_arguments(kind, Request, _annotations.evaluate)), None)
     except Exception as error:
         raise ClassUnfit(wire_name(kind), "(answer)", _NOT_EVALUATED.format(error)) from error

@@ -15,6 +15,7 @@ import trio
 from actors._core._body import Body
 from actors._core._cell import UNAVAILABLE_LOAD, Cell
 from actors._core._deadline import deadline_of
+from actors._core._methods._ref_errors import explain_calls_on_remote
 from actors._core._ref import Ref
 from actors._core._reply import Ask
 from actors._errors import ActorStopped, AlreadyReplied, WrongThread
@@ -235,6 +236,7 @@ class RemoteCell(Cell):
         made = RemoteQueue if system.tracer is None else TracedRemoteQueue
         self.mailbox = made(self, system)  # pyright: ignore[reportIncompatibleVariableOverride]  # set once
         self.ref_: Ref[Any] | None = Ref(self.mailbox)
+        explain_calls_on_remote(self.ref_)
 
     @property
     def path(self) -> str:

@@ -6,11 +6,13 @@ import os
 from collections.abc import Awaitable
 from dataclasses import dataclass
 from datetime import date
-from typing import NoReturn
+from typing import Generic, NoReturn, TypeVar
 
 import trio
 
 from actors import Actor, Call, DeferredReply, MessageRefused, Ref, method
+
+T = TypeVar("T")
 
 
 class Listener:
@@ -75,3 +77,28 @@ class Shop(Actor[Call["Shop"]]):
 @dataclass
 class Item:
     name: str
+
+
+class Shelf(Generic[T]):
+    @method
+    def repeat(self, value: T) -> list[T]:
+        return [value, value]
+
+    @method
+    def name(self) -> str:
+        return "shelf"
+
+
+class ItemShelf(Shelf[Item], Actor[Call["ItemShelf"]]):
+    @method
+    def first(self, calls: list[Call[Listener]], other: Call[Listener] | None = None) -> Call[Listener]:
+        return other or calls[0]
+
+
+class Box(Actor[Call["Box[T]"]], Generic[T]):
+    @method
+    def echo(self, value: T) -> T:
+        return value
+
+
+class ItemBox(Box[Item]): ...

@@ -19,13 +19,15 @@ import pytest
 import trio
 
 from actors import ActorCrashed, Call, InvalidSetting, MessageRefused, method
-from actors.entities import Entity, EntitySettings, open_entities
+from actors.entities import Entity, EntitySettings, MemoryEntityStore, open_entities
 from actors.testing import open_test_system
 from tests._postgres import PostgresServer, sql
 from tests._subprocess import ROOT
 from tests.actors.app._job_table import dump
 from tests.actors.entities._backup import assert_backup_restores
 from tests.actors.entities._servers import REBALANCING, each, start
+
+from ._shop import Item, Listener, Shelf
 
 FOLDER = ROOT / "tests/formats/calls-1"
 FOREVER = EntitySettings(request_window=1e9)
@@ -128,6 +130,22 @@ async def test_turns_of_a_class_that_is_defined_in_a_function(system, autojump_c
         assert [await alarm.ask(Alarm.divide(1), request_id=name) for name in "aab"] == [1, 1, 2]
         with pytest.raises(MessageRefused, match=r"Changed\.list"):
             await alarm.ask(Changed.list())
+
+
+class Backlog(Shelf[Item], Entity[Call["Backlog"], list[Call[Listener]]]):
+    @method
+    def keep(self, call: Call[Listener]) -> list[Call[Listener]]:
+        self.state.append(call)
+        return self.state
+
+
+async def test_a_generic_base_and_calls_in_the_state(system):
+    store = MemoryEntityStore()
+    for count in 1, 2:
+        async with open_entities(system, Backlog, store=store) as entities:
+            backlog = entities.ref(Backlog, "a")
+            assert await backlog.ask(Backlog.keep(Listener.hear("x"))) == [Listener.hear("x")] * count
+            assert await backlog.ask(Backlog.repeat(Item("tea"))) == [Item("tea")] * 2
 
 
 async def test_definition_errors_name_the_method(system):

@@ -41,6 +41,7 @@ class Variadic(Bank):
 
 @pytest.mark.parametrize("cls", [Repeated, Undecorated, Variadic])
 async def test_an_override_handles_the_message_of_its_base_and_inherits_raises(system, cls):
+    assert cls.charge is Bank.charge
     bank = await system.spawn(cls)
     with pytest.raises(KeyError):
         await bank.ask(Bank.charge("amex"))
@@ -101,7 +102,7 @@ async def test_an_unrelated_class_can_handle_the_message(system):
 
 
 def test_a_class_must_handle_the_methods_that_it_declares():
-    with pytest.raises(HandlerMissing, match=r"Listener\.hear"):
+    with pytest.raises(HandlerMissing, match=r"Listener\.hear\. Make it a subclass of Listener"):
 
         class Deaf(Actor[Call[Listener]]): ...
 
@@ -114,3 +115,17 @@ def test_an_override_may_send_the_message_of_its_base():
 
     (bank := Retrying()).card = "visa"
     assert bank.charge("amex") == Bank.charge("visa")
+
+
+def test_an_override_can_repeat_a_default_that_compares_like_an_array():
+    class Array:
+        __hash__ = None
+
+        def __eq__(self, other):
+            raise ValueError("the truth value of an array is ambiguous")
+
+        def __repr__(self):
+            return "array([0])"
+
+    base = type("Base", (Actor,), {"scale": method(lambda self, weights=Array(): 1)})  # noqa: B008
+    assert type("Sub", (base,), {"scale": method(lambda self, weights=Array(): 2)}).scale is base.scale  # noqa: B008

@@ -106,6 +106,7 @@ async def test_tell_send_and_ask(system):
 
 def test_a_message_is_an_immutable_value_with_the_methods_signature():
     message = Counter.add(5)
+    assert isinstance(message, Call)
     assert message == Counter.add(amount=5) != Counter.add(6)
     assert (message.amount, repr(message), len({message, Counter.add(5)})) == (5, "Counter.add(amount=5)", 1)
     assert pickle.loads(pickle.dumps(message)) == copy.deepcopy(message) == message
@@ -251,6 +252,9 @@ async def test_probes_and_injected_faults(system, nursery):
     probe = await open_probe(system, Call[Counter])
     nursery.start_soon(answer)
     assert [await probe.ref.ask(Counter.add()), await probe.ref.ask(Counter.take(2))] == [1, 2]
+    probe.ref.tell(Counter.peek())
+    probe.ref.tell(Counter.add())
+    assert [await probe.expect(Call[Counter]), await probe.fish_for(Call[Counter])] == [Counter.peek(), Counter.add()]
     faulty = await (await system.supervise(one_for_one())).start(Child(FaultPlan(seed=1, crash=1).wrap(Counter)))
     with pytest.raises(ActorCrashed, match=r"Counter\.add"):
         await faulty.ask(Counter.add())

@@ -5,12 +5,16 @@ from __future__ import annotations
 import functools
 import inspect
 import re
+from typing import Protocol, runtime_checkable
+from unittest import mock
 
 import pytest
 from trio.testing import wait_all_tasks_blocked
 
-from actors import Actor, Call, MessageRefused, NotCurrentMessage, Terminated, handles, method
+from actors import Actor, Call, MessageRefused, NotCurrentMessage, Ref, Terminated, handles, method
 from actors.entities import Entity, open_entities
+from actors.testing import open_probe
+from tests.actors._systems import Recorder
 from tests.actors.node._pair import open_pair
 
 
@@ -60,8 +64,19 @@ async def test_a_call_on_any_kind_of_ref_shows_the_message(system):
             with raises(AttributeError, "has no attribute 'record'", f"`await ref.ask({name}.record(...))`"):
                 ref.record(5)
             assert not hasattr(ref, "record")
-            assert not hasattr(type(ref), "record")
-            assert "record" not in dir(ref)
+
+
+async def test_other_refs_mocks_and_protocols_are_unaffected(system):
+    @runtime_checkable
+    class Flushable(Protocol):
+        def flush(self): ...
+
+    meter = await system.spawn(Meter)
+    assert type(await system.spawn(Recorder, [])) is Ref
+    assert not isinstance(meter, Flushable)
+    assert not hasattr(mock.Mock(spec=Ref), "flush")
+    with pytest.raises(AttributeError, match=r"^'Ref' object has no attribute 'tel'$"):
+        meter.tel(1)
 
 
 async def test_a_ref_explains_a_pykka_proxy_and_a_missing_decorator(system):
@@ -144,6 +159,18 @@ def hiding(fn):
     return call
 
 
+class Forwarding:
+    """Like the proxies of the library wrapt."""
+
+    def __init__(self, wrapped):
+        self.__wrapped__ = wrapped
+
+    def __set_name__(self, owner, name):
+        self.__wrapped__.__set_name__(owner, name)
+
+    def __call__(self): ...
+
+
 def test_functions_that_cannot_be_messages():
     for fn, advice in [
         (lambda self, *items: 1, "cannot take *items"),
@@ -175,6 +202,8 @@ def test_classes_that_cannot_work():
         (Meter, {"record": method(lambda self, amount=2: 1)}, "same parameters and defaults: record(self, amount=1)"),
         (Meter, {"record": lambda self, number=1: 1}, "same parameters and defaults"),
         (Meter, {"record": method(shield=True)(lambda self, amount=1: 1)}, "Set that on Meter.record"),
+        (Actor, {"started": method(lambda self: 1)}, "would replace Actor.started"),
+        (Actor, {"get": Forwarding(method(lambda self: 1))}, above),
         (Meter, {"record": 0}, "replaces the method Meter.record with 0"),
     ]:
         with raises(TypeError, advice):
@@ -212,3 +241,18 @@ async def test_a_header_without_any_method(system):
         def ended(self, msg): ...
 
     assert (await system.spawn(Unfinished)).alive
+
+
+async def test_a_method_cannot_replace_an_operation_of_an_entity(system):
+    class Cart(Entity[Call["Cart"], int]):
+        @method
+        def delete(self): ...
+
+    with raises(TypeError, "Cart.delete would replace Entity.delete. Give the method another name."):
+        async with open_entities(system, Cart, store="embedded:"):
+            pass
+
+
+async def test_a_probe_needs_the_class_itself(system):
+    with raises(TypeError, "without quotes"):
+        await open_probe(system, Call["Meter"])

@@ -14,7 +14,7 @@ from actors.testing import eventually, open_test_system
 from tests.actors.node._pair import open_pair
 from tests.actors.node.cluster._virtual import ClusterEnvironment
 
-from ._shop import Guest, Item, Shop
+from ._shop import Guest, Item, ItemBox, ItemShelf, Listener, Shop
 
 
 async def use_each_method(shop):
@@ -42,6 +42,20 @@ async def test_in_a_child_process():
     async with open_test_system() as system:
         await use_each_method(shop := await system.spawn(in_process(Shop)))
         assert await shop.ask(Shop.pid()) != (os.getpid(),)
+        with pytest.raises(AttributeError, match=r"Shop\.price"):
+            shop.price()
+
+
+async def test_generic_classes_and_calls_as_arguments():
+    async with open_pair() as pair:
+        pair.b.export(await pair.there.spawn(ItemShelf), "shelf")
+        pair.b.export(await pair.there.spawn(ItemBox), "box")
+        shelf, box = await pair.find("shelf", ItemShelf), await pair.find("box", ItemBox)
+        assert await shelf.ask(ItemShelf.repeat(Item("tea"))) == [Item("tea")] * 2
+        assert await shelf.ask(ItemShelf.name()) == "shelf"
+        assert await box.ask(ItemBox.echo(Item("tea"))) == Item("tea")
+        assert await shelf.ask(ItemShelf.first([Listener.hear("a")])) == Listener.hear("a")
+        assert await shelf.ask(ItemShelf.first([], Listener.hear("b"))) == Listener.hear("b")
 
 
 async def test_a_ref_that_is_sent_takes_only_the_methods_that_its_type_names():
