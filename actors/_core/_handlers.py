@@ -16,6 +16,7 @@ from lifecycle._util._callables import call_target, is_async, is_lambda, layers,
 
 from ._methods._decorator import Method
 from ._methods._handlers import check_has_methods, method_handlers
+from ._methods._ref_errors import HANDLES_MARK
 from ._raises import catching_async, catching_sync, check_raises, declare
 
 if TYPE_CHECKING:
@@ -34,8 +35,6 @@ COROUTINE: Any = CoroutineType
 
 PLAIN_HANDLER = "A handler that is not an `async def`"
 """The role of a synchronous handler in the error of `refuse_coroutine`."""
-
-_MARK = "__tenure_handles__"
 
 
 @attrs.frozen
@@ -68,7 +67,7 @@ class _Handles(Generic[Q, R]):
     def __call__(self, fn: Callable[[S, Q], object], /) -> Callable[[S, Q], object]:
         if isinstance(given := cast("object", fn), Method):
             raise _both_decorators(given.title)
-        setattr(fn, _MARK, self._mark)
+        setattr(fn, HANDLES_MARK, self._mark)
         if inspect.isfunction(fn):
             # The message loop is protected from KeyboardInterrupt so that it loses no message; user code is not.
             trio.lowlevel.disable_ki_protection(fn)
@@ -181,7 +180,7 @@ def compile_handlers(cls: type[object]) -> HandlerTable:
     methods, table = _methods(cls), HandlerTable({}, {})
     derived = {one.message_type: one for one in method_handlers(cls)}
     for message_type, one in derived.items():
-        if isinstance(getattr(one.implementation, _MARK, None), _Mark):
+        if isinstance(getattr(one.implementation, HANDLES_MARK, None), _Mark):
             raise _both_decorators(f"{cls.__qualname__}.{one.name}")
         found[message_type] = (one.name, one.implementation, one.raises)
         methods.pop(one.name, None)
@@ -233,7 +232,7 @@ def undecorated_methods(cls: type[object]) -> list[str]:
     return [
         name
         for name, value in vars(cls).items()
-        if inspect.isfunction(value) and not name.startswith("_") and not hasattr(value, _MARK)
+        if type(value) is FunctionType and not name.startswith("_") and not hasattr(value, HANDLES_MARK)
         if not any(name in vars(base) for base in cls.__mro__[1:])
     ]
 
@@ -266,7 +265,7 @@ def _mark(cls: type[object], name: str, guess: bool) -> _Mark | None:
     """Return the mark of a method or of one that it overrides, so that an override needs no decorator."""
     for method in (vars(base)[name] for base in cls.__mro__ if name in vars(base)):
         for layer in layers(method, guess=True) if guess else (method,):
-            if isinstance(mark := getattr(layer, _MARK, None), _Mark):
+            if isinstance(mark := getattr(layer, HANDLES_MARK, None), _Mark):
                 return mark
     return None
 

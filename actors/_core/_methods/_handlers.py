@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 @attrs.frozen
 class MethodHandler:
-    """How one class handles the message of a `@method`."""
+    """The handler that one class has for the message of a `@method`."""
 
     name: str
     message_type: type[object]

@@ -16,6 +16,9 @@ from typing import Any, Final, NoReturn, cast
 
 from ._message_class import Call
 
+HANDLES_MARK: Final = "__tenure_handles__"
+"""The attribute in which `@handles` stores its arguments."""
+
 _MAX_SPELLINGS: Final = 3
 
 
@@ -69,6 +72,8 @@ def _advice(cls: type[object] | None, name: str) -> str | None:
     if cls is None:  # The actor is in another process, so any method of this name may be meant.
         names = [one.__qualname__ for one in _message_classes() if one.__name__ == name]
         titles = list(dict.fromkeys(one.rpartition("<locals>.")[2] for one in names))
+    elif (mark := getattr(found, HANDLES_MARK, None)) is not None:
+        titles, found = [mark.message_type.__name__], None
     else:
         titles = [f"{cls.__name__}.{name}"] if callable(found) else []
     if name == "proxy" and not titles:  # A call in Pykka begins with `ref.proxy()`.

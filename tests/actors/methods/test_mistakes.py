@@ -45,6 +45,9 @@ class Meter(Actor[Call["Meter"]]):
 
     def forgotten(self) -> None: ...
 
+    @handles(Terminated)
+    def ended(self, msg: Terminated) -> None: ...
+
 
 class Diary(Entity[Call["Diary"], int]):
     @method
@@ -90,6 +93,8 @@ async def test_a_ref_explains_a_pykka_proxy_and_a_missing_decorator(system):
         meter.forgotten()
     with raises(AttributeError, "Put @method above `never_decorated`", "Ported.never_decorated(...)"):
         (await system.spawn(Ported)).never_decorated()
+    with raises(AttributeError, "Send a message instead: `await ref.ask(Terminated(...))`"):
+        meter.ended()
     await meter.stop()
     with raises(AttributeError, "Meter.flush(...)"):
         meter.flush()
