@@ -2,6 +2,7 @@
 
 Closing a socket that has unread input sends a TCP reset, which discards the output that is still in transit. So the
 server first ends its output, and then discards the input until the client closes too. This is a *lingering close*.
+Input that arrives after the close causes a reset too, so silence counts only once the kernel has delivered the output.
 
 Rejected: `SSLStream.aclose`. It closes the socket right after the close_notify, and so causes that reset.
 """
@@ -13,7 +14,8 @@ from typing import TYPE_CHECKING, Final
 
 import trio
 
-from ._streams import STREAM_ERRORS, as_tls, transport_of
+from ._output import MAX_UNSENT
+from ._streams import STREAM_ERRORS, as_tls, has_undelivered_output, transport_of, undelivered_bytes
 
 if TYPE_CHECKING:
     from ._streams import TlsStream
@@ -22,23 +24,52 @@ MAX_SILENCE: Final = 1.0
 """Seconds of silence after which a client that does not close its side is presumed to send no more."""
 
 
-async def linger(stream: trio.abc.Stream) -> None:
-    """End the output, and return when the client has closed its side or is silent. The caller closes the stream.
+async def linger(stream: trio.abc.Stream, write_timeout: float) -> bool:
+    """End the output, and wait until the client has closed its side, or has all of the output and is silent.
 
-    A client can keep sending forever, so the caller must also set a timeout.
+    A client can keep sending forever, so this also ends after `write_timeout` seconds in which the client has taken
+    less than 64 KiB. Return False if some output is undelivered then. The caller closes the stream.
     """
-    transport, tls = transport_of(stream), as_tls(stream)
-    with suppress(trio.TooSlowError, *STREAM_ERRORS):
-        if tls is not None:
+    transport = transport_of(stream)
+
+    async def limit() -> None:
+        remaining = undelivered_bytes(transport)
+        while True:
+            await trio.sleep(write_timeout)
+            before, remaining = remaining, undelivered_bytes(transport)
+            if before - remaining < MAX_UNSENT or not remaining:
+                nursery.cancel_scope.cancel()
+
+    is_finished = False
+    async with trio.open_nursery() as nursery:
+        if undelivered_bytes(transport) > MAX_UNSENT:
+            nursery.start_soon(limit)
+        else:  # The usual case needs no task.
+            nursery.cancel_scope.deadline = trio.current_time() + write_timeout
+        with suppress(*STREAM_ERRORS):
+            await _end_output_and_wait(transport, as_tls(stream))
+        is_finished = True
+        nursery.cancel_scope.cancel()
+    return is_finished or not has_undelivered_output(transport)
+
+
+async def _end_output_and_wait(transport: trio.abc.Stream, tls: TlsStream | None) -> None:
+    if tls is not None:
+        try:
             with suppress(*STREAM_ERRORS):  # The client has sent more data instead of its own close_notify.
                 await _exchange_close_notify(tls)
                 return
-        if isinstance(transport, trio.abc.HalfCloseableStream):
-            await transport.send_eof()
-        while True:
-            with trio.fail_after(MAX_SILENCE):
-                if not await transport.receive_some():
-                    return
+        except trio.TooSlowError:
+            if not has_undelivered_output(transport):
+                return
+    if isinstance(transport, trio.abc.HalfCloseableStream):
+        await transport.send_eof()
+    while True:
+        with trio.move_on_after(MAX_SILENCE) as silence:
+            if not await transport.receive_some():
+                return
+        if silence.cancelled_caught and not has_undelivered_output(transport):
+            return
 
 
 async def _exchange_close_notify(tls: TlsStream) -> None:

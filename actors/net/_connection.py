@@ -68,8 +68,13 @@ class Connection(Actor[M_contra], ABC):
     async def received(self, frame: bytes, /) -> None:
         """Handle one request of the client. The next frame is taken only after this has returned.
 
-        This is a handler: an exception crashes the actor, which closes this connection only. It is not cancelled when
-        the client leaves, and a shutdown lets it finish.
+        This is a handler: an exception crashes the actor, which closes this connection only. A shutdown lets it finish,
+        but discards a request that it has stashed.
+
+        It is not cancelled when the client leaves, so a long handler should return once `context.stopping` is true.
+        That happens when output cannot be sent, or when the client's input has ended and the request has had no output
+        for `idle_timeout`. A handler that continues stops counting toward `max_connections` within `idle_timeout`.
+        After another `idle_timeout`, its actor is killed, but not while another actor is handling its `ask`.
         """
 
     def take_frame(self, buffer: bytearray, /) -> bytes | None:
@@ -109,6 +114,9 @@ class Connection(Actor[M_contra], ABC):
             msg.frame = _take_checked_frame(self, msg.buffer)
         if msg.frame is not None:
             await self.received(msg.frame)
+            client = self.client_ or _find_client(self)
+            if client.is_server_stopping:
+                client.discard_stashed_request()
 
 
 def _take_checked_frame(connection: Connection[Any], buffer: bytearray) -> bytes | None:

@@ -2,8 +2,8 @@
 
 Invariants:
 
-- At most one `ClientInput` is in the actor's mailbox, and nothing is read meanwhile. So answers stay in order, and TCP
-  slows a client that sends faster than it is served.
+- At most one `ClientInput` is in the actor's mailbox, and only `ReadAhead` reads meanwhile. So answers stay in order,
+  and TCP slows a client that sends faster than it is served.
 - None is sent once a shutdown has begun. So the actor stays open for the messages of others, like any temporary child,
   and the shutdown has at most one request to finish for each client.
 
@@ -17,14 +17,15 @@ import logging
 from typing import TYPE_CHECKING, ClassVar, final
 
 import attrs
+import trio
 
 from actors._core._current import CURRENT
 from actors._core._message import Request
 from actors._errors import ActorError, MessageDropped, MessageRefused
 
-if TYPE_CHECKING:
-    import trio
+from ._read_ahead import ReadAhead
 
+if TYPE_CHECKING:
     from actors._core._cell import Cell
 
     from ._timeouts import Timeouts
@@ -43,28 +44,55 @@ class ClientInput(Request[None]):
     """The frame, once the actor has taken it. It is kept here, because the handler may stash this message."""
 
 
-async def read_input(stream: trio.abc.ReceiveStream, actor: Cell, timeouts: Timeouts) -> None:
-    """Pass frames to `actor` until the client ends its input, and then drain the actor. Raises what the stream raises.
+@final
+class Input:
+    """The receiving side of one client. `nursery` is the one in which `read` runs."""
 
-    Once the actor takes no more frames, the input is discarded. Otherwise a client that sends all its requests before
-    it reads would never get to its last answers.
-    """
-    CURRENT.set(None)  # The sender of a request is the client, and not the server's actor.
-    buffer = bytearray()
-    is_taking_frames = True
-    while data := await stream.receive_some():
-        if is_taking_frames:
-            buffer += data
-            del data  # An idle client must not keep a block of 64 KiB.
-            is_taking_frames = await _pass_frames(buffer, actor, timeouts)
-    if is_taking_frames and not actor.system.stopping.is_set():  # In a shutdown, it stays open for a hub's backlog.
-        actor.end("drain", explicit=False)
+    def __init__(self, stream: trio.abc.Stream, actor: Cell, timeouts: Timeouts, nursery: trio.Nursery) -> None:
+        self._stream = stream
+        self._actor = actor
+        self._timeouts = timeouts
+        self._nursery = nursery
+        self._ahead: ReadAhead | None = None
+        self._taking_frames = trio.CancelScope()
+
+    async def read(self) -> None:
+        """Pass frames to the actor until the client ends its input, and then drain it. Raises what the stream raises.
+
+        Once the actor takes no more frames, the input is discarded. Otherwise a client that sends all its requests
+        before it reads would never get to its last answers.
+        """
+        CURRENT.set(None)  # The sender of a request is the client, and not the server's actor.
+        actor, buffer = self._actor, bytearray()
+        with self._taking_frames:
+            while data := await (self._ahead or self._stream).receive_some():
+                buffer += data
+                del data  # An idle client must not keep a block of 64 KiB.
+                if not await _pass_frames(buffer, actor, self._timeouts):
+                    break
+            else:
+                if not actor.system.stopping.is_set():  # In a shutdown, it stays open for a hub's backlog.
+                    actor.end("drain", explicit=False)
+                return
+        while await (self._ahead or self._stream).receive_some():
+            pass
+
+    def has_ended(self) -> bool:
+        """Return whether the input is known to have ended behind the pending request, and keep looking if not."""
+        self._ahead = self._ahead or ReadAhead(self._stream, self._nursery, self._timeouts)
+        return self._ahead.has_input_ended()
+
+    def discard_stashed_request(self) -> None:
+        """If the pending request is stashed, withdraw it, and take no more frames."""
+        deferred = self._actor.deferred
+        if deferred is not None and any(isinstance(message, ClientInput) for message, _, _ in deferred.stashed):
+            self._taking_frames.cancel()
 
 
 async def _pass_frames(buffer: bytearray, actor: Cell, timeouts: Timeouts) -> bool:
     """Let the actor handle each complete frame in `buffer`, and return whether it takes more."""
     ref, stopping = actor.ref, actor.system.stopping
-    timeouts.is_awaiting_actor = True
+    timeouts.begin_awaiting_actor()
     try:
         while size := len(buffer):
             if stopping.is_set():

@@ -11,6 +11,7 @@ from lifecycle._util._durations import to_seconds
 
 from ._arguments import check_connection, check_host, check_system, declared_mailbox, given_listeners
 from ._limits import Limits
+from ._preload import preload
 from ._server_actor import ServerActor
 from ._streams import bound_address
 
@@ -24,6 +25,8 @@ if TYPE_CHECKING:
     from ._connection import Connection
 
 Ts = TypeVarTuple("Ts")
+
+preload()  # In `listen`, this would block the actors that are already running.
 
 
 async def listen(
@@ -39,13 +42,17 @@ async def listen(
     shuts down. It then stops accepting and reading, answers the requests that it has taken, and closes each connection
     without a reset.
 
+    `connection` is a `Connection` class, a `functools.partial` of one, or another factory. Another factory, such as a
+    `lambda`, gets the default `Connection.mailbox` and not that of its class, because the mailbox is created first.
+
     - `host`: the interface for a port, or None for all interfaces.
     - `name`: the name of the server's actor.
     - `needs`: every actor that the connections send to. A shutdown stops those only after the last request.
     - `max_connections`: the number of clients. A further one is closed at once.
     - `max_frame`: the bytes of one frame, including its delimiter or header.
     - `handshake_timeout`: seconds for a TLS handshake.
-    - `idle_timeout`: seconds without a complete frame and without output, or None for no limit.
+    - `idle_timeout`: seconds without a complete frame and without output, or None for no limit. A pending request
+      suspends it, unless the client's input has ended. See `Connection.received`.
     - `write_timeout`: seconds in which a client must take 64 KiB of output.
 
     A client that exceeds a limit is disconnected, with a warning that names the limit. If the process runs out of file

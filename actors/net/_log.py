@@ -44,6 +44,13 @@ class ServerLog:
     def idle(self, peer: object) -> None:
         self._disconnected("idle_timeout", peer, f"it was idle for idle_timeout={self._limits.idle_timeout:g} s")
 
+    def handler_overdue(self, peer: object) -> None:
+        reason = (
+            "its input has ended or its connection is lost, and its actor has not finished within"
+            f" idle_timeout={self._limits.idle_timeout:g} s"
+        )
+        self._disconnected("pending_request", peer, reason)
+
     def write_timed_out(self, peer: object) -> None:
         reason = f"it did not read its output within write_timeout={self._limits.write_timeout:g} s"
         self._disconnected("write_timeout", peer, reason)

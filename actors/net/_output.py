@@ -45,10 +45,9 @@ class Output:
         """Whether a writer has to wait."""
         return len(self._unsent) >= MAX_UNSENT
 
-    async def wait_for_space(self) -> None:
-        """Wait until the buffer is no longer full."""
-        while self.is_full:
-            await self._writers.park()
+    async def wait_for_progress(self) -> None:
+        """Wait until the stream has taken another chunk, or the buffer is discarded."""
+        await self._writers.park()
 
     def append(self, data: bytes | bytearray | memoryview) -> None:
         """Queue `data`, whatever its size."""

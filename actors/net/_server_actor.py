@@ -17,6 +17,7 @@ import trio
 from actors._core._actor import Actor
 from actors._core._links import links_of
 from actors._core._message import Exit
+from actors._stopping._policy import StopPolicy
 from actors._supervision._child import Child
 from actors._supervision._policy import one_for_one
 from actors._telemetry._tracing import clear_trace_context
@@ -53,6 +54,8 @@ class ServerActor(Actor[Never]):
         self._handshakes: dict[trio.CancelScope, None] = {}
         self.clients: dict[Cell, Client] = {}
         """Each client by its actor. It counts toward `max_connections` until both its stream and its actor end."""
+        self._overdue: set[Cell] = set()
+        """The actors in `clients` that no longer count, because they have outlasted their streams for too long."""
 
     async def started(self) -> None:
         self._log = ServerLog(self.context.path, self._limits)
@@ -74,7 +77,11 @@ class ServerActor(Actor[Never]):
             async with trio.open_nursery() as nursery:
                 for listener in self._listeners:
                     nursery.start_soon(self._accept_from, listener)
-                await self.context.system.stopping.wait()
+                try:
+                    await self.context.system.stopping.wait()
+                finally:  # A drain of only this server cancels the wait. The connections stop a few turns later.
+                    for client in self.clients.values():
+                        client.note_server_stopping()
                 nursery.cancel_scope.cancel()
         finally:
             for handshake in self._handshakes:
@@ -112,7 +119,7 @@ class ServerActor(Actor[Never]):
 
     async def _admit(self, stream: trio.abc.Stream, peer: object) -> bool:
         """Return whether the client gets an actor. The caller must start that before its next checkpoint."""
-        if len(self._handshakes) + len(self.clients) >= self._limits.max_connections:
+        if len(self._handshakes) + len(self.clients) - len(self._overdue) >= self._limits.max_connections:
             self._log.too_many_clients(peer)
             return False
         tls = as_tls(stream)
@@ -132,8 +139,13 @@ class ServerActor(Actor[Never]):
         child = Child[Never](self._connection, *self._args, restart="temporary", mailbox=mailbox)
         actor = self._supervision.start_soon_(child)
         links_of(actor).exit_callbacks.append(_report_failed_start)
-        client = self.clients[actor] = Client(stream, peer, actor, self._limits, self._log, self.clients.pop)
+        client = Client(stream, peer, actor, self._limits, self._log, self._overdue.add, self._forget)
+        self.clients[actor] = client
         return client
+
+    def _forget(self, actor: Cell) -> None:
+        del self.clients[actor]
+        self._overdue.discard(actor)
 
     # -- shutdown
 
@@ -146,8 +158,10 @@ class ServerActor(Actor[Never]):
         # Until half of the time, the actors in `needs=` wait in any case, so the hooks of these connections reach them.
         with scope_until(deadline, lambda: (began + deadline.work) / 2):
             await trio.sleep_forever()
+        needs = self.context.cell_.needs
+        policy = StopPolicy(began, deadline.work) if needs is not None and needs.needed else None
         for client in self.clients.values():
-            client.disconnect_if_behind()
+            client.disconnect_if_behind(policy)
 
         # This is as long before the end of the work as the cleanup may take after it: a second at most.
         with scope_until(deadline, lambda: deadline.work - (deadline.end - deadline.work)):

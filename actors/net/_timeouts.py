@@ -24,22 +24,33 @@ RECHECK_DELAY: Final = 1.0
 
 @final
 class Timeouts:
-    """Calls `on_idle` or `on_write_timeout` when a limit has passed. Both run in the system's timer task."""
+    """Calls `on_idle` or `on_write_timeout` when a limit has passed. The callbacks run in the system's timer task.
+
+    While a request has been pending for `idle_timeout` without output, it calls `on_long_request` every second instead.
+    """
 
     def __init__(
-        self, system: System, limits: Limits, on_idle: Callable[[], None], on_write_timeout: Callable[[], None]
-    ) -> None:
+        self, system: System, limits: Limits, on_idle: Callable[[], None], on_long_request: Callable[[], None],
+        on_write_timeout: Callable[[], None],
+    ) -> None:  # fmt: skip
         self._timers = system.timers
         self._now = system.clock_
         self._limits = limits
         self._on_idle = on_idle
+        self._on_long_request = on_long_request
         self._on_write_timeout = on_write_timeout
         self._idle_at = self._now() + limits.idle_timeout
         self._send_due = inf
+        self._awaiting_since = -inf
         self._timer: TimerEntry[Callable[[], None]] | None = None
         self.is_awaiting_actor: bool = False
         """Whether the actor has input to handle. A slow handler does not make its client idle."""
         self._check_by(self._idle_at)
+
+    def begin_awaiting_actor(self) -> None:
+        """Record that the actor has input to handle, until the caller clears `is_awaiting_actor`."""
+        self.is_awaiting_actor = True
+        self._awaiting_since = self._now()
 
     def record_frame(self) -> None:
         """Record that a complete frame was handled. Single bytes do not count, or they could hold a connection."""
@@ -54,6 +65,10 @@ class Timeouts:
         """Stop the write timeout, and restart the idle timeout."""
         self._send_due = inf
         self._idle_at = self._now() + self._limits.idle_timeout
+
+    def check_soon(self) -> None:
+        """Look at the limits without waiting for the next check."""
+        self._check_by(self._now())
 
     def cancel(self) -> None:
         """Remove the timer."""
@@ -73,7 +88,13 @@ class Timeouts:
             self._on_write_timeout()
         elif now < self._idle_at:
             self._check_by(min(self._idle_at, self._send_due))
-        elif self.is_awaiting_actor or self._send_due < inf:
+        elif self._send_due < inf:
             self._check_by(min(now + RECHECK_DELAY, self._send_due))
+        elif self.is_awaiting_actor:
+            is_long = now >= (long_at := self._awaiting_since + self._limits.idle_timeout)
+            self._check_by(min(now + RECHECK_DELAY, inf if is_long else long_at))
+            if is_long:
+                self._on_long_request()
         else:
+            self._check_by(now + self._limits.idle_timeout)
             self._on_idle()

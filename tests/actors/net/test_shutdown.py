@@ -139,3 +139,61 @@ async def test_kill_does_not_wait_for_a_hook_that_writes_to_a_stalled_client(sys
     await trio.testing.wait_all_tasks_blocked()
     await server.ref.kill()
     assert (await read_all(client), hooks, trio.current_time()) == (b"", ["killed"], 0)
+
+
+@pytest.mark.parametrize("seconds", [0, 3])
+@pytest.mark.parametrize("drains_server", [False, True])
+async def test_stashed_request_is_discarded_and_leaves_the_shutdown_healthy(autojump_clock, seconds, drains_server):
+    class Stashing(Echo):
+        async def received(self, line):
+            await trio.sleep(seconds)
+            self.context.stash()
+
+        async def stopping(self, reason):
+            await self.write(reason.kind.encode())
+
+    async with open_test_system(shutdown_within=30) as system:
+        server = await listen(system, [], Stashing)
+        await (client := connect(server)).send_all(b"a\nb\n")
+        await trio.sleep(1)
+        if drains_server:
+            await server.ref.drain()
+    assert system.report.is_healthy()
+    assert await read_all(client) == b"drained"
+
+
+class Departing(Sleeper):
+    def __init__(self, hub):
+        super().__init__()
+        self.hub = hub
+
+    async def stopping(self, reason):
+        await self.hub.ask(Hub.relay(b"left"))
+
+
+@pytest.mark.parametrize("seconds", [15, 18, 21])
+async def test_hook_reaches_the_hub_if_its_client_stalls_late_in_a_shutdown(autojump_clock, caplog, seconds):
+    async with open_test_system(shutdown_within=30) as system:
+        hub = await system.spawn(Hub, [], notes := [])
+        client = connect_unbuffered(await listen(system, [], Departing, hub, needs=[hub], write_timeout=100))
+        await client.send_all(b"%d 3\n" % seconds)
+        await trio.testing.wait_all_tasks_blocked()
+    assert notes == [b"left"]
+    assert "shutdown_within=30 s" in warnings_of(caplog)[0]
+
+
+@pytest.mark.parametrize("seconds", [15, 20, 23])
+async def test_healthy_reader_gets_a_large_answer_late_in_a_shutdown(autojump_clock, seconds):
+    async def read():
+        async for data in client:
+            received.extend(data)
+            await trio.sleep(0.1)
+
+    received = bytearray()
+    async with trio.open_nursery() as nursery, open_test_system(shutdown_within=30) as system:
+        hub = await system.spawn(Hub, [], [])
+        client = connect_unbuffered(await listen(system, [], Sleeper, needs=[hub]))
+        await client.send_all(b"%d 40\n" % seconds)
+        nursery.start_soon(read)
+        await trio.testing.wait_all_tasks_blocked()
+    assert len(received) == 65536 * 40

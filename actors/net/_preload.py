@@ -1,0 +1,44 @@
+"""Import now what a server and its actors would otherwise import on first use.
+
+An import opens files, and clients can use up the file descriptors. The first log line or crash after that would fail
+with `OSError`. Other programs keep their fast start, because only `listen` needs this.
+`test_server_leaves_no_import_for_later` finds a lazy import that is missing here.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from importlib import import_module
+from typing import Final
+
+PACKAGES: Final = ("actors", "lifecycle")
+"""Packages with lazy exports."""
+
+MODULES: Final = (
+    "_tenure.packages",
+    "actors._core._trace_hooks",
+    "actors._mailbox._budgeted",
+    "actors._mailbox._traced",
+    "decimal",
+    "lifecycle._report._json",
+    "lifecycle._report._render",
+    "lifecycle._runtime._runtime",
+    "lifecycle._util._setup_errors",
+    "xxhash",
+)
+"""Modules that functions import, and that no export does."""
+
+OPTIONAL_MODULES: Final = ("_suggestions", "annotationlib", "ast", "cronsim", "difflib", "tokenize", "unicodedata")
+"""Modules of an extra, and those with which some versions of Python read annotations and format tracebacks."""
+
+
+def preload() -> None:
+    """Import all of the above."""
+    for package in map(import_module, PACKAGES):
+        for name in package.__all__:
+            getattr(package, name)
+    for name in MODULES:
+        import_module(name)
+    for name in OPTIONAL_MODULES:
+        with suppress(ImportError):
+            import_module(name)
