@@ -66,7 +66,7 @@ def lint_imports(root: Path) -> subprocess.CompletedProcess[str]:
 )
 def test_forbidden_import_is_detected(tmp_path: Path, importer: str, imported: str) -> None:
     copy(tmp_path, "pyproject.toml", "tools")
-    components = "django", "cli", "demo", "app", "aio", "page", "entities", "mq", "tubes", "node", "_job_table"
+    components = "django", "cli", "demo", "app", "aio", "page", "entities", "mq", "tubes", "net", "node", "_job_table"
     parts = [f"actors.app.{path.stem}" for path in (ROOT / "actors" / "app").glob("_[a-z]*")]
     for module in (*PACKAGES, *(f"actors.{name}" for name in components), *parts, importer, imported):
         plant(tmp_path, module)
