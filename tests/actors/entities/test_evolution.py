@@ -206,7 +206,7 @@ class Incomplete(Entity[Read, int]): ...
     ("types", "problem"),
     [
         ([int], "subclass of Entity"),
-        ([Untyped], "declare its types"),
+        ([Untyped], "declare its messages and the type of its state"),
         ([Unserializable], "Cannot serialize the state.*object"),
         ([NoDefault], "default for every field"),
         ([UnstoredField], "Tree.visits has init=False"),

@@ -16,7 +16,7 @@ import attrs
 import pytest
 import trio
 
-from actors import Actor, ActorCrashed, Child, Inbox, InvalidSetting, Request, StartFailed, handles, one_for_one
+from actors import Actor, ActorCrashed, Child, Inbox, InvalidSetting, Ref, Request, StartFailed, handles, one_for_one
 from actors.node import Node, NodeKeeper, NodeSettings, NotDelivered, NotPortable, RemoteFailure, in_process
 from actors.node._process._boot import end_with
 from actors.testing import open_test_system
@@ -255,8 +255,8 @@ async def test_nodes_retain_no_stopped_actors(autojump_clock):
     async with open_pair(b_grants=MAY_SPAWN) as pair:
         pair.b.allow(Worker)
         refs = [await pair.a.spawn_on("b", Worker, name=f"churn{n}") for n in range(20)]
-        ref_type = type(refs[0])
-        tracked = [weakref.ref(one) for one in gc.get_objects() if type(one) is ref_type and "/churn" in one.path]
+        every_ref = (one for one in gc.get_objects() if issubclass(type(one), Ref))
+        tracked = [weakref.ref(one) for one in every_ref if "/churn" in one.path]
         assert len(tracked) == 40
         while refs:
             await refs.pop().stop()
