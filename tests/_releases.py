@@ -34,8 +34,13 @@ def extract_release(commit, folder):
 def write_release(commit, folder):
     """Write a release's packages from the history into `folder`."""
     packages = ["actors", "leases", "lifecycle", "transport", *(["_tenure"] if commit != "859bd7e" else [])]
+    write_paths(commit, packages, folder)
+
+
+def write_paths(commit, paths, folder):
+    """Write `paths` as they were at `commit` into `folder`, or call `skip_or_fail` if the commit is missing."""
     try:
-        command = ["git", "archive", "--format=zip", commit, *packages]
+        command = ["git", "archive", "--format=zip", commit, *paths]
         archive = subprocess.run(command, cwd=ROOT, capture_output=True, check=True).stdout
     except (OSError, subprocess.CalledProcessError):
         skip_or_fail(f"needs git and a clone that contains commit {commit}; in a shallow one, `git fetch --unshallow`")

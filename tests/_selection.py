@@ -98,6 +98,7 @@ COMPATIBILITY_PATHS = (
     "tests/actors/tubes/wal/test_format.py",
     "tests/actors/values/test_changed_types.py::test_releases_read",
     "tests/actors/workers/test_rolling_deploy.py",
+    "tests/examples/test_shop_upgrade.py",
     "tests/leases/ids/test_block.py::test_counters_of_format_1",
     "tests/leases/ids/test_cache.py::test_a_file_of_format_1",
     "tests/leases/membership/test_member.py::test_records_of_the_first_format",

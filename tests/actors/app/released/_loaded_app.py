@@ -3,7 +3,8 @@
 Workers run it with `tenure run`. As a script, it is a producer, whose arguments are its kind and its first number.
 A `web` producer runs the app without serving jobs, and a `script` makes blocking calls without running it. Either
 submits one piece of each kind of work for every second number, until SIGTERM. With the argument `read`, the script
-prints the states of the entities instead.
+prints the states of the entities instead, and with `cards` it prints those of the cards whose numbers follow.
+Producers use cards only if `WITH_CARDS` is set.
 
 Processes print the ledger as JSON. A turn can be rolled back, so entities keep their part of it in their state.
 """
@@ -15,7 +16,8 @@ import os
 import signal
 import sys
 import time
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from datetime import date
 from itertools import count, takewhile
 
 import trio
@@ -26,6 +28,7 @@ from actors.entities import Entity
 
 ACCOUNTS = 7
 STEPS = ("placed", "reminded", "charged")
+WITH_CARDS = bool(os.environ.get("WITH_CARDS"))
 
 app = App("bank")
 
@@ -104,6 +107,39 @@ class Account(Entity[Place | Due | JobEnded | Read, list[str]]):
         return self.state
 
 
+@dataclass
+class CardState:
+    """Generated defaults. The process ID is like a date that differs between hosts, so it shows a lost state."""
+
+    issued: date = field(default_factory=date.today)
+    issuer: int = field(default_factory=os.getpid)
+    uses: int = 0
+
+
+@dataclass
+class Use(Request[tuple[str, int, int]]):
+    times: int
+
+
+class Card(Entity[Use, CardState]):
+    @handles(Use)
+    def use(self, msg):
+        self.state.uses += msg.times
+        return self.state.issued.isoformat(), self.state.issuer, self.state.uses
+
+
+if WITH_CARDS:
+    app.entity(Card)
+
+
+def card_requests(number):
+    """Yield a request that only reads a new card, and for every third number, one that changes an earlier card."""
+    if WITH_CARDS:
+        yield number, Use(0)
+        if number >= 10 and number % 3 == 0:
+            yield number - 10, Use(1)
+
+
 def calls(number):
     return {
         "plain": plain,
@@ -128,6 +164,8 @@ async def web(numbers):
                 report(accepted=await call.enqueue(number), kind=kind)
             for each, account in requests(number):
                 report(reply=[each, await account.ask(Place(each), request_id=f"place {each}")])
+            for each, use in card_requests(number):
+                report(card=[each, await app.ref(Card, str(each)).ask(use)])
             report(submitted=number)
             await trio.sleep(0.2)
 
@@ -138,6 +176,8 @@ def script(numbers):
             report(accepted=call.enqueue_sync(number), kind=kind)
         for each, account in requests(number):
             report(reply=[each, account.ask_sync(Place(each), request_id=f"place {each}")])
+        for each, use in card_requests(number):
+            report(card=[each, app.ref(Card, str(each)).ask_sync(use)])
         report(submitted=number)
         time.sleep(0.2)
 
@@ -154,5 +194,7 @@ if __name__ == "__main__":
         trio.run(web, until_sigterm(int(sys.argv[2])))
     elif sys.argv[1] == "script":
         script(until_sigterm(int(sys.argv[2])))
+    elif sys.argv[1] == "cards":
+        report(cards={key: app.ref(Card, key).ask_sync(Use(0)) for key in sys.argv[2:]})
     else:
         report(steps=[step for key in range(ACCOUNTS) for step in app.ref(Account, str(key)).ask_sync(Read())])

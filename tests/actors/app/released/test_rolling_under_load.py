@@ -23,11 +23,12 @@ WORKERS = ("worker 1", "worker 2")
 
 
 class Fleet(ExitStack):
-    """Two producers and two workers. `children` also has the processes that have been replaced."""
+    """Two producers and two workers. `children` and `versions`, by process ID, include the replaced processes."""
 
     def __init__(self, url, folder, release):
         super().__init__()
-        self.children, self.running = [], {}
+        self.children, self.running, self.versions = [], {}, {}
+        self.has_cards = release in RELEASES[RELEASES.index("1e3f3276") :]
         self._url, self._folder = url, folder
         self._code = {"old": extract_release(release, folder / "release"), "new": ROOT}
         self._first = {"web": 0, "script": 1}
@@ -35,6 +36,7 @@ class Fleet(ExitStack):
 
     def spawn(self, version, *arguments):
         variables = environment() | {"PYTHONPATH": str(self._code[version]), "TENURE_STORE": self._url}
+        variables["WITH_CARDS"] = "1" if self.has_cards else ""
         return self.enter_context(Child(*arguments, cwd=self._folder, env=variables))
 
     def start(self, role, version):
@@ -45,6 +47,7 @@ class Fleet(ExitStack):
             child = self.spawn(version, "bank.py", role, str(self._first[role]))
         self.running[role] = child
         self.children.append(child)
+        self.versions[child.process.pid] = version
         if role in PRODUCERS:
             self.wait_for(lambda: len(values("submitted", child)) >= 6)
         elif self.running.keys() & PRODUCERS:
@@ -74,6 +77,26 @@ class Fleet(ExitStack):
         assert reader.finish()[0] == 0
         return values("steps", reader)[0]
 
+    def cards(self, numbers):
+        reader = self.spawn("old", "bank.py", "cards", *map(str, numbers))
+        assert reader.finish()[0] == 0
+        return values("cards", reader)[0]
+
+
+def check_generated_defaults(fleet, numbers):
+    """Assert that the old release finds each card that was changed, or that a new process has only read.
+
+    A process of 0.6.0 does not store a card that it has only read, so such a card may get new defaults.
+    """
+    final, checked = fleet.cards(numbers), set()
+    for number, (issued, issuer, uses) in fleet.ledger("card"):
+        version = fleet.versions[issuer]
+        if uses or version == "new":
+            expected_uses = int(number + 10 in numbers and (number + 10) % 3 == 0)
+            assert final[str(number)] == [issued, issuer, expected_uses]
+            checked.add((version, expected_uses))
+    assert checked == {("old", 1), ("new", 0), ("new", 1)}
+
 
 @pytest.mark.parametrize("release", RELEASES[RELEASES.index("6c548342") :])
 def test_each_accepted_piece_of_work_runs_once(url, tmp_path, release):
@@ -95,6 +118,8 @@ def test_each_accepted_piece_of_work_runs_once(url, tmp_path, release):
         fleet.wait_for(lambda: set(fleet.ledger("ran")) >= accepted and len(fleet.ledger("tick")) > ticks)
         fleet.wait_for(lambda: set(fleet.steps()) >= set(expected_steps))
         assert sorted(fleet.steps()) == expected_steps
+        if fleet.has_cards:
+            check_generated_defaults(fleet, numbers)
         for role in WORKERS:
             fleet.stop(role)
 
