@@ -47,7 +47,7 @@ def test_admin_app_serves_probes_metrics_and_dashboard(server):
     assert get("/admin/readyz").json() == {"status": "ready", "state": "ready"}
     assert get("/admin/livez").status_code == 200
     assert "Worker" in get("/admin/metrics").text
-    assert "/worker" in get("/admin/tree.json").text
+    wait_for(lambda: "/worker" in get("/admin/tree.json").text)  # The first sample may be older than the worker.
     assert get("/admin/actor.json", params={"path": "/worker"}).status_code == 200
     page = get("/admin", follow_redirects=True)
     assert "default-src 'none'" in page.headers["content-security-policy"]
