@@ -53,6 +53,9 @@ async def run_incarnation(cell: Cell, fresh: bool) -> Exit:
                     try:
                         await cell.body.run(cell, fresh)
                     except BaseException as raised:
+                        if _skip_refused_report(cell, raised):
+                            fresh, needs_scope = False, True
+                            continue
                         _record_interruption(cell, raised)
                         raise
                     return _exit_after_return(cell)
@@ -125,6 +128,17 @@ def _reset_signal(cell: Cell) -> None:
         cell.signal = "blocked"
     else:
         cell.signal = None
+
+
+def _skip_refused_report(cell: Cell, raised: BaseException) -> bool:
+    """Finish the current message and return True, if `raised` only says that a draining ancestor refused a report."""
+    item = cell.current
+    if item is None or not cell.system.open_actors_.absorb_refused_report(cell, raised):
+        return False
+    uncharge(item)
+    cell.current = None
+    cell.handled += 1
+    return True
 
 
 def _record_interruption(cell: Cell, raised: BaseException) -> None:

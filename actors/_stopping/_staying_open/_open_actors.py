@@ -29,6 +29,7 @@ from typing import TYPE_CHECKING, cast, final
 
 from actors._errors import ActorStopped
 from actors._mailbox._envelopes import INLINE, timer_of
+from actors._stopping._losses import note_crash
 from actors._stopping._origin import origin_of
 from actors._stopping._policy import StopPolicy
 from lifecycle import leaves
@@ -86,6 +87,7 @@ class OpenActors:
         self._closed_at: dict[Cell, float] = {}
         """When each temporary child that was idle has closed."""
         self._reporting_timers = ReportingTimers()
+        self._has_report_deadline = False
         self._has_warned = False
         self.is_tracking: bool = False
         """Whether a shutdown has found any work. Until then no actor is open, and hot paths skip their calls."""
@@ -138,7 +140,11 @@ class OpenActors:
         self._began = system.now() - system.group.closing_for()
         tasks = (task for group in system.group.walk() for task in group.scan_tasks())
         actors = cast("list[Cell]", [task for task in tasks if task.kind == "actor"])
-        self._scopes[None] = self._create_scope([actor for actor in actors if actor.system is system], None)
+        actors = [actor for actor in actors if actor.system is system]
+        self._scopes[None] = self._create_scope(actors, None)
+        if self.is_tracking:
+            for actor in actors:
+                self._reporting_timers.record_backlog(actor)
 
     def _scope_for(self, cell: Cell, has_children: bool) -> Scope | None:
         """Return the scope for whose work the actor stays open. That is normally the whole system."""
@@ -359,17 +365,19 @@ class OpenActors:
 
     # -- messages
 
-    def accepts_message(self, cell: Cell, sender: Cell | None, task: Task | None = None) -> bool:
-        """Return whether the closed mailbox of `cell` accepts what `sender` sends in `task`, or in the running one."""
+    def accepts_message(self, cell: Cell, item: MessageEnvelope, task: Task | None = None) -> bool:
+        """Return whether the closed mailbox of `cell` accepts `item`, which is sent in `task` or in the running one."""
+        _, sender, _ = item
         if sender is None:
             return False
+        if self._is_report(cell, sender, task):
+            return self._reporting_timers.accepts(cell, sender, item)
         if cell not in self._open:
-            return self._takes_late_report(cell, sender, task)
+            return False
         origin = origin_of(sender, self._system, task)
         if origin == "outside":
             return False
-        # A background task could extend the backlog forever (`test_task_does_not_refill_a_draining_mailbox`). So could
-        # a child's timer, but that can be paused instead; see `ReportingTimers`.
+        # A background task could extend the backlog forever (`test_task_does_not_refill_a_draining_mailbox`).
         is_new_input = origin == "task" or (origin == "tick" and sender is cell)
         if not is_new_input:
             # Refusing its own handlers is how a drain ends a loop of messages to itself
@@ -382,17 +390,21 @@ class OpenActors:
             return True
         return sender is not cell and self._would_have_stopped(sender)
 
-    def _takes_late_report(self, cell: Cell, sender: Cell, task: Task | None) -> bool:
-        """Return whether an actor that is no longer open takes what a descendant sends from a timer.
-
-        An actor that no handler has used closes after a quarter of the timeout, even in the middle of its backlog. Its
-        children's timers keep running until it has finished (`test_reports_arrive_throughout_a_long_backlog`).
-        """
-        scope = self._scopes.get(cell)
-        if scope is None or scope.policy.is_over or sender is cell or cell not in sender.lineage():
+    def _is_report(self, cell: Cell, sender: Cell, task: Task | None = None) -> bool:
+        """Return whether the handler of a timer's message sends to an ancestor that is finishing its own backlog."""
+        if not cell.mailbox.closed or sender is cell or cell not in sender.lineage():
             return False
-        is_finishing_backlog = cell.is_drained_by_shutdown and can_stay_open(cell) and unfinished_work(cell) > 0
-        return is_finishing_backlog and origin_of(sender, self._system, task) == "tick"
+        is_collected = cell.delegates is not None and cell.delegates.accepts_from(sender)
+        if is_collected or origin_of(sender, self._system, task) != "tick":
+            return False
+        if cell in self._open:
+            return not self._would_have_stopped(sender) and self._scope_that_delays(sender) is None
+        # An actor that no handler has used closes after a quarter of the timeout, even in the middle of its backlog.
+        # Its children's timers keep running until it has finished (`test_reports_arrive_throughout_a_long_backlog`).
+        scope = self._scopes.get(cell)
+        if scope is None or scope.policy.is_over:
+            return False
+        return cell.is_drained_by_shutdown and can_stay_open(cell) and unfinished_work(cell) > 0
 
     def record_accepted(self, cell: Cell, item: MessageEnvelope) -> None:
         """Record that the mailbox of `cell` accepts a message, and count it as work unless more may come without end.
@@ -406,8 +418,8 @@ class OpenActors:
         origin = origin_of(sender, self._system)
         if sender is not None and sender is not cell:
             self._reporting_timers.record_input(cell, sender)
-            if origin == "tick" and self._extends_backlog_of_ancestor(sender, cell):
-                self._reporting_timers.record_report(sender, cell, message)
+            if self._is_report(cell, sender):
+                self._record_report(cell, sender, message)
         scopes = self._scopes_around(cell)
         if not scopes:
             return
@@ -431,15 +443,32 @@ class OpenActors:
         if more_may_follow and sender is not None and cell in self._open:
             self._open[cell].policy.record_use(cell, sender)
 
-    def _extends_backlog_of_ancestor(self, sender: Cell, cell: Cell) -> bool:
-        """Return whether `cell` is an ancestor of `sender`, and nothing but its own backlog keeps that one running."""
-        if not cell.mailbox.closed or cell not in sender.lineage():
-            return False
-        is_collected = cell.delegates is not None and cell.delegates.accepts_from(sender)
-        return not (is_collected or self._would_have_stopped(sender) or self._scope_that_delays(sender) is not None)
+    def _record_report(self, ancestor: Cell, child: Cell, message: object) -> None:
+        self._reporting_timers.record_report(ancestor, child, message)
+        if not self._has_report_deadline and self._times.has_deadline:
+            # The last quarter is left for hooks (`test_slow_reports_leave_time_for_the_stopping_hook`).
+            self._has_report_deadline = True
+            self._system.timers.add(self._times.cutoff, self._reporting_timers.drop_unread_reports)
 
-    def record_request(self, cell: Cell, sender: Cell | None) -> None:
+    def absorb_refused_report(self, cell: Cell, error: BaseException) -> bool:
+        """Decide whether an exception ends only the running handler, because an ancestor has refused its report.
+
+        The ancestor may still have work for this actor (`test_worker_outlives_a_refused_report`).
+        """
+        tick = None if cell.current is None else timer_of(cell.current)
+        if tick is None or not isinstance(error, ActorStopped) or not cell.body.can_resume(cell):
+            return False
+        ancestor = next((each for each in cell.lineage() if error.is_from_(each)), None)
+        if ancestor is None or not self._is_report(ancestor, cell):
+            return False
+        note_crash(cell, error)
+        self._reporting_timers.pause(cell, tick.series, ancestor)
+        return True
+
+    def record_request(self, cell: Cell, item: MessageEnvelope) -> None:
         """Record a `send` or `ask` to `cell`, which would have raised `ActorStopped` if that were not open."""
+        _, sender, _ = item
+        self._reporting_timers.record_send(item)
         if cell not in self._open or sender is None:
             return
         # A child's handler may ask its parent for work until that fails. The parent must not stay open for such a loop
@@ -455,7 +484,8 @@ class OpenActors:
         """Return whether a timer of `owner` must not send the next tick of `series` to `reader` yet."""
         if not self.is_tracking:
             return False
-        if any(ancestor not in self._idle for ancestor in self._reporting_timers.paused_for(reader, series)):
+        ancestor = self._reporting_timers.paused_for(reader, series)
+        if ancestor is not None and ancestor not in self._idle:
             return True
         # The heartbeat of an actor that would have stopped could crash on a connection or an actor that has
         # (`test_idle_actor_does_not_crash_on_what_has_stopped_before_it`). But a late request may need a timer for its

@@ -1,67 +1,121 @@
-"""Pause the timers with which children add to the backlog of a draining ancestor.
+"""Decide which messages a draining actor accepts from the timer handlers of its descendants.
 
-Refusing such a message would lose a flush, or crash the child. Accepting every one could extend the backlog until the
-deadline. So the message is accepted, and its timer pauses until the child has something new to report.
+Refusing them all would lose a flush, or crash the child. Accepting them all could extend the backlog until the
+deadline. So a message that may take the ancestor time needs a *credit*. A child has one, and gets another for each
+message from another actor. A collector can then pass on what it was given, but a poller cannot keep adding work.
 
 Rejected:
 
-- Pausing all timers of the child. The others may flush a buffer or keep a connection alive
-  (`test_other_timers_of_a_feeding_child_keep_running`).
-- Pausing for a `def` handler too. A tick often does its own work and then reports it, which takes the ancestor no time
-  (`test_tick_that_reports_its_own_work_keeps_running`).
-- Pausing only while the ancestor handles that class of message. A poller's items would pile up behind other work
-  (`test_poller_does_not_add_to_a_backlog_of_other_messages`).
+- Pausing a timer instead of refusing its messages. Its tick may also refill a rate limiter or renew a session that the
+  backlog needs (`test_tick_does_its_other_work_although_its_report_is_refused`).
+- Accepting an `ask`. The child would wait behind the whole backlog before it begins its own share of the work
+  (`test_ask_does_not_make_the_child_wait_behind_the_backlog`).
+- Restarting a function actor that does not catch the refusal. Its setup may not be safe to repeat.
 """
 
 from __future__ import annotations
 
+from collections import Counter
 from typing import TYPE_CHECKING, final
 
 from actors._mailbox._envelopes import timer_of
 
 if TYPE_CHECKING:
     from actors._core._cell import Cell
+    from actors._mailbox._envelopes import MessageEnvelope
 
 
 @final
 class ReportingTimers:
-    """The timers whose handlers have sent to a draining ancestor since another actor last sent to their actor."""
+    """The credits of each actor in a shutdown, and the *reports* that its timer handlers have sent with them."""
 
     def __init__(self) -> None:
-        self._sent: dict[Cell, dict[object, set[tuple[Cell, type[object]]]]] = {}
-        """For each child and each `TickMark.series`, the ancestors with the classes that they were sent."""
+        self._balance: Counter[Cell] = Counter()
+        """The messages that each actor has received, minus the reports that it has sent."""
+        self._told: dict[Cell, list[tuple[object, Cell]]] = {}
+        """For each ancestor, the reports that were sent to it with `tell`, and their senders."""
+        self._sending: MessageEnvelope | None = None
+        self._paused: dict[Cell, dict[object, Cell]] = {}
+        """For each child, the `TickMark.series` whose handlers did not catch a refusal, and who has refused."""
 
-    def record_report(self, child: Cell, ancestor: Cell, message: object) -> None:
-        """Record that the running handler of `child`, which has a timer's message, sends to `ancestor`."""
-        tick = None if child.current is None else timer_of(child.current)
-        # A flush must still follow the rows that are queued behind this tick
-        # (`test_rows_that_are_queued_behind_a_flush_are_flushed_too`).
-        if tick is not None and not _has_queued_input(child):
-            self._sent.setdefault(child, {}).setdefault(tick.series, set()).add((ancestor, type(message)))
+    def forget(self, cell: Cell) -> None:
+        """Forget an actor that has terminated."""
+        del self._balance[cell]
+        self._told.pop(cell, None)
+        self._paused.pop(cell, None)
+
+    # -- credits
+
+    def record_backlog(self, child: Cell) -> None:
+        """Count the messages that `child` has yet to finish when the shutdown begins."""
+        items = [*child.undelivered(), *([] if child.current is None else [child.current])]
+        if count := sum(item[1] is not child and timer_of(item) is None for item in items):
+            self._balance[child] += count
 
     def record_input(self, child: Cell, sender: Cell) -> None:
-        """Resume the timers of `child`, which gets a message from another actor, unless that only answers its own."""
-        # Each acknowledgment would otherwise start the next poll (`test_acknowledgments_do_not_resume_a_poller`).
+        """Count a message that `child` gets from another actor, unless that only answers its own."""
+        # Each acknowledgment would otherwise pay for the next poll (`test_acknowledgments_give_a_poller_no_credit`).
         is_answer = sender.current is not None and sender.current[1] is child
         if not is_answer:
-            self.forget(child)
+            self._balance[child] += 1
+            self._paused.pop(child, None)
 
-    def forget(self, child: Cell) -> None:
-        """Forget what the timers of `child` have sent."""
-        self._sent.pop(child, None)
+    def accepts(self, ancestor: Cell, child: Cell, item: MessageEnvelope) -> bool:
+        """Return whether `ancestor` accepts the report `item`."""
+        message, _, ask = item
+        box = ancestor.mailbox
+        would_overflow = box.spec.policy != "wait" and box.free() <= 0
+        if ask is not None or would_overflow:
+            return False
+        return self._balance[child] >= 0 or not _may_take_time(ancestor, message)
 
-    def paused_for(self, child: Cell, series: object) -> list[Cell]:
-        """Return the ancestors for whose backlog this series of ticks to `child` has to pause."""
-        sent = self._sent.get(child, {}).get(series, ())
-        return [ancestor for ancestor, cls in sent if _adds_work(ancestor, cls) and not _is_awaited(child, ancestor)]
+    # -- accepted reports
+
+    def record_send(self, item: MessageEnvelope) -> None:
+        """Record that the message which is accepted next comes from `send`, and not from `tell`."""
+        self._sending = item
+
+    def record_report(self, ancestor: Cell, child: Cell, message: object) -> None:
+        """Record that `ancestor` accepts a report."""
+        sending, self._sending = self._sending, None
+        if not _may_take_time(ancestor, message):
+            return
+        self._balance[child] -= 1
+        is_sent = sending is not None and sending[0] is message and sending[1] is child
+        if not is_sent:
+            self._told.setdefault(ancestor, []).append((message, child))
+
+    def drop_unread_reports(self) -> None:
+        """Drop the reports that used a credit and are still queued, so that their recipients can stop in time.
+
+        One from `send` stays, because its sender could have dealt with a refusal.
+        """
+        told, self._told = self._told, {}
+        for ancestor, reports in told.items():
+            left = Counter((id(message), child) for message, child in reports)
+            unread: set[int] = set()
+            for item in reversed(ancestor.mailbox.data):  # The same object may also be in the backlog, further ahead.
+                message, sender, _ = item
+                if sender is not None and left[id(message), sender] > 0:
+                    left[id(message), sender] -= 1
+                    unread.add(id(item))
+            ancestor.mailbox.drop(unread)
+
+    # -- refused reports
+
+    def pause(self, child: Cell, series: object, ancestor: Cell) -> None:
+        """Pause a series of ticks until `child` has a credit again, because each refusal could lose an item."""
+        self._paused.setdefault(child, {})[series] = ancestor
+
+    def paused_for(self, child: Cell, series: object) -> Cell | None:
+        """Return the ancestor for whose backlog this series of ticks to `child` has to pause, if any."""
+        ancestor = self._paused.get(child, {}).get(series)
+        return None if ancestor is None or _is_awaited(child, ancestor) else ancestor
 
 
-def _has_queued_input(child: Cell) -> bool:
-    return any(item[1] is not child and timer_of(item) is None for item in child.undelivered())
-
-
-def _adds_work(ancestor: Cell, cls: type[object]) -> bool:
-    """Return whether another message of this class could delay the ancestor, or displace one of its backlog."""
+def _may_take_time(ancestor: Cell, message: object) -> bool:
+    """Return whether the message could delay the ancestor, or take the space that its backlog needs."""
+    cls = type(message)
     if cls not in ancestor.sync_handlers or ancestor.mailbox.free() <= 0:
         return True
     # A `def` handler cannot wait, but it can block. No timer fires meanwhile, so only the next message shows that.

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+
 import pytest
 import trio
 
-from actors import Actor, Child, Mailbox, Request, handles, one_for_one, open_system
+from actors import Actor, ActorStopped, Child, Mailbox, Request, drop_stale, handles, one_for_one, open_system
 
 
 class Parent(Actor[int | tuple]):
@@ -27,6 +29,15 @@ class Parent(Actor[int | tuple]):
         self.reports.append(items)
 
 
+class SlowParent(Parent):
+    """Like `Parent`, but takes 0.05 s for each report."""
+
+    @handles(tuple)
+    async def report(self, items):
+        await trio.sleep(0.05)
+        self.reports.append(items)
+
+
 async def forward(child, number):
     await child.send(number)
 
@@ -38,21 +49,22 @@ def recorder(finished):
     return record
 
 
-async def shut_down(start_child, delegate, backlog=50, **options):
-    """Shut down a parent with a backlog. Return its reports, and check that nothing was dropped."""
+async def shut_down(start_child, delegate, backlog=50, *, parent_class=Parent, drops=False, **options):
+    """Shut down a parent with a backlog. Return its reports, and check whether the shutdown has dropped messages."""
     async with open_system() as system:
-        parent = await system.spawn(Parent, start_child, delegate, reports := [], **options)
+        parent = await system.spawn(parent_class, start_child, delegate, reports := [], **options)
         for number in range(backlog):
             await parent.send(number)
     assert system.report.is_healthy()
-    assert "dropped" not in str(system.report)
+    assert ("dropped" in str(system.report)) == drops
     return reports
 
 
 @pytest.mark.parametrize("position", ["child", "supervised"])
 @pytest.mark.parametrize("how", ["tell", "send"])
 @pytest.mark.parametrize("timer", ["send_every", "send_after"])
-async def test_flushes_arrive_while_the_parent_drains(autojump_clock, position, how, timer):
+@pytest.mark.parametrize("parent_class", [Parent, SlowParent])
+async def test_flushes_arrive_while_the_parent_drains(autojump_clock, position, how, timer, parent_class):
     async def collector(inbox, parent):
         rows = []
         getattr(inbox.context, timer)(0.45, "flush")
@@ -60,7 +72,8 @@ async def test_flushes_arrive_while_the_parent_drains(autojump_clock, position, 
             if message != "flush":
                 rows.append(message)
                 continue
-            parent.tell(tuple(rows)) if how == "tell" else await parent.send(tuple(rows))
+            if rows:
+                parent.tell(tuple(rows)) if how == "tell" else await parent.send(tuple(rows))
             rows.clear()
             if timer == "send_after":
                 inbox.context.send_after(0.45, "flush")
@@ -70,8 +83,8 @@ async def test_flushes_arrive_while_the_parent_drains(autojump_clock, position, 
             return await context.spawn(collector, parent)
         return await (await context.supervise(one_for_one())).start(Child(collector, parent))
 
-    reports = await shut_down(start_child, forward)
-    assert [row for rows in reports for row in rows] == list(range(49))  # The last row follows the last tick.
+    rows = [row for rows in await shut_down(start_child, forward, parent_class=parent_class) for row in rows]
+    assert rows == list(range(49 if parent_class is Parent else 50))  # The last row needs a later tick.
 
 
 @pytest.mark.parametrize("limit", [5, 1000])
@@ -118,7 +131,7 @@ async def test_reports_arrive_throughout_a_long_backlog(autojump_clock, kind, pe
 
 @pytest.mark.parametrize("backlog", [50, 150])
 @pytest.mark.parametrize("timer", ["send_every", "send_after", "of the parent"])
-async def test_timer_that_only_feeds_the_parent_adds_one_tick(autojump_clock, timer, backlog):
+async def test_timer_that_only_feeds_the_parent_adds_one_message(autojump_clock, timer, backlog):
     async def feeder(inbox, parent):
         if timer != "of the parent":
             getattr(inbox.context, timer)(0.08, "tick")
@@ -133,8 +146,8 @@ async def test_timer_that_only_feeds_the_parent_adds_one_tick(autojump_clock, ti
         if timer == "of the parent":
             context.send_every(0.08, "tick", to=child)
 
-    await shut_down(start_child, recorder(finished := []), backlog)
-    assert finished == [*range(backlog), -1, -2]
+    await shut_down(start_child, recorder(finished := []), backlog, drops=True)
+    assert finished == [*range(backlog), -1]
 
 
 async def test_poller_does_not_add_to_a_backlog_of_other_messages(autojump_clock):
@@ -171,13 +184,14 @@ async def test_reports_do_not_keep_displacing_the_backlog(autojump_clock):
     assert finished == list(range(20))
 
 
-async def test_acknowledgments_do_not_resume_a_poller(autojump_clock):
+async def test_acknowledgments_give_a_poller_no_credit(autojump_clock):
     async def poller(inbox, parent):
         inbox.context.send_every(0.05, "poll")
         async for message in inbox:
             if message == "poll":
-                parent.tell(len(taken))
-                taken.append(len(taken))
+                with suppress(ActorStopped):
+                    await parent.send(len(taken))
+                    taken.append(len(taken))
             else:
                 acknowledged.append(message)
 
@@ -198,8 +212,159 @@ async def test_other_timers_of_a_feeding_child_keep_running(autojump_clock):
             parent.tell(-1) if message == "feed" else keepalives.append(trio.current_time())
 
     keepalives = []
-    await shut_down(lambda context, me: context.spawn(child, me), recorder(finished := []))
+    await shut_down(lambda context, me: context.spawn(child, me), recorder(finished := []), drops=True)
     assert (len(keepalives), finished.count(-1)) == (5, 1)
+
+
+@pytest.mark.parametrize("how", ["tell", "send"])
+async def test_tick_does_its_other_work_although_its_report_is_refused(autojump_clock, how):
+    async def limiter(inbox, parent):
+        inbox.context.send_every(0.2, "refill")
+        async for _ in inbox:
+            permits.release()
+            with suppress(ActorStopped):
+                parent.tell(()) if how == "tell" else await parent.send(())
+
+    async def limited(child, number):
+        await permits.acquire()
+        finished.append(number)
+
+    permits, finished = trio.Semaphore(0), []
+    await shut_down(
+        lambda context, me: context.spawn(limiter, me), limited, parent_class=SlowParent, drops=how == "tell"
+    )
+    assert finished == list(range(50))
+    assert trio.current_time() == pytest.approx(10.05)
+
+
+@pytest.mark.parametrize("limit", [10, 1000])
+async def test_refusal_ends_the_batch_of_a_poller(autojump_clock, limit):
+    async def poller(inbox, parent):
+        inbox.context.send_every(0.25, "poll")
+        async for _ in inbox:
+            with suppress(ActorStopped):
+                while source:
+                    await parent.send(source[0])
+                    del source[0]
+
+    source, finished = list(range(10, 400)), []
+    await shut_down(lambda context, me: context.spawn(poller, me), recorder(finished), 10, mailbox=Mailbox(limit))
+    assert (finished, source) == (list(range(11)), list(range(11, 400)))
+
+
+async def test_rows_can_be_flushed_one_by_one(autojump_clock):
+    async def collector(inbox, parent):
+        rows = []
+        inbox.context.send_every(0.45, "flush")
+        async for message in inbox:
+            if message != "flush":
+                rows.append(message)
+            while message == "flush" and rows:
+                await parent.send((rows.pop(0),))
+
+    reports = await shut_down(lambda context, me: context.spawn(collector, me), forward, parent_class=SlowParent)
+    assert reports == [(row,) for row in range(50)]
+
+
+class Status(Request[None]):
+    pass
+
+
+class ReportingWorker(Actor[int | str]):
+    """Takes 0.08 s for each number, and calls `report` from a timer, without catching a refusal."""
+
+    def __init__(self, period, report, finished):
+        self.period, self.report, self.finished = period, report, finished
+
+    async def started(self):
+        self.context.send_every(self.period, "tick")
+
+    @handles(int)
+    async def work(self, number):
+        await trio.sleep(0.08)
+        self.finished.append(number)
+
+    @handles(str)
+    async def tick(self, _):
+        await self.report()
+
+
+async def test_ask_does_not_make_the_child_wait_behind_the_backlog(autojump_clock):
+    class Answering(Parent):
+        @handles(Status)
+        def status(self, message):
+            pass
+
+    def start_child(context, parent):
+        return context.spawn(ReportingWorker, 1, lambda: parent.ask(Status()), finished)
+
+    finished = []
+    await shut_down(start_child, forward, 200, parent_class=Answering, drops=True)
+    assert finished == list(range(200))
+    assert trio.current_time() < 20.2
+
+
+@pytest.mark.parametrize("position", ["child", "supervised"])
+async def test_worker_outlives_a_refused_report(autojump_clock, caplog, position):
+    async def start_child(context, parent):
+        arguments = ReportingWorker, 0.3, lambda: parent.send(()), finished
+        if position == "child":
+            return await context.spawn(*arguments)
+        return await (await context.supervise(one_for_one())).start(Child(*arguments))
+
+    async def forward_slowly(child, number):
+        await trio.sleep(2)
+        await child.send(number)
+
+    finished = []
+    await shut_down(start_child, forward_slowly, 8, parent_class=SlowParent, drops=True)
+    assert finished == list(range(8))
+    assert "crashed" not in caplog.text
+
+
+async def test_poller_that_does_not_catch_the_refusal_takes_no_more_items(autojump_clock):
+    def start_child(context, parent):
+        return context.spawn(ReportingWorker, 0.3, lambda: parent.send((source.pop(),)), [])
+
+    source = list(range(100))
+    reports = await shut_down(start_child, recorder([]), parent_class=SlowParent, drops=True)
+    assert (reports, len(source)) == ([(99,)], 98)
+
+
+@pytest.mark.parametrize("mailbox", [Mailbox(), Mailbox(policy=drop_stale(100))], ids=["default", "drop_stale"])
+async def test_slow_reports_leave_time_for_the_stopping_hook(autojump_clock, mailbox):
+    class Checkpointing(Parent):
+        @handles(tuple)
+        async def report(self, items):
+            await trio.sleep(0.6)
+            self.reports.append(items)
+
+        async def stopping(self, reason):
+            await trio.sleep(5)
+            self.reports.append("saved")
+
+    async def worker(inbox, parent):
+        inbox.context.send_every(0.95, "tick")
+        async for message in inbox:
+            parent.tell(()) if message == "tick" else finished.append(message)
+
+    finished, options = [], {"parent_class": Checkpointing, "drops": True, "mailbox": mailbox}
+    reports = await shut_down(lambda context, me: context.spawn(worker, me), forward, 200, **options)
+    assert (finished, reports) == (list(range(200)), [(), (), (), "saved"])
+
+
+async def test_report_from_send_is_handled_however_late(autojump_clock):
+    async def worker(inbox, parent):
+        inbox.context.send_every(0.95, "tick")
+        async for message in inbox:
+            with suppress(ActorStopped):
+                if message == "tick":
+                    await parent.send(())
+                    sent.append(())
+
+    sent = []
+    reports = await shut_down(lambda context, me: context.spawn(worker, me), forward, 230, parent_class=SlowParent)
+    assert reports == sent == [()] * 22
 
 
 async def test_tick_that_reports_its_own_work_keeps_running(autojump_clock):
@@ -252,11 +417,11 @@ class Limiter(Actor[Permit | str]):
         return later
 
     @handles(str)
-    def tick(self, _):
-        self.parent.tell(-1)
+    async def tick(self, _):
         self.ticks += 1
         if self.waiting and self.ticks % 3 == 0:
             self.waiting.pop().set(None)
+        await self.parent.send(-1)
 
 
 @pytest.mark.parametrize("waits_for", ["a reply", "its end"])
@@ -273,6 +438,6 @@ async def test_timer_keeps_running_for_a_parent_that_waits(autojump_clock, waits
             finished.append(number)
 
     finished, body = [], Limiter if waits_for == "a reply" else countdown
-    await shut_down(lambda context, me: context.spawn(body, me), wait, backlog=5)
+    await shut_down(lambda context, me: context.spawn(body, me), wait, backlog=5, drops=True)
     assert finished == list(range(5))
     assert trio.current_time() < 5
