@@ -12,7 +12,6 @@ import trio
 
 from actors._core._current import current_cell
 from actors._stopping._infrastructure import SHUTDOWN_POLL_INTERVAL, outlasting_actors, wait_for_other_actors
-from actors._stopping._origin import origin_of
 from actors._stopping._ranks import StopRank
 from actors._stopping._slow_stop import internal_stop
 from actors._supervision._child import Child
@@ -31,6 +30,7 @@ from ._consumer._receiver import ConsumerOptions
 from ._errors import ChannelNotFound, ClientClosed, SettingRefused
 from ._job_queues import _admin as _queue_admin
 from ._producer._engine import ProducerEngine
+from ._producer._late_opens import LateOpens
 from ._producer._producer import Producer
 from ._stats._counters import ClientCounters
 from ._stats._failed_messages import FailedMessage, list_dead_letters
@@ -101,6 +101,7 @@ class ChannelClient:
         self.figures: ClientCounters = ClientCounters()
         """The counters of its producers and consumers, for `ChannelMetrics`."""
         self._system = supervision.ref.mailbox_.cell.system
+        self._late_opens = LateOpens(self._system)
         self._consumer_engines: WeakSet[ConsumerEngine] = WeakSet()
         self._left_open: dict[EndpointEngine, Producer | Consumer] = {}
         """The endpoints whose blocks have ended during a shutdown. Without a reference, they would be abandoned."""
@@ -370,21 +371,19 @@ class ChannelClient:
 
     async def _start(self, child: Child[M], engine: EndpointEngine) -> Ref[M]:
         if not engine.joins_in_caller:
-            return await self._start_actor(child)
+            return await self._start_actor(child, engine)
         # A worker retries its join as a standby and in an outage. In the actor, each failure would count as a crash.
         await engine.open()
         try:
-            return await self._start_actor(child)
+            return await self._start_actor(child, engine)
         except BaseException:
             with trio.CancelScope(shield=True):  # closing has its own timeouts
                 await engine.close("it failed to start")
             raise
 
-    async def _start_actor(self, child: Child[M]) -> Ref[M]:
-        # In a shutdown, a producer opens only for accepted work. The refusal is what ends the loops of other code.
-        is_for_accepted_work = origin_of(current_cell(), self._system) in ("handler", "tick", "hook")
+    async def _start_actor(self, child: Child[M], engine: EndpointEngine) -> Ref[M]:
         is_stopping = self._supervision.ref.mailbox_.cell.state == "stopping"
-        if is_stopping and not (child.body is ProducerActor and is_for_accepted_work):
+        if is_stopping and not (child.body is ProducerActor and self._late_opens.allow(engine.target)):
             raise ClientClosed(self._context.instance)
         try:
             return await self._supervision.start(child)

@@ -78,7 +78,7 @@ class EndpointEngine(ABC):
         self.unregister: Callable[[], None] = lambda: None
         self.on_closed: Callable[[], None] = lambda: None
         self._context: ClientContext = context
-        self._target: str | int | None = target
+        self.target: str | int | None = target
         self._role: RoleName = role
         self._settings: ChannelSettings = settings
         self._keep_shared: bool = keep_shared
@@ -123,7 +123,7 @@ class EndpointEngine(ABC):
     async def open(self) -> None:
         """Join the channel, unless this is a restart. Raises what `attach` raises."""
         if self._membership is None:
-            await self._join(self._target, self._settings)
+            await self._join(self.target, self._settings)
             # Ascending ids make the batches of successive sessions sort in the order in which they were put.
             self._member_ids = itertools.count(self.membership.lease + 1)
             if self.accepts_other_settings and self._role != "producer":

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import math
+from collections import Counter
+from contextlib import suppress
 
 import pytest
 import trio
@@ -77,6 +79,44 @@ async def test_first_producer_can_open_late_and_other_code_is_refused(autojump_c
         await attempt("main", client.open_producer)
         await system.wait_stopped()
     assert (opened, sorted(refused)) == (["handler"], ["consumer", "main", "task"])
+
+
+@pytest.mark.parametrize(("pause", "expected"), [(0.01, 8), (0.4, 3), (2, 1)])
+async def test_refusal_ends_a_loop_that_reopens_a_producer(autojump_clock, pause, expected):
+    async def forwarder(inbox):
+        async for feed in inbox:
+            with suppress(ClientClosed):
+                for _ in range(8):
+                    await trio.sleep(pause)
+                    await put(client, "events")
+                    forwarded[feed] += 1
+
+    forwarded = Counter()
+    async with open_system() as system, open_channels("embedded:", system=system) as client:
+        ref = await system.spawn(forwarder)
+        ref.tell("first")
+        ref.tell("second")
+        system.drain()
+        await system.wait_stopped()
+    assert forwarded == {"first": expected, "second": expected}
+    assert system.report.is_healthy()
+
+
+async def test_job_can_reopen_a_producer_until_it_ends(autojump_clock):
+    async def export(message):
+        for step in range(5):
+            await trio.sleep(2)
+            await put(client, "progress")
+            steps.append(step)
+
+    steps = []
+    async with open_system() as system, open_channels("embedded:", system=system) as client:
+        await put(client, "exports")
+        await system.spawn(ChannelWorker(client, "exports", export, retention=math.inf))
+        await trio.sleep(1)
+        system.drain()
+        await system.wait_stopped()
+    assert steps == list(range(5))
 
 
 class Step(Request[None]):
