@@ -93,4 +93,4 @@ else:
     with explain_shadowing():
         from lifecycle._util._lazy import export_lazily
 
-    export_lazily()
+    export_lazily(recent=("Call", "method"))

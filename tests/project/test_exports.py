@@ -208,6 +208,17 @@ def test_only_a_misplaced_name_imports_other_packages(tmp_path: Path) -> None:
         exec("from actors import Nothing", {})
 
 
+@pytest.mark.parametrize("own", [{}, {"method": "GET"}, {"Call": int}, {"method": None, "Call": int, "Actor": str}])
+def test_star_import_keeps_a_programs_own_method_and_call(own) -> None:
+    import actors
+
+    exec("from actors import *", names := dict(own))
+    expected = {"method": actors.method, "Call": actors.Call, **own, "Actor": actors.Actor}
+    assert {name: names[name] for name in expected} == expected
+    exec("import actors; listed = actors.__all__", names)
+    assert {"method", "Call"} <= set(names["listed"])
+
+
 @pytest.mark.consistency
 def test_the_import_hint_knows_every_public_package() -> None:
     assert sorted(PUBLIC_PACKAGES) == sorted(re.findall(r"(?m)^## ([a-z_.]+)$", (ROOT / "API.md").read_text()))
