@@ -16,6 +16,7 @@ import signal
 import struct
 import sys
 import traceback
+from contextlib import suppress
 from contextvars import copy_context
 from importlib import import_module
 from typing import TYPE_CHECKING, cast
@@ -41,15 +42,20 @@ def main(requests_fd: int, replies_fd: int, lifeline_fd: int) -> None:
         os.set_inheritable(fd, False)
     _exit_with_parent(lifeline_fd)
     os.register_at_fork(after_in_child=lambda: _close_in_child(requests_fd, replies_fd))
-    if (reconfigure := getattr(sys.stdout, "reconfigure", None)) is not None:  # There may be no standard output.
-        reconfigure(line_buffering=True)  # Buffered output would be lost on a kill.
     _restore_path_and_arguments(_receive_message(requests_fd))
     while request := _receive_message(requests_fd):
         os.write(replies_fd, BEGUN)
         answer = _run_call(request)
         if _forked:
             return
+        _flush_output()
         _send(replies_fd, HEADER.pack(len(answer)) + answer)
+
+
+def _flush_output() -> None:
+    """Write what a call has printed, which a kill would lose. Line buffering would make bulk output much slower."""
+    with suppress(Exception):  # The stream may be missing, closed or replaced.
+        sys.stdout.flush()
 
 
 def _restore_path_and_arguments(message: bytes) -> None:

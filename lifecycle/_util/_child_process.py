@@ -20,13 +20,20 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 
-def python_command(script: Path, *fds: int) -> list[str]:
+def python_command(script: Path, *fds: int, allows_fatal_warnings: bool = True) -> list[str]:
     """Return the command that runs `script` with this interpreter's options, such as -O, -W and -X."""
-    options: list[str] = vars(subprocess)["_args_from_interpreter_flags"]()  # It omits most of -X.
+    given: list[str] = vars(subprocess)["_args_from_interpreter_flags"]()  # It omits most of -X.
+    options = [option for option in given if allows_fatal_warnings or not _makes_warnings_fatal(option)]
     extra: dict[str, object] = vars(sys)["_xoptions"]
     options += (f"-X{name}" if value is True else f"-X{name}={value}" for name, value in extra.items())
     # -P keeps the script's directory out of sys.path.
     return [sys.executable, *options, "-P", str(script), *map(str, fds)]
+
+
+def _makes_warnings_fatal(option: str) -> bool:
+    """Return whether this is `-W error` or `-bb`."""
+    action = option.removeprefix("-W").partition(":")[0].strip()
+    return option == "-bb" or (bool(action) and "error".startswith(action))  # An action can be abbreviated.
 
 
 def module_path() -> list[str]:

@@ -117,6 +117,8 @@ def load(setup: Setup, log_fd: int, calls_fd: int) -> Contents | ErrorReport:
     os.register_at_fork(after_in_child=_restore_signals)
     with suppress(AttributeError, OSError, RuntimeError, ValueError):  # There may be no standard error.
         faulthandler.enable()
+    with suppress(AttributeError):
+        cast("Any", sys.stdout).reconfigure(line_buffering=True)  # A crash would lose the buffer.
     sys.argv[:] = setup.argv
     Imports.is_in_child = True
     try:

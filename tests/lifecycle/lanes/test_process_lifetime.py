@@ -42,6 +42,20 @@ def test_busy_worker_and_its_programs_end_with_a_killed_parent(program, tmp_path
     assert child.finish(timeout=30)[0] == -signal.SIGKILL
 
 
+def test_worker_buffers_its_output_until_the_end_of_each_call(program):
+    child = program("""
+        from lifecycle import LanePolicy
+        async def main(context):
+            lane = context.lanes.processes("work", LanePolicy(max_concurrency=1))
+            await lane.run(exec, "import sys; print('line buffering:', sys.stdout.line_buffering)")
+            await lane.run(exec, "import time; time.sleep(40)")
+        run(main)
+    """)
+    child.expect("line buffering: False")
+    child.signal(signal.SIGKILL)
+    assert child.finish(timeout=30)[0] == -signal.SIGKILL
+
+
 def has_exited(pid):
     for _ in range(500):
         try:

@@ -46,7 +46,7 @@ def in_children(source, *, is_guarded=True):
 def results(output):
     """Return the printed lines, without the traceback of a `RemoteFailure` and the details of a report."""
     lines = re.sub(r"(?s)(shutdown of \w+: \w+).*", r"\1", output).splitlines()
-    return [line for line in lines if not re.search(r"\.py:\d+ in ", line)]
+    return [line for line in lines if not re.search(r"(\.py|>):\d+ in ", line)]
 
 
 def test_programs_of_the_manual_are_found():
@@ -83,8 +83,8 @@ STATE = """
 import os, sys
 
 def state():
-    flags = __debug__, sys.get_int_max_str_digits(), sys.warnoptions
-    return ascii([sys.argv, sys.path[-1], flags, os.getcwd(), os.environ["ADDED"], sys.stdout.line_buffering])
+    flags = __debug__, sys.get_int_max_str_digits()
+    return ascii([sys.argv, sys.path[-1], flags, os.getcwd(), os.environ["ADDED"]])
 """
 
 CHILDREN = """
@@ -143,6 +143,37 @@ def test_actor_and_pool_worker_have_the_state_of_the_parents_interpreter(tmp_pat
     parent, worker, actor = map(ast.literal_eval, output.splitlines())
     assert parent == worker == actor
     assert (parent[0][1:], parent[2][:2]) == (arguments, (False, 700))
+
+
+WARNING_CHILD = """
+import warnings
+import trio
+from actors import open_system
+from actors.node import in_process
+
+async def child(inbox):
+    warnings.warn("old", UserWarning)
+    warnings.warn("noisy", FutureWarning)
+    print(str(b"done"))
+    async for _ in inbox:
+        pass
+
+async def main():
+    async with open_system() as system:
+        await system.spawn(in_process(child))
+
+if __name__ == "__main__":
+    trio.run(main)
+"""
+
+
+@pytest.mark.system
+@pytest.mark.parametrize("fatal", ["-Werror", "-We::UserWarning", "-bb"])
+def test_option_that_makes_warnings_fatal_does_not_crash_a_child(tmp_path, fatal):
+    (tmp_path / "program.py").write_text(WARNING_CHILD)
+    status, output, errors = run(tmp_path, fatal, "-Wignore::FutureWarning", "program.py")
+    assert (status, output) == (0, "b'done'\n"), errors
+    assert ("UserWarning: old" in errors, "noisy" in errors) == (True, False)
 
 
 def in_utc(formatter):
