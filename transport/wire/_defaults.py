@@ -42,11 +42,16 @@ class _NotProvable(Exception):
     """A factory refers to something that may depend on a clock or a random source."""
 
 
-def constant_defaults(cls: Any) -> dict[str, Callable[[], Any]]:
-    """Return, for each field with a constant default, a function that returns the default."""
+def constant_defaults(cls: Any, *, trusts_instances: bool = False) -> dict[str, Callable[[], Any]]:
+    """Return, for each field with a constant default, a function that returns the default.
+
+    With `trusts_instances`, whatever a factory gets from an instance of a class with fields counts as constant, even
+    the result of a method such as `settings.tags()`.
+    """
     values, factories = _declared_defaults(cls)
     defaults: dict[str, Callable[[], Any]] = {name: partial(values.get, name) for name in values}
-    return defaults | {name: factory for name, factory in factories.items() if _is_pure([factory])}
+    is_pure = partial(_is_pure, trusts_instances=trusts_instances)
+    return defaults | {name: factory for name, factory in factories.items() if is_pure([factory])}
 
 
 def generated_fields(cls: Any) -> frozenset[str]:
@@ -136,7 +141,7 @@ def _field_hooks(cls: Any) -> list[Any]:
     return hooks
 
 
-def _is_pure(functions: list[Any], *owners: Any) -> bool:
+def _is_pure(functions: list[Any], *owners: Any, trusts_instances: bool = False) -> bool:
     """Return whether `functions`, which may be methods of `owners`, are known to depend on no clock or random source.
 
     Any object can be passed to any function, so each attribute name that one of them reads is looked up on all.
@@ -154,7 +159,7 @@ def _is_pure(functions: list[Any], *owners: Any) -> bool:
                 pending += _parts_of(used)
                 if used.__class__ is FunctionType and not _is_known_pure(used):
                     names |= _names_in(used.__code__, _ATTRIBUTE_READS)
-                elif _has_attributes_to_check(used):
+                elif _has_attributes_to_check(used, trusts_instances):
                     inspected.append((used, set()))
             for owner, read in inspected:
                 pending += [_attribute(owner, name) for name in names - read]
@@ -234,11 +239,11 @@ def _items(value: Any) -> list[Any]:
     return [*value] if issubclass(value.__class__, _COLLECTIONS) else []
 
 
-def _has_attributes_to_check(used: Any) -> bool:
-    """Return whether it is a module, a class that is not built in, or an instance of a class with fields."""
+def _has_attributes_to_check(used: Any, trusts_instances: bool) -> bool:
+    """Return whether it is a module, a class that is not built in, or an untrusted instance of a class with fields."""
     if inspect.isclass(used):
         return used.__module__ != "builtins"
-    return inspect.ismodule(used) or class_of(used.__class__) is not None
+    return inspect.ismodule(used) or (not trusts_instances and class_of(used.__class__) is not None)
 
 
 def _attribute(owner: Any, name: str) -> Any:

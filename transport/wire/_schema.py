@@ -227,7 +227,8 @@ class Schema:
         self._described.append((kind, in_model))
         cls, index = origin_of(kind) or kind, len(self.records)
         kinds = _field_kinds(kind)
-        defaults = constant_defaults(cls)
+        # These only decide which removed fields can be discarded, and released programs rely on the wider rule.
+        defaults = constant_defaults(cls, trusts_instances=True)
         record = Record(
             "dict" if dict in cls.__mro__ else cls.__name__,  # A `TypedDict` is loaded as a `dict`.
             {},

@@ -275,3 +275,26 @@ async def test_an_added_field_with_a_generated_default_is_stored(autojump_clock,
     earlier = make_dataclass("State", [("day", date, field(default_factory=date.today))])
     assert await count_writes(serve, faults, earlier) == 1
     assert await count_writes(serve, faults, make_dataclass("State", [], bases=(state, earlier))) == 1
+
+
+@dataclass(frozen=True)
+class Settings:
+    tags: str = "a,b"
+
+    def tag_list(self):
+        return self.tags.split(",")
+
+    @property
+    def all_tags(self):
+        return self.tag_list()
+
+
+SETTINGS = Settings()
+
+
+@pytest.mark.parametrize(
+    "factory", [lambda: SETTINGS.tag_list(), lambda: SETTINGS.all_tags], ids=["method", "property"]
+)
+async def test_a_field_can_be_removed_while_it_has_the_result_of_a_method(autojump_clock, serve, faults, factory):
+    assert await count_writes(serve, faults, as_dataclass(list[str], factory)) == 1
+    assert await count_writes(serve, faults, make_dataclass("State", [])) <= 1
