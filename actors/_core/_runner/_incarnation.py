@@ -55,7 +55,7 @@ async def run_incarnation(cell: Cell, fresh: bool) -> Exit:
                     except BaseException as raised:
                         if _skip_refused_report(cell, raised):
                             fresh, needs_scope = False, True
-                            continue
+                            continue  # noqa: ASYNC104 (a refusal is never a cancellation)
                         _record_interruption(cell, raised)
                         raise
                     return _exit_after_return(cell)

@@ -47,6 +47,8 @@ from ._workload import (
 )
 
 if TYPE_CHECKING:
+    from contextlib import AbstractContextManager
+
     from trio.lowlevel import Task
 
     from actors._core._cell import Cell
@@ -371,7 +373,8 @@ class OpenActors:
         if sender is None:
             return False
         if self._is_report(cell, sender, task):
-            return self._reporting_timers.accepts(cell, sender, item)
+            is_early = self._system.now() < self._times.order_ends(self._began)
+            return self._reporting_timers.accepts(cell, sender, item, is_early=is_early)
         if cell not in self._open:
             return False
         origin = origin_of(sender, self._system, task)
@@ -456,19 +459,24 @@ class OpenActors:
         The ancestor may still have work for this actor (`test_worker_outlives_a_refused_report`).
         """
         tick = None if cell.current is None else timer_of(cell.current)
-        if tick is None or not isinstance(error, ActorStopped) or not cell.body.can_resume(cell):
+        if tick is None or not cell.body.can_resume(cell):
             return False
-        ancestor = next((each for each in cell.lineage() if error.is_from_(each)), None)
-        if ancestor is None or not self._is_report(ancestor, cell):
+        ancestor = next((each for each in cell.lineage() if each is not cell and _is_refusal_by(each, error)), None)
+        if ancestor is None or not (ancestor.is_drained_by_shutdown and unfinished_work(ancestor)):
             return False
         note_crash(cell, error)
-        self._reporting_timers.pause(cell, tick.series, ancestor)
+        # A supervisor would have kept the timer running, and the backlog may need its ticks
+        # (`test_supervised_child_keeps_ticking_after_a_refusal`).
+        if cell.supervisor is None:
+            self._reporting_timers.pause(cell, tick.series, ancestor)
         return True
 
-    def record_request(self, cell: Cell, item: MessageEnvelope) -> None:
+    def sending(self, item: MessageEnvelope) -> AbstractContextManager[None]:
+        """Return a context in which a closed mailbox is offered `item` by `send`."""
+        return self._reporting_timers.sending(item)
+
+    def record_request(self, cell: Cell, sender: Cell | None) -> None:
         """Record a `send` or `ask` to `cell`, which would have raised `ActorStopped` if that were not open."""
-        _, sender, _ = item
-        self._reporting_timers.record_send(item)
         if cell not in self._open or sender is None:
             return
         # A child's handler may ask its parent for work until that fails. The parent must not stay open for such a loop
@@ -610,6 +618,10 @@ class OpenActors:
             if scope is not None and not scope.policy.is_over:
                 return scope
         return None
+
+
+def _is_refusal_by(cell: Cell, error: BaseException) -> bool:
+    return all(isinstance(each, ActorStopped) and each.is_from_(cell) for each in leaves(error))
 
 
 def _handles_own_message(cell: Cell) -> bool:

@@ -2,7 +2,11 @@
 
 Refusing them all would lose a flush, or crash the child. Accepting them all could extend the backlog until the
 deadline. So a message that may take the ancestor time needs a *credit*. A child has one, and gets another for each
-message from another actor. A collector can then pass on what it was given, but a poller cannot keep adding work.
+piece of the backlog that an ancestor gives it. A collector can then pass on its rows, but a poller cannot add work.
+
+Reports queue behind the backlog, so they can only delay the ancestor's stop. To leave time for its hook, those from
+`tell` are dropped at the cutoff. One from `send` is never dropped, because its sender could have dealt with a refusal.
+It is therefore accepted only early in the shutdown.
 
 Rejected:
 
@@ -16,11 +20,14 @@ Rejected:
 from __future__ import annotations
 
 from collections import Counter
+from contextlib import contextmanager
 from typing import TYPE_CHECKING, final
 
 from actors._mailbox._envelopes import timer_of
 
 if TYPE_CHECKING:
+    from collections.abc import Generator
+
     from actors._core._cell import Cell
     from actors._mailbox._envelopes import MessageEnvelope
 
@@ -31,7 +38,7 @@ class ReportingTimers:
 
     def __init__(self) -> None:
         self._balance: Counter[Cell] = Counter()
-        """The messages that each actor has received, minus the reports that it has sent."""
+        """The credits that each actor has earned, minus those that it has used."""
         self._told: dict[Cell, list[tuple[object, Cell]]] = {}
         """For each ancestor, the reports that were sent to it with `tell`, and their senders."""
         self._sending: MessageEnvelope | None = None
@@ -53,43 +60,50 @@ class ReportingTimers:
             self._balance[child] += count
 
     def record_input(self, child: Cell, sender: Cell) -> None:
-        """Count a message that `child` gets from another actor, unless that only answers its own."""
+        """Count a message to `child`, if an ancestor sends it for work that has not come from its own subtree."""
+        source = None if sender.current is None else sender.current[1]
         # Each acknowledgment would otherwise pay for the next poll (`test_acknowledgments_give_a_poller_no_credit`).
-        is_answer = sender.current is not None and sender.current[1] is child
-        if not is_answer:
+        is_from_subtree = source is not None and sender in source.lineage()
+        if sender in child.lineage() and not is_from_subtree:
             self._balance[child] += 1
             self._paused.pop(child, None)
 
-    def accepts(self, ancestor: Cell, child: Cell, item: MessageEnvelope) -> bool:
-        """Return whether `ancestor` accepts the report `item`."""
-        message, _, ask = item
-        box = ancestor.mailbox
-        would_overflow = box.spec.policy != "wait" and box.free() <= 0
-        if ask is not None or would_overflow:
-            return False
-        return self._balance[child] >= 0 or not _may_take_time(ancestor, message)
+    # -- reports
 
-    # -- accepted reports
-
-    def record_send(self, item: MessageEnvelope) -> None:
-        """Record that the message which is accepted next comes from `send`, and not from `tell`."""
+    @contextmanager
+    def sending(self, item: MessageEnvelope) -> Generator[None, None, None]:
+        """Mark `item` as coming from `send` while a mailbox decides on it. Its envelope is like that of a `tell`."""
         self._sending = item
+        try:
+            yield
+        finally:
+            self._sending = None
+
+    def _is_send(self, child: Cell, message: object) -> bool:
+        return self._sending is not None and self._sending[0] is message and self._sending[1] is child
+
+    def accepts(self, ancestor: Cell, child: Cell, item: MessageEnvelope, *, is_early: bool) -> bool:
+        """Return whether `ancestor` accepts the report `item`. `is_early` means in the first quarter of a shutdown."""
+        message, _, ask = item
+        box, is_send = ancestor.mailbox, self._is_send(child, message)
+        can_wait = is_send and box.spec.policy == "wait"
+        if ask is not None or (box.free() <= 0 and not can_wait):
+            return False
+        if not _may_take_time(ancestor, message):
+            return True
+        overtakes_backlog = box.is_control[type(message)]
+        has_credit = self._balance[child] >= 0  # The first one is free.
+        return has_credit and not overtakes_backlog and (is_early or not is_send)
 
     def record_report(self, ancestor: Cell, child: Cell, message: object) -> None:
         """Record that `ancestor` accepts a report."""
-        sending, self._sending = self._sending, None
-        if not _may_take_time(ancestor, message):
-            return
-        self._balance[child] -= 1
-        is_sent = sending is not None and sending[0] is message and sending[1] is child
-        if not is_sent:
-            self._told.setdefault(ancestor, []).append((message, child))
+        if _may_take_time(ancestor, message):
+            self._balance[child] -= 1
+            if not self._is_send(child, message):
+                self._told.setdefault(ancestor, []).append((message, child))
 
     def drop_unread_reports(self) -> None:
-        """Drop the reports that used a credit and are still queued, so that their recipients can stop in time.
-
-        One from `send` stays, because its sender could have dealt with a refusal.
-        """
+        """Drop the queued reports that used a credit and came from `tell`."""
         told, self._told = self._told, {}
         for ancestor, reports in told.items():
             left = Counter((id(message), child) for message, child in reports)
@@ -100,8 +114,6 @@ class ReportingTimers:
                     left[id(message), sender] -= 1
                     unread.add(id(item))
             ancestor.mailbox.drop(unread)
-
-    # -- refused reports
 
     def pause(self, child: Cell, series: object, ancestor: Cell) -> None:
         """Pause a series of ticks until `child` has a credit again, because each refusal could lose an item."""

@@ -7,7 +7,7 @@ from contextlib import suppress
 import pytest
 import trio
 
-from actors import Actor, ActorStopped, Child, Mailbox, Request, drop_stale, handles, one_for_one, open_system
+from actors import Actor, ActorStopped, Child, Mailbox, Request, drop_stale, handles, method, one_for_one, open_system
 
 
 class Parent(Actor[int | tuple]):
@@ -103,12 +103,15 @@ async def test_worker_that_reports_its_progress_finishes_every_job(autojump_cloc
 
 
 @pytest.mark.parametrize("period", [0.95, 8.95])
-@pytest.mark.parametrize("kind", ["class", "function"])
-async def test_reports_arrive_throughout_a_long_backlog(autojump_clock, kind, period):
+@pytest.mark.parametrize(("kind", "how"), [("class", "send"), ("class", "tell"), ("function", "tell")])
+async def test_reports_arrive_throughout_a_long_backlog(autojump_clock, kind, how, period):
     async def worker(inbox, parent):
         inbox.context.send_every(period, "report")
         async for message in inbox:
-            await parent.send(()) if message == "report" else finished.append(message)
+            if message != "report":
+                finished.append(message)
+            else:
+                parent.tell(()) if how == "tell" else await parent.send(())
 
     async def dispatcher(inbox):
         child = await inbox.context.spawn(worker, inbox.context.ref)
@@ -353,7 +356,7 @@ async def test_slow_reports_leave_time_for_the_stopping_hook(autojump_clock, mai
     assert (finished, reports) == (list(range(200)), [(), (), (), "saved"])
 
 
-async def test_report_from_send_is_handled_however_late(autojump_clock):
+async def test_report_from_send_is_accepted_only_early_and_never_dropped(autojump_clock):
     async def worker(inbox, parent):
         inbox.context.send_every(0.95, "tick")
         async for message in inbox:
@@ -364,7 +367,7 @@ async def test_report_from_send_is_handled_however_late(autojump_clock):
 
     sent = []
     reports = await shut_down(lambda context, me: context.spawn(worker, me), forward, 230, parent_class=SlowParent)
-    assert reports == sent == [()] * 22
+    assert reports == sent == [()] * 7
 
 
 async def test_tick_that_reports_its_own_work_keeps_running(autojump_clock):
@@ -396,6 +399,85 @@ async def test_rows_that_are_queued_behind_a_flush_are_flushed_too(autojump_cloc
     finished = []
     await shut_down(lambda context, me: context.spawn(collector, me), forward_first)
     assert finished[-5:] == [100, 101, 102, 103, 104]
+
+
+@pytest.mark.parametrize("parent_class", [Parent, SlowParent])
+async def test_tell_to_a_full_parent_is_dropped_and_does_not_raise(autojump_clock, parent_class):
+    async def reporter(inbox, parent):
+        inbox.context.send_every(0.01, "report")
+        async for message in inbox:
+            parent.tell(()) if message == "report" else finished.append(message)
+
+    finished, options = [], {"parent_class": parent_class, "drops": True, "mailbox": Mailbox(10)}
+    await shut_down(lambda context, me: context.spawn(reporter, me), forward, 11, **options)
+    assert finished == list(range(11))
+
+
+async def test_slow_control_messages_do_not_overtake_the_backlog(autojump_clock):
+    class Checkpointing(Parent):
+        @method(control=True)
+        async def checkpoint(self) -> None:
+            await trio.sleep(0.5)
+
+    def start_child(context, parent):
+        return context.spawn(ReportingWorker, 1, lambda: parent.send(Checkpointing.checkpoint()), finished)
+
+    finished = []
+    await shut_down(start_child, forward, 220, parent_class=Checkpointing, drops=True)
+    assert (finished, trio.current_time()) == (list(range(220)), pytest.approx(22.08))
+
+
+@pytest.mark.parametrize("route", ["directly", "through the parent"])
+async def test_acknowledgments_of_a_third_actor_give_a_poller_no_credit(autojump_clock, route):
+    async def poller(inbox, parent):
+        inbox.context.send_every(0.05, "poll")
+        async for message in inbox:
+            if message == "poll":
+                parent.tell(-1)
+
+    async def writer(inbox, acknowledgments):
+        async for _ in inbox:
+            acknowledgments.tell("written")
+
+    async def importer(inbox):
+        source = await inbox.context.spawn(poller, inbox.context.ref)
+        sink = await inbox.context.spawn(writer, source if route == "directly" else inbox.context.ref)
+        async for message in inbox:
+            if message == "written":
+                source.tell(message)
+            else:
+                await trio.sleep(0.1)
+                sink.tell(message)
+                finished.append(message)
+
+    finished = []
+    async with open_system() as system:
+        ref = await system.spawn(importer)
+        for number in range(50):
+            ref.tell(number)
+    assert finished == [*range(50), -1]
+
+
+@pytest.mark.parametrize("is_in_nursery", [False, True])
+async def test_supervised_child_keeps_ticking_after_a_refusal(autojump_clock, is_in_nursery):
+    async def refill(parent):
+        permits.release()
+        if not is_in_nursery:
+            await parent.send(())
+            return
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(parent.send, ())
+
+    async def start_child(context, parent):
+        await context.supervise(one_for_one(), Child(ReportingWorker, 0.2, lambda: refill(parent), []))
+
+    async def limited(child, number):
+        await permits.acquire()
+        finished.append(number)
+
+    permits, finished = trio.Semaphore(0), []
+    await shut_down(start_child, limited, parent_class=SlowParent, drops=True)
+    assert finished == list(range(50))
 
 
 class Permit(Request[None]):
