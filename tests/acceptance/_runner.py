@@ -14,6 +14,7 @@ from tests.acceptance._driver import drive
 from tests.acceptance._events import Stall, encode
 from tests.acceptance._history import History
 from tests.acceptance._real import MIN_STALL, open_platform
+from tests.actors.app.model._options import CLOCK_ERROR
 
 _GROUPS = (
     _worker_scenarios.SCENARIOS,
@@ -26,19 +27,25 @@ SHORT_SCENARIOS = [*filter(None, chain(*zip_longest(*_GROUPS)))]
 HEARTBEAT = 0.05
 PARALLEL_STARTS = 2
 """Starting a scenario takes most of its CPU time. Limiting that keeps the running ones responsive."""
+TIMING_CHECKERS = {"once", "delay", "options"}
+"""These compare due times, which follow the wall clock, with the history, which follows the monotonic clock."""
 
 
 async def run_all(scenarios, folder, seed, *, jobs, time_limit, on_end=lambda scenario: None):
-    """Run `jobs` scenarios at a time, in order. Each has `time_limit` seconds, and a directory in `folder`."""
+    """Run `jobs` scenarios at a time, in order. Each has `time_limit` seconds, and a directory in `folder`.
+
+    The host of a virtual machine can step the wall clock, which makes work look early or late. A scenario that only
+    `TIMING_CHECKERS` reject after such a step runs once more, and is judged by that run.
+    """
     stalls, running, starting = [], trio.Semaphore(jobs), trio.Semaphore(PARALLEL_STARTS)
 
-    async def run(scenario, task_status):
-        place, began = folder / scenario.name, time.monotonic()
+    async def record(scenario, place, on_start):
+        began = time.monotonic()
         place.mkdir(parents=True)
         try:
             async with open_platform(scenario, place) as platform:
                 await platform.prepare()
-                task_status.started()
+                on_start()
                 with trio.fail_after(time_limit):
                     await drive(scenario, platform, seed)
                 await platform.check_backup()
@@ -46,6 +53,15 @@ async def run_all(scenarios, folder, seed, *, jobs, time_limit, on_end=lambda sc
             (place / "error.txt").write_text(traceback.format_exc())
         with (place / "history.jsonl").open("ab") as history:
             history.writelines(encode(each) + b"\n" for each in stalls if each.time > began)
+
+    async def run(scenario, task_status):
+        place, offset = folder / scenario.name, _wall_clock_offset()
+        await record(scenario, place, task_status.started)
+        step = _wall_clock_offset() - offset
+        if abs(step) > CLOCK_ERROR and await trio.to_thread.run_sync(_has_only_timing_violations, place):
+            kept = place.rename(folder / f"{scenario.name}.clock-step")
+            print(f"The wall clock stepped by {step:+.2f} s, so {scenario.name} runs again. Its history is in {kept}")
+            await record(scenario, place, lambda: None)
         await trio.to_thread.run_sync(on_end, scenario)
         running.release()
 
@@ -65,6 +81,15 @@ async def run_all(scenarios, folder, seed, *, jobs, time_limit, on_end=lambda sc
                 await starting.acquire()
                 scenario_tasks.start_soon(start, each)
         nursery.cancel_scope.cancel()
+
+
+def _wall_clock_offset():
+    return time.time() - time.monotonic()
+
+
+def _has_only_timing_violations(place):
+    checkers = {each.checker for each in violations_in(place)}
+    return bool(checkers) and checkers <= TIMING_CHECKERS
 
 
 async def _measure_stalls(stalls):
