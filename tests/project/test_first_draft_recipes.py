@@ -7,9 +7,11 @@ from contextlib import asynccontextmanager
 
 import pytest
 import trio
+import trio.testing
 
-from actors import Actor, Call, Child, Inbox, method, one_for_one, open_system
+from actors import Actor, Call, Child, Exit, Inbox, method, one_for_one, open_system
 from tests.project._recipes import definitions
+from tests.project.tutorial_runner import marked_blocks
 
 
 @pytest.fixture(autouse=True)
@@ -102,6 +104,58 @@ async def test_bad_messages_do_not_drop_the_connection(autojump_clock, capsys):
         await recipe["start_client"](system, "ws://127.0.0.1/")
         await trio.sleep(10)
     assert (len(connections), capsys.readouterr().out) == (1, "received: good\n")
+
+
+async def test_an_outage_in_a_shutdown_uses_up_the_restart_limit_and_says_so(autojump_clock, caplog):
+    caplog.set_level(logging.WARNING, "tenure.actors")
+    recipe = definitions("keep-a-connection.md", replacing={"max_restarts=100": "max_restarts=20"})
+
+    def open_websocket_url(url, **_timeouts):
+        raise ConnectionRefusedError
+
+    recipe["open_websocket_url"] = open_websocket_url
+    async with open_system() as system:
+        (await recipe["start_client"](system, "ws://127.0.0.1/")).tell(recipe["Client"].say("queued"))
+        await trio.sleep(1)
+    assert not system.report.is_healthy()
+    assert caplog.text.count("exceeded the restart limit (20 in 60 s) while draining") == 1
+
+
+async def test_a_client_that_connects_on_demand_survives_an_outage_in_a_shutdown(autojump_clock, monkeypatch):
+    down_until, connections, answers = trio.current_time() + 10, [], []
+
+    async def open_tcp_stream(host, port):
+        if trio.current_time() < down_until:
+            raise ConnectionRefusedError
+        connections.append(trio.StapledStream(*trio.testing.memory_stream_one_way_pair()))  # It echoes.
+        return connections[-1]
+
+    async def read_line(stream):
+        await trio.sleep(5 if len(connections) == 1 else 0)
+        return bytes(await stream.receive_some())
+
+    async def caller(inbox: Inbox[bytes], prices):
+        async for item in inbox:
+            try:
+                answers.append(await prices.ask(names["Prices"].lookup(item)))
+            except (OSError, trio.TooSlowError) as error:
+                answers.append(type(error))
+                await trio.sleep(6)
+
+    monkeypatch.setattr(trio, "open_tcp_stream", open_tcp_stream)
+    names = {"Actor": Actor, "Call": Call, "Exit": Exit, "method": method, "trio": trio}
+    names |= {"__name__": __name__, "PORT": 0, "read_line": read_line}
+    [source] = marked_blocks("test_a_client_that_connects_on_demand_survives_an_outage_in_a_shutdown")
+    exec(compile(source, "keep-a-connection.md", "exec", dont_inherit=True), names)
+    async with open_system(shutdown_within=60) as system:
+        prices = await system.spawn(names["Prices"])
+        ref = await system.spawn(caller, prices, needs=[prices])
+        for item in (b"a", b"b", b"c", b"d", b"e"):
+            ref.tell(item)
+    assert answers == [ConnectionRefusedError, ConnectionRefusedError, trio.TooSlowError, b"d\n", b"e\n"]
+    assert (len(connections), system.report.is_healthy()) == (2, True)
+    with pytest.raises(trio.ClosedResourceError):
+        await connections[-1].send_all(b"after the shutdown")
 
 
 async def test_the_batches_survive_bad_lines_and_an_outage_of_most_of_the_shutdown(autojump_clock, capsys):
