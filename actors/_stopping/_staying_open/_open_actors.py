@@ -27,7 +27,7 @@ import logging
 from math import inf
 from typing import TYPE_CHECKING, cast, final
 
-from actors._errors import ActorStopped
+from actors._errors import ActorStopped, NoMembers
 from actors._mailbox._envelopes import INLINE, timer_of
 from actors._stopping._losses import note_crash
 from actors._stopping._origin import origin_of
@@ -373,8 +373,7 @@ class OpenActors:
         if sender is None:
             return False
         if self._is_report(cell, sender, task):
-            is_early = self._system.now() < self._times.order_ends(self._began)
-            return self._reporting_timers.accepts(cell, sender, item, is_early=is_early)
+            return self._reporting_timers.accepts(cell, sender, item)
         if cell not in self._open:
             return False
         origin = origin_of(sender, self._system, task)
@@ -454,22 +453,30 @@ class OpenActors:
             self._system.timers.add(self._times.cutoff, self._reporting_timers.drop_unread_reports)
 
     def absorb_refused_report(self, cell: Cell, error: BaseException) -> bool:
-        """Decide whether an exception ends only the running handler, because an ancestor has refused its report.
+        """Decide whether an exception ends only the running handler, because it could not send or forward a report.
 
-        The ancestor may still have work for this actor (`test_worker_outlives_a_refused_report`).
+        An ancestor that has refused one may still have work for this actor (`test_worker_outlives_a_refused_report`).
         """
-        tick = None if cell.current is None else timer_of(cell.current)
-        if tick is None or not cell.body.can_resume(cell):
+        if cell.current is None or not cell.body.can_resume(cell):
+            return False
+        if self.is_handling_report(cell) and all(map(_is_refusal, leaves(error))):
+            note_crash(cell, error)
+            return True
+        # A supervisor's restart sets the timers again, and its limit ends a poller that loses an item at each tick
+        # (`test_supervised_poller_loses_no_more_items_than_its_restart_limit`).
+        tick = timer_of(cell.current)
+        if tick is None or cell.supervisor is not None:
             return False
         ancestor = next((each for each in cell.lineage() if each is not cell and _is_refusal_by(each, error)), None)
         if ancestor is None or not (ancestor.is_drained_by_shutdown and unfinished_work(ancestor)):
             return False
         note_crash(cell, error)
-        # A supervisor would have kept the timer running, and the backlog may need its ticks
-        # (`test_supervised_child_keeps_ticking_after_a_refusal`).
-        if cell.supervisor is None:
-            self._reporting_timers.pause(cell, tick.series, ancestor)
+        self._reporting_timers.pause(cell, tick.series, ancestor)
         return True
+
+    def is_handling_report(self, cell: Cell) -> bool:
+        """Return whether `cell` handles what a descendant's timer has sent to it in the shutdown."""
+        return self._reporting_timers.is_handling_report(cell)
 
     def sending(self, item: MessageEnvelope) -> AbstractContextManager[None]:
         """Return a context in which a closed mailbox is offered `item` by `send`."""
@@ -618,6 +625,10 @@ class OpenActors:
             if scope is not None and not scope.policy.is_over:
                 return scope
         return None
+
+
+def _is_refusal(error: BaseException) -> bool:
+    return isinstance(error, ActorStopped | NoMembers)
 
 
 def _is_refusal_by(cell: Cell, error: BaseException) -> bool:

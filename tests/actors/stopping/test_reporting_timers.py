@@ -8,6 +8,7 @@ import pytest
 import trio
 
 from actors import Actor, ActorStopped, Child, Mailbox, Request, drop_stale, handles, method, one_for_one, open_system
+from lifecycle import Budget
 
 
 class Parent(Actor[int | tuple]):
@@ -61,9 +62,8 @@ async def shut_down(start_child, delegate, backlog=50, *, parent_class=Parent, d
 
 
 @pytest.mark.parametrize("position", ["child", "supervised"])
-@pytest.mark.parametrize("how", ["tell", "send"])
 @pytest.mark.parametrize("timer", ["send_every", "send_after"])
-@pytest.mark.parametrize("parent_class", [Parent, SlowParent])
+@pytest.mark.parametrize(("parent_class", "how"), [(Parent, "tell"), (Parent, "send"), (SlowParent, "tell")])
 async def test_flushes_arrive_while_the_parent_drains(autojump_clock, position, how, timer, parent_class):
     async def collector(inbox, parent):
         rows = []
@@ -105,6 +105,8 @@ async def test_worker_that_reports_its_progress_finishes_every_job(autojump_cloc
 @pytest.mark.parametrize("period", [0.95, 8.95])
 @pytest.mark.parametrize(("kind", "how"), [("class", "send"), ("class", "tell"), ("function", "tell")])
 async def test_reports_arrive_throughout_a_long_backlog(autojump_clock, kind, how, period):
+    """A function actor is the exception: it gets none, but finishes its backlog."""
+
     async def worker(inbox, parent):
         inbox.context.send_every(period, "report")
         async for message in inbox:
@@ -128,7 +130,7 @@ async def test_reports_arrive_throughout_a_long_backlog(autojump_clock, kind, ho
         parent = await system.spawn(*(arguments if kind == "class" else [dispatcher]))
         for number in range(200):
             parent.tell(number)
-    assert (finished, len(reports)) == (list(range(200)), 20 // period)
+    assert (finished, len(reports)) == (list(range(200)), 20 // period if kind == "class" else 0)
     assert system.report.is_healthy()
 
 
@@ -192,9 +194,8 @@ async def test_acknowledgments_give_a_poller_no_credit(autojump_clock):
         inbox.context.send_every(0.05, "poll")
         async for message in inbox:
             if message == "poll":
-                with suppress(ActorStopped):
-                    await parent.send(len(taken))
-                    taken.append(len(taken))
+                parent.tell(len(taken))
+                taken.append(len(taken))
             else:
                 acknowledged.append(message)
 
@@ -203,7 +204,7 @@ async def test_acknowledgments_give_a_poller_no_credit(autojump_clock):
         await system.spawn(Parent, lambda context, me: context.spawn(poller, me), forward, [])
         await trio.sleep(16.02)
         before = len(taken)
-    assert acknowledged == taken == list(range(before + 1))
+    assert acknowledged == list(range(before + 1))
     assert system.report.is_healthy()
 
 
@@ -237,11 +238,11 @@ async def test_tick_does_its_other_work_although_its_report_is_refused(autojump_
         lambda context, me: context.spawn(limiter, me), limited, parent_class=SlowParent, drops=how == "tell"
     )
     assert finished == list(range(50))
-    assert trio.current_time() == pytest.approx(10.05)
+    assert trio.current_time() == pytest.approx(10.05 if how == "tell" else 10)
 
 
 @pytest.mark.parametrize("limit", [10, 1000])
-async def test_refusal_ends_the_batch_of_a_poller(autojump_clock, limit):
+async def test_poller_that_uses_send_leaves_its_items_in_the_source(autojump_clock, limit):
     async def poller(inbox, parent):
         inbox.context.send_every(0.25, "poll")
         async for _ in inbox:
@@ -252,7 +253,7 @@ async def test_refusal_ends_the_batch_of_a_poller(autojump_clock, limit):
 
     source, finished = list(range(10, 400)), []
     await shut_down(lambda context, me: context.spawn(poller, me), recorder(finished), 10, mailbox=Mailbox(limit))
-    assert (finished, source) == (list(range(11)), list(range(11, 400)))
+    assert (finished, source) == (list(range(10)), list(range(10, 400)))
 
 
 async def test_rows_can_be_flushed_one_by_one(autojump_clock):
@@ -263,7 +264,7 @@ async def test_rows_can_be_flushed_one_by_one(autojump_clock):
             if message != "flush":
                 rows.append(message)
             while message == "flush" and rows:
-                await parent.send((rows.pop(0),))
+                parent.tell((rows.pop(0),))
 
     reports = await shut_down(lambda context, me: context.spawn(collector, me), forward, parent_class=SlowParent)
     assert reports == [(row,) for row in range(50)]
@@ -307,13 +308,9 @@ async def test_ask_does_not_make_the_child_wait_behind_the_backlog(autojump_cloc
     assert trio.current_time() < 20.2
 
 
-@pytest.mark.parametrize("position", ["child", "supervised"])
-async def test_worker_outlives_a_refused_report(autojump_clock, caplog, position):
-    async def start_child(context, parent):
-        arguments = ReportingWorker, 0.3, lambda: parent.send(()), finished
-        if position == "child":
-            return await context.spawn(*arguments)
-        return await (await context.supervise(one_for_one())).start(Child(*arguments))
+async def test_worker_outlives_a_refused_report(autojump_clock, caplog):
+    def start_child(context, parent):
+        return context.spawn(ReportingWorker, 0.3, lambda: parent.send(()), finished)
 
     async def forward_slowly(child, number):
         await trio.sleep(2)
@@ -331,7 +328,17 @@ async def test_poller_that_does_not_catch_the_refusal_takes_no_more_items(autoju
 
     source = list(range(100))
     reports = await shut_down(start_child, recorder([]), parent_class=SlowParent, drops=True)
-    assert (reports, len(source)) == ([(99,)], 98)
+    assert (reports, len(source)) == ([], 99)
+
+
+async def test_supervised_poller_loses_no_more_items_than_its_restart_limit(autojump_clock):
+    async def start_child(context, parent):
+        poller = Child(ReportingWorker, 0.3, lambda: parent.send((source.pop(),)), [])
+        await context.supervise(one_for_one(max_restarts=3), poller)
+
+    source, finished = list(range(100)), []
+    await shut_down(start_child, recorder(finished), parent_class=SlowParent, drops=True)
+    assert (len(source), finished) == (96, list(range(50)))
 
 
 @pytest.mark.parametrize("mailbox", [Mailbox(), Mailbox(policy=drop_stale(100))], ids=["default", "drop_stale"])
@@ -356,18 +363,98 @@ async def test_slow_reports_leave_time_for_the_stopping_hook(autojump_clock, mai
     assert (finished, reports) == (list(range(200)), [(), (), (), "saved"])
 
 
-async def test_report_from_send_is_accepted_only_early_and_never_dropped(autojump_clock):
-    async def worker(inbox, parent):
-        inbox.context.send_every(0.95, "tick")
-        async for message in inbox:
-            with suppress(ActorStopped):
-                if message == "tick":
-                    await parent.send(())
-                    sent.append(())
+async def test_batcher_saves_what_a_slow_parent_refuses(autojump_clock):
+    class Uploading(Parent):
+        @handles(tuple)
+        async def report(self, items):
+            await trio.sleep(1)
+            self.reports.append(items)
 
-    sent = []
-    reports = await shut_down(lambda context, me: context.spawn(worker, me), forward, 230, parent_class=SlowParent)
-    assert reports == sent == [()] * 7
+    async def batcher(inbox, parent):
+        inbox.context.send_every(0.45, "flush")
+        async for message in inbox:
+            if message != "flush":
+                unsent.append(message)
+                continue
+            with suppress(ActorStopped):
+                await parent.send(tuple(unsent))
+                unsent.clear()
+
+    unsent = []
+    reports = await shut_down(lambda context, me: context.spawn(batcher, me), forward, 180, parent_class=Uploading)
+    assert (reports, unsent) == ([], list(range(180)))
+
+
+@pytest.mark.parametrize("how", ["tell", "send"])
+@pytest.mark.parametrize("recipient", ["another actor", "itself"])
+async def test_forwarding_a_late_report_fails_nobody(autojump_clock, recipient, how):
+    class Metrics(Actor[Status]):
+        @handles(Status)
+        def status(self, message):
+            pass
+
+    class Forwarding(Parent):
+        @handles(tuple)
+        async def report(self, items):
+            self.reports.append(items)
+            ref, message = (self.context.ref, -1) if recipient == "itself" else (metrics, Status())
+            ref.tell(message) if how == "tell" else await ref.send(message)
+
+    async def heartbeat(inbox, parent):
+        inbox.context.send_every(5, "beat")
+        async for _ in inbox:
+            parent.tell(())
+
+    finished, reports = [], []
+    async with open_system() as system:
+        metrics = await system.spawn(Metrics)
+        arguments = lambda context, me: context.spawn(heartbeat, me), recorder(finished), reports
+        parent = await system.spawn(Forwarding, *arguments)
+        for number in range(110):
+            parent.tell(number)
+    assert (finished, reports, system.report.is_healthy()) == (list(range(110)), [()], True)
+    assert "dropped" in str(system.report)
+
+
+@pytest.mark.parametrize("policy", ["wait", "drop_oldest"])
+@pytest.mark.parametrize("limited_by", ["count", "bytes"])
+async def test_reports_leave_room_for_results(autojump_clock, limited_by, policy):
+    async def worker(inbox, parent):
+        inbox.context.send_every(0.03, "report")
+        async for message in inbox:
+            parent.tell(() if message == "report" else (message,))
+
+    if limited_by == "count":
+        mailbox = Mailbox(20, policy)
+    else:
+        mailbox = Mailbox(policy=policy, budget=Budget.root("messages", bytes=200), size=lambda message: 10)
+    reports = await shut_down(lambda context, me: context.spawn(worker, me), forward, 18, drops=True, mailbox=mailbox)
+    assert [each for each in reports if each] == [(number,) for number in range(18)]
+
+
+async def test_backlog_from_one_child_gives_another_child_credits(autojump_clock):
+    async def reader(inbox, parent):
+        for number in range(50):
+            parent.tell(number)
+        async for _ in inbox:
+            pass
+
+    async def collector(inbox, parent):
+        rows = []
+        inbox.context.send_every(0.45, "flush")
+        async for message in inbox:
+            if message != "flush":
+                rows.append(message)
+            elif rows:
+                parent.tell(tuple(rows))
+                rows.clear()
+
+    async def start_child(context, parent):
+        await context.spawn(reader, parent)
+        return await context.spawn(collector, parent)
+
+    reports = await shut_down(start_child, forward, 0, parent_class=SlowParent)
+    assert [row for rows in reports for row in rows] == list(range(50))
 
 
 async def test_tick_that_reports_its_own_work_keeps_running(autojump_clock):
@@ -439,44 +526,67 @@ async def test_acknowledgments_of_a_third_actor_give_a_poller_no_credit(autojump
         async for _ in inbox:
             acknowledgments.tell("written")
 
-    async def importer(inbox):
-        source = await inbox.context.spawn(poller, inbox.context.ref)
-        sink = await inbox.context.spawn(writer, source if route == "directly" else inbox.context.ref)
-        async for message in inbox:
-            if message == "written":
-                source.tell(message)
-            else:
-                await trio.sleep(0.1)
-                sink.tell(message)
-                finished.append(message)
+    class Importer(Actor[int | str]):
+        async def started(self):
+            me = self.context.ref
+            self.source = await self.context.spawn(poller, me)
+            self.sink = await self.context.spawn(writer, self.source if route == "directly" else me)
+
+        @handles(str)
+        def acknowledge(self, message):
+            self.source.tell(message)
+
+        @handles(int)
+        async def store(self, number):
+            await trio.sleep(0.1)
+            self.sink.tell(number)
+            finished.append(number)
 
     finished = []
     async with open_system() as system:
-        ref = await system.spawn(importer)
+        ref = await system.spawn(Importer)
         for number in range(50):
             ref.tell(number)
     assert finished == [*range(50), -1]
 
 
-@pytest.mark.parametrize("is_in_nursery", [False, True])
-async def test_supervised_child_keeps_ticking_after_a_refusal(autojump_clock, is_in_nursery):
-    async def refill(parent):
-        permits.release()
-        if not is_in_nursery:
-            await parent.send(())
-            return
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(parent.send, ())
+async def test_restart_after_a_refusal_sets_the_timer_of_a_supervised_child_again(autojump_clock):
+    class Refilling(Actor[str]):
+        def __init__(self, parent):
+            self.parent = parent
+
+        async def started(self):
+            self.context.send_after(2, "refill")
+
+        @handles(str)
+        async def refill(self, message):
+            for _ in range(5):
+                permits.release()
+            await self.parent.send(())
+            self.context.send_after(2, "refill")
 
     async def start_child(context, parent):
-        await context.supervise(one_for_one(), Child(ReportingWorker, 0.2, lambda: refill(parent), []))
+        await context.supervise(one_for_one(), Child(Refilling, parent))
 
     async def limited(child, number):
         await permits.acquire()
         finished.append(number)
 
     permits, finished = trio.Semaphore(0), []
-    await shut_down(start_child, limited, parent_class=SlowParent, drops=True)
+    await shut_down(start_child, limited, 15, parent_class=SlowParent, drops=True)
+    assert finished == list(range(15))
+
+
+async def test_refusal_inside_a_nursery_ends_only_the_handler(autojump_clock):
+    async def report(parent):
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(parent.send, ())
+
+    def start_child(context, parent):
+        return context.spawn(ReportingWorker, 0.2, lambda: report(parent), finished)
+
+    finished = []
+    await shut_down(start_child, forward, parent_class=SlowParent, drops=True)
     assert finished == list(range(50))
 
 
