@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 from typing import TYPE_CHECKING, final
 
 from lifecycle._util._logs import get_logger
@@ -25,7 +26,8 @@ class ServerLog:
         self._warnings = RateLimitedLog(_log, actor=path)
 
     def cannot_accept(self, error: OSError) -> None:
-        self._warn("accept", f"cannot accept clients, and will keep trying: {error}")
+        remedy = ". Raise ulimit -n, or lower max_connections" if error.errno == errno.EMFILE else ""
+        self._warn("accept", f"cannot accept clients, and will keep trying: {error}{remedy}")
 
     def too_many_clients(self, peer: object) -> None:
         limit = self._limits.max_connections

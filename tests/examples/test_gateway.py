@@ -184,6 +184,27 @@ def test_excerpts_in_the_guide_are_from_the_examples():
         assert any(textwrap.indent(excerpt, " " * depth) in source for depth in range(0, 20, 4)), excerpt
 
 
+@pytest.mark.system
+def test_server_in_the_guide_shuts_down_at_sigterm(tmp_path):
+    [source] = marked_blocks("test_server_in_the_guide_shuts_down_at_sigterm")
+    source = source.replace("await listen(system, 7000,", "server = await listen(system, 0,")
+    source = source.replace("await system.wait", "print(server.addresses[0][1], flush=True)\n    await system.wait")
+    (tmp_path / "tickets.py").write_text(source)
+    with (
+        _subprocess.Child("-m", "actors.cli", "run", "tickets:serve", cwd=tmp_path) as server,
+        socket.create_connection(("127.0.0.1", int(server.read_line())), timeout=TIMEOUT) as client,
+        client.makefile("rb") as lines,
+    ):
+        client.sendall(b"\n" * 5000)
+        assert lines.readline() == b"1\n"
+        server.signal(signal.SIGTERM)
+        numbers = [int(line) for line in lines]  # A reset would raise an exception.
+        client.shutdown(socket.SHUT_WR)
+        status, _, errors = server.finish()
+    assert status == 0, errors
+    assert numbers == list(range(2, len(numbers) + 2))
+
+
 async def test_connection_in_the_guide_answers_during_an_outage(actor_system):
     class Database(Actor):
         @method(raises=OSError)

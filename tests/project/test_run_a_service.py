@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+import runpy
 import signal
+import sys
+from types import SimpleNamespace
 
 import pytest
+import trio
 
+from actors import open_system
 from tests._subprocess import ROOT, Child
 from tests.project.tutorial_runner import write_files
 
@@ -52,3 +57,30 @@ def test_ten_failures_an_outage_and_sigterm_with_a_backlog_lose_nothing(tmp_path
     last = int(service.lines[-1])
     squares = [str(number**2) for number in range(last + 1)]
     assert (tmp_path / "squares.txt").read_text().split() in (squares, squares[:-1])
+
+
+async def test_an_outage_for_most_of_the_shutdown_loses_nothing(autojump_clock, tmp_path, monkeypatch) -> None:
+    requests, down_until = ["1", "2", "3"], trio.current_time() + 23
+
+    async def receive():
+        if not requests:
+            system.drain()
+            await trio.sleep_forever()
+        return requests.pop(0)
+
+    def square(request):
+        if trio.current_time() < down_until:
+            raise ConnectionError("connection refused")
+        return int(request) ** 2
+
+    async def run_without_a_thread(function, *args):  # The virtual clock would not wait for a thread.
+        return function(*args)
+
+    write_files(ROOT / "docs/howto/run-a-service.md", tmp_path)
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setitem(sys.modules, "outside", SimpleNamespace(receive=receive, square=square))
+    monkeypatch.setattr(trio.to_thread, "run_sync", run_without_a_thread)
+    async with open_system() as system:
+        await runpy.run_path("squares.py")["serve"](system)
+    assert (tmp_path / "squares.txt").read_text().split() == ["1", "4", "9"]
+    assert system.report.is_healthy()

@@ -190,4 +190,6 @@ async def test_accept_errors_are_retried_and_disturb_no_client(system, caplog):
     await assert_served(connect(server))
     assert trio.current_time() == 0
     await assert_served(late)
-    assert [text.count("Too many open files") for text in warnings_of(caplog)] == [1] * 4
+    assert [
+        text.count("Too many open files. Raise ulimit -n, or lower max_connections. (") for text in warnings_of(caplog)
+    ] == [1] * 4
