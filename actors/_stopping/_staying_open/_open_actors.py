@@ -29,7 +29,7 @@ from typing import TYPE_CHECKING, cast, final
 
 from actors._errors import ActorStopped, NoMembers
 from actors._mailbox._envelopes import INLINE, timer_of
-from actors._stopping._losses import note_crash
+from actors._stopping._losses import note_crash, note_own_messages
 from actors._stopping._origin import origin_of
 from actors._stopping._policy import StopPolicy
 from lifecycle import leaves
@@ -460,22 +460,27 @@ class OpenActors:
         if cell.current is None or not cell.body.can_resume(cell):
             return False
         if self.is_handling_report(cell) and all(map(_is_refusal, leaves(error))):
+            if _is_refusal_by(cell, error):
+                note_own_messages(cell)
             note_crash(cell, error)
             return True
-        # A supervisor's restart sets the timers again, and its limit ends a poller that loses an item at each tick
-        # (`test_supervised_poller_loses_no_more_items_than_its_restart_limit`).
         tick = timer_of(cell.current)
-        if tick is None or cell.supervisor is not None:
+        if tick is None:
             return False
         ancestor = next((each for each in cell.lineage() if each is not cell and _is_refusal_by(each, error)), None)
         if ancestor is None or not (ancestor.is_drained_by_shutdown and unfinished_work(ancestor)):
+            return False
+        self._reporting_timers.record_uncaught_refusal(cell)
+        # A supervisor's restart sets the timers again, and its limit ends a poller that loses an item at each tick
+        # (`test_supervised_poller_loses_no_more_items_than_its_restart_limit`).
+        if cell.supervisor is not None:
             return False
         note_crash(cell, error)
         self._reporting_timers.pause(cell, tick.series, ancestor)
         return True
 
     def is_handling_report(self, cell: Cell) -> bool:
-        """Return whether `cell` handles what a descendant's timer has sent to it in the shutdown."""
+        """Return whether `cell` handles an expendable report; see `_reporting_timers`."""
         return self._reporting_timers.is_handling_report(cell)
 
     def sending(self, item: MessageEnvelope) -> AbstractContextManager[None]:

@@ -1,19 +1,22 @@
 """Decide which messages a draining actor accepts from the timer handlers of its descendants.
 
 Refusing all these *reports* would lose a flush, or crash the child. Accepting them all could extend the backlog until
-the deadline. The rule is that accepting a report must not lose what refusing it would have saved:
+the deadline. The aim is that accepting a report loses nothing that refusing it would have saved:
 
-- A report for a `def` handler is accepted, because that handler cannot wait.
-- Any other `send` is refused. Its sender can deal with a refusal, but not with a loss at the deadline
-  (`test_batcher_saves_what_a_slow_parent_refuses`).
-- Any other `tell` needs a *credit*, and is dropped at the cutoff to leave time for the ancestor's hook. A child has one
-  credit, and gets another for each piece of the backlog that an ancestor gives it. A collector can then pass on its
-  rows, but a poller cannot add work.
-- Reports queue behind the backlog, so what their handlers use may have stopped. A refusal there ends only that handler.
-  A function actor could not go on, so it gets no reports (`test_forwarding_a_late_report_fails_nobody`).
+- Each report needs a *credit*, which a child gets for each piece of the backlog that an ancestor gives it. A collector
+  can then pass on its rows, but a poller or a heartbeat cannot add work.
+- A refused `tell` is lost anyway, so an accepted one is *expendable*. It is dropped at the cutoff, to leave time for
+  the ancestor's hook. It waits behind the backlog, so what its handler uses may have stopped. That ends only the
+  handler, and a function actor, which could not go on, gets no reports (`test_forwarding_a_late_report_fails_nobody`).
+- A `send` is refused, because its sender may save the data (`test_batcher_saves_what_its_parent_refuses`). Once a child
+  has failed to catch a refusal, its `send` counts as a `tell`.
+- A function actor would not survive that first refusal, so its `send` is accepted if a `def` handler takes it. That
+  report is not expendable.
 
 Rejected:
 
+- Accepting every report for a `def` handler. It cannot wait, but it can block, or pass the work on to another actor
+  (`test_poller_adds_no_work_through_a_def_handler`).
 - Pausing a timer instead of refusing its messages. Its tick may also refill a rate limiter or renew a session that the
   backlog needs (`test_tick_does_its_other_work_although_its_report_is_refused`).
 - Accepting an `ask`. The child would wait behind the whole backlog before it begins its own share of the work
@@ -45,10 +48,10 @@ class ReportingTimers:
         """The credits that each actor has earned, minus those that it has used."""
         self._backlog_ends: dict[Cell, int] = {}
         """The value of each actor's `handled` at which it has finished the messages from before the shutdown."""
-        self._accepted: dict[Cell, dict[tuple[int, Cell], object]] = {}
-        """For each ancestor, its reports by their `id` and sender. Holding a report keeps its `id` unique."""
-        self._told: dict[Cell, list[tuple[object, Cell]]] = {}
-        """For each ancestor, the reports that have used a credit, and their senders."""
+        self._expendable: dict[Cell, dict[tuple[int, Cell], list[object]]] = {}
+        """For each ancestor, its expendable reports by `id` and sender. Holding a report keeps its `id` unique."""
+        self._unprepared: set[Cell] = set()
+        """The children that have failed to catch a refusal."""
         self._sending: MessageEnvelope | None = None
         self._paused: dict[Cell, dict[object, Cell]] = {}
         """For each child, the `TickMark.series` whose handlers did not catch a refusal, and who has refused."""
@@ -57,8 +60,8 @@ class ReportingTimers:
         """Forget an actor that has terminated."""
         del self._balance[cell]
         self._backlog_ends.pop(cell, None)
-        self._accepted.pop(cell, None)
-        self._told.pop(cell, None)
+        self._expendable.pop(cell, None)
+        self._unprepared.discard(cell)
         self._paused.pop(cell, None)
 
     # -- credits
@@ -98,38 +101,39 @@ class ReportingTimers:
     def _is_send(self, child: Cell, message: object) -> bool:
         return self._sending is not None and self._sending[0] is message and self._sending[1] is child
 
+    def _is_expendable(self, child: Cell, message: object) -> bool:
+        return child in self._unprepared or not self._is_send(child, message)
+
     def accepts(self, ancestor: Cell, child: Cell, item: MessageEnvelope) -> bool:
         """Return whether `ancestor` accepts the report `item`."""
         message, _, ask = item
-        box, is_send = ancestor.mailbox, self._is_send(child, message)
-        can_wait = is_send and box.spec.policy == "wait"
-        if ask is not None or not ancestor.body.can_resume(ancestor) or not (can_wait or _has_spare_room(ancestor)):
+        if ask is not None or self._balance[child] <= 0 or not _can_take_report(ancestor, message):
             return False
-        if not _may_take_time(ancestor, message):
-            return True
-        overtakes_backlog = box.is_control[type(message)]
-        has_credit = self._balance[child] >= 0  # The first one is free.
-        return has_credit and not overtakes_backlog and not is_send
+        would_not_survive_refusal = not child.body.can_resume(child)
+        is_for_def_handler = type(message) in ancestor.sync_handlers
+        return self._is_expendable(child, message) or (would_not_survive_refusal and is_for_def_handler)
 
     def record_report(self, ancestor: Cell, child: Cell, message: object) -> None:
         """Record that `ancestor` accepts a report."""
-        self._accepted.setdefault(ancestor, {})[id(message), child] = message
-        if _may_take_time(ancestor, message) and not self._is_send(child, message):
-            self._balance[child] -= 1
-            self._told.setdefault(ancestor, []).append((message, child))
+        self._balance[child] -= 1
+        if self._is_expendable(child, message):
+            self._expendable.setdefault(ancestor, {}).setdefault((id(message), child), []).append(message)
+
+    def record_uncaught_refusal(self, child: Cell) -> None:
+        """Record that a timer's handler in `child` has ended with the refusal of its report."""
+        self._unprepared.add(child)
 
     def is_handling_report(self, cell: Cell) -> bool:
-        """Return whether the current message of `cell` is a report that it has accepted in the shutdown."""
+        """Return whether the current message of `cell` is an expendable report."""
         if cell.current is None or self._is_in_backlog(cell):  # The same object may have been sent earlier too.
             return False
         message, sender, _ = cell.current
-        return sender is not None and (id(message), sender) in self._accepted.get(cell, ())
+        return sender is not None and (id(message), sender) in self._expendable.get(cell, ())
 
     def drop_unread_reports(self) -> None:
-        """Drop the queued reports that have used a credit."""
-        told, self._told = self._told, {}
-        for ancestor, reports in told.items():
-            left = Counter((id(message), child) for message, child in reports)
+        """Drop the queued reports that are expendable."""
+        for ancestor, reports in list(self._expendable.items()):
+            left = Counter({key: len(copies) for key, copies in reports.items()})
             unread: set[int] = set()
             for item in reversed(ancestor.mailbox.data):  # The same object may also be in the backlog, further ahead.
                 message, sender, _ = item
@@ -148,20 +152,13 @@ class ReportingTimers:
         return None if ancestor is None or _is_awaited(child, ancestor) else ancestor
 
 
-def _has_spare_room(ancestor: Cell) -> bool:
-    """Return whether a report leaves room for the backlog's results (`test_reports_leave_room_for_results`)."""
+def _can_take_report(ancestor: Cell, message: object) -> bool:
+    """Return whether the message would leave the backlog of `ancestor` undisturbed."""
     box = ancestor.mailbox
-    return box.spec.budget is None and box.free() > box.spec.limit // 2
-
-
-def _may_take_time(ancestor: Cell, message: object) -> bool:
-    """Return whether the message could delay the ancestor."""
-    cls = type(message)
-    if cls not in ancestor.sync_handlers:
-        return True
-    # A `def` handler cannot wait, but it can block. No timer fires meanwhile, so only the next message shows that.
-    item = ancestor.current or next(iter(ancestor.unread()), None)
-    return item is not None and type(item[0]) is cls
+    # The results of the backlog need space too (`test_reports_leave_room_for_results`).
+    has_spare_room = box.spec.budget is None and box.free() > box.spec.limit // 2
+    overtakes_backlog = box.is_control[type(message)]
+    return has_spare_room and not overtakes_backlog and ancestor.body.can_resume(ancestor)
 
 
 def _is_awaited(child: Cell, ancestor: Cell) -> bool:

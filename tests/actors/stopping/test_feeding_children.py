@@ -87,7 +87,7 @@ async def test_backlog_of_a_refused_child_is_reported(autojump_clock):
     assert not system.report.is_healthy()
 
 
-async def test_timer_of_a_child_adds_one_message_to_the_backlog(autojump_clock):
+async def test_timer_of_a_child_adds_nothing_to_the_backlog(autojump_clock):
     async def ticker(inbox, parent):
         inbox.context.send_every(0.08, "tick")
         async for _ in inbox:
@@ -97,7 +97,7 @@ async def test_timer_of_a_child_adds_one_message_to_the_backlog(autojump_clock):
         ref = await system.spawn(Importer, lambda context, me: context.spawn(ticker, me), stored := [])
         await trio.sleep(16.01)
         expected = len(stored) + 1 + ref.depth
-    assert len(stored) == expected + 1
+    assert len(stored) == expected
     assert system.report.is_healthy()
 
 

@@ -87,8 +87,7 @@ async def test_flushes_arrive_while_the_parent_drains(autojump_clock, position, 
     assert rows == list(range(49 if parent_class is Parent else 50))  # The last row needs a later tick.
 
 
-@pytest.mark.parametrize("limit", [5, 1000])
-async def test_worker_that_reports_its_progress_finishes_every_job(autojump_clock, limit):
+async def test_worker_that_reports_its_progress_finishes_every_job(autojump_clock):
     async def worker(inbox, parent):
         inbox.context.send_every(0.25, "report")
         async for message in inbox:
@@ -98,7 +97,7 @@ async def test_worker_that_reports_its_progress_finishes_every_job(autojump_cloc
                 finished.append(message)
 
     finished = []
-    await shut_down(lambda context, me: context.spawn(worker, me), forward, mailbox=Mailbox(limit))
+    await shut_down(lambda context, me: context.spawn(worker, me), forward)
     assert finished == list(range(50))
 
 
@@ -136,7 +135,7 @@ async def test_reports_arrive_throughout_a_long_backlog(autojump_clock, kind, ho
 
 @pytest.mark.parametrize("backlog", [50, 150])
 @pytest.mark.parametrize("timer", ["send_every", "send_after", "of the parent"])
-async def test_timer_that_only_feeds_the_parent_adds_one_message(autojump_clock, timer, backlog):
+async def test_timer_that_only_feeds_the_parent_adds_nothing(autojump_clock, timer, backlog):
     async def feeder(inbox, parent):
         if timer != "of the parent":
             getattr(inbox.context, timer)(0.08, "tick")
@@ -152,7 +151,7 @@ async def test_timer_that_only_feeds_the_parent_adds_one_message(autojump_clock,
             context.send_every(0.08, "tick", to=child)
 
     await shut_down(start_child, recorder(finished := []), backlog, drops=True)
-    assert finished == [*range(backlog), -1]
+    assert finished == list(range(backlog))
 
 
 async def test_poller_does_not_add_to_a_backlog_of_other_messages(autojump_clock):
@@ -171,7 +170,7 @@ async def test_poller_does_not_add_to_a_backlog_of_other_messages(autojump_clock
         parent = await system.spawn(Importer, lambda context, me: context.spawn(poller, me), recorder([]), items := [])
         for number in range(180):
             parent.tell(number)
-    assert (items, system.report.is_healthy()) == (["item"], True)
+    assert (items, system.report.is_healthy()) == ([], True)
 
 
 async def test_reports_do_not_keep_displacing_the_backlog(autojump_clock):
@@ -204,7 +203,7 @@ async def test_acknowledgments_give_a_poller_no_credit(autojump_clock):
         await system.spawn(Parent, lambda context, me: context.spawn(poller, me), forward, [])
         await trio.sleep(16.02)
         before = len(taken)
-    assert acknowledged == list(range(before + 1))
+    assert acknowledged == list(range(before))
     assert system.report.is_healthy()
 
 
@@ -217,7 +216,7 @@ async def test_other_timers_of_a_feeding_child_keep_running(autojump_clock):
 
     keepalives = []
     await shut_down(lambda context, me: context.spawn(child, me), recorder(finished := []), drops=True)
-    assert (len(keepalives), finished.count(-1)) == (5, 1)
+    assert (len(keepalives), finished.count(-1)) == (5, 0)
 
 
 @pytest.mark.parametrize("how", ["tell", "send"])
@@ -238,7 +237,7 @@ async def test_tick_does_its_other_work_although_its_report_is_refused(autojump_
         lambda context, me: context.spawn(limiter, me), limited, parent_class=SlowParent, drops=how == "tell"
     )
     assert finished == list(range(50))
-    assert trio.current_time() == pytest.approx(10.05 if how == "tell" else 10)
+    assert trio.current_time() == pytest.approx(10)
 
 
 @pytest.mark.parametrize("limit", [10, 1000])
@@ -363,26 +362,63 @@ async def test_slow_reports_leave_time_for_the_stopping_hook(autojump_clock, mai
     assert (finished, reports) == (list(range(200)), [(), (), (), "saved"])
 
 
-async def test_batcher_saves_what_a_slow_parent_refuses(autojump_clock):
-    class Uploading(Parent):
-        @handles(tuple)
-        async def report(self, items):
-            await trio.sleep(1)
-            self.reports.append(items)
+class Batcher(Actor[int | str]):
+    """Collects numbers in `unsent`, and sends them from a timer. It catches the exceptions in `caught`."""
 
-    async def batcher(inbox, parent):
-        inbox.context.send_every(0.45, "flush")
-        async for message in inbox:
-            if message != "flush":
-                unsent.append(message)
-                continue
-            with suppress(ActorStopped):
-                await parent.send(tuple(unsent))
-                unsent.clear()
+    def __init__(self, parent, unsent, caught):
+        self.parent, self.unsent, self.caught = parent, unsent, caught
+
+    async def started(self):
+        self.context.send_every(0.45, "flush")
+
+    @handles(int)
+    def add(self, row):
+        self.unsent.append(row)
+
+    @handles(str)
+    async def flush(self, _):
+        with suppress(*self.caught):
+            await self.parent.send(tuple(self.unsent))
+            self.unsent.clear()
+
+
+@pytest.mark.parametrize("parent_class", [Parent, SlowParent])
+async def test_batcher_saves_what_its_parent_refuses(autojump_clock, parent_class):
+    def start_child(context, parent):
+        return context.spawn(Batcher, parent, unsent, [ActorStopped])
 
     unsent = []
-    reports = await shut_down(lambda context, me: context.spawn(batcher, me), forward, 180, parent_class=Uploading)
-    assert (reports, unsent) == ([], list(range(180)))
+    reports = await shut_down(start_child, forward, parent_class=parent_class)
+    assert (reports, unsent) == ([], list(range(50)))
+
+
+@pytest.mark.parametrize("position", ["child", "supervised"])
+@pytest.mark.parametrize("parent_class", [Parent, SlowParent])
+async def test_batcher_that_does_not_catch_the_refusal_is_refused_once(autojump_clock, parent_class, position):
+    async def start_child(context, parent):
+        if position == "child":
+            return await context.spawn(Batcher, parent, unsent, [])
+        return await (await context.supervise(one_for_one())).start(Child(Batcher, parent, unsent, []))
+
+    unsent = []
+    reports = await shut_down(start_child, forward, parent_class=parent_class, drops=True)
+    assert [row for rows in reports for row in rows] + unsent == list(range(50))
+    assert len(unsent) <= 1
+
+
+@pytest.mark.parametrize("parent_class", [Parent, SlowParent])
+async def test_send_of_a_function_actor_needs_a_def_handler_and_is_never_dropped(autojump_clock, parent_class):
+    async def worker(inbox, parent):
+        inbox.context.send_every(0.95, "tick")
+        async for message in inbox:
+            with suppress(ActorStopped):
+                if message == "tick":
+                    await parent.send(())
+                    sent.append(())
+
+    sent = []
+    reports = await shut_down(lambda context, me: context.spawn(worker, me), forward, 230, parent_class=parent_class)
+    assert reports == sent == [()] * (22 if parent_class is Parent else 0)
 
 
 @pytest.mark.parametrize("how", ["tell", "send"])
@@ -401,14 +437,14 @@ async def test_forwarding_a_late_report_fails_nobody(autojump_clock, recipient, 
             ref.tell(message) if how == "tell" else await ref.send(message)
 
     async def heartbeat(inbox, parent):
-        inbox.context.send_every(5, "beat")
-        async for _ in inbox:
-            parent.tell(())
+        inbox.context.send_every(6, "beat")
+        async for message in inbox:
+            parent.tell(()) if message == "beat" else finished.append(message)
 
     finished, reports = [], []
     async with open_system() as system:
         metrics = await system.spawn(Metrics)
-        arguments = lambda context, me: context.spawn(heartbeat, me), recorder(finished), reports
+        arguments = lambda context, me: context.spawn(heartbeat, me), forward, reports
         parent = await system.spawn(Forwarding, *arguments)
         for number in range(110):
             parent.tell(number)
@@ -457,16 +493,13 @@ async def test_backlog_from_one_child_gives_another_child_credits(autojump_clock
     assert [row for rows in reports for row in rows] == list(range(50))
 
 
-async def test_tick_that_reports_its_own_work_keeps_running(autojump_clock):
-    async def uploader(inbox, parent):
-        inbox.context.send_every(0.23, "tick")
+async def test_poller_adds_no_work_through_a_def_handler(autojump_clock):
+    async def poller(inbox, parent):
+        inbox.context.send_every(0.23, "poll")
         async for _ in inbox:
-            if files:
-                parent.tell((files.pop(0),))
+            parent.tell(("item",))
 
-    files = list(range(15))
-    reports = await shut_down(lambda context, me: context.spawn(uploader, me), recorder([]))
-    assert reports == [(file,) for file in range(15)]
+    assert await shut_down(lambda context, me: context.spawn(poller, me), recorder([]), drops=True) == []
 
 
 async def test_rows_that_are_queued_behind_a_flush_are_flushed_too(autojump_clock):
@@ -547,7 +580,7 @@ async def test_acknowledgments_of_a_third_actor_give_a_poller_no_credit(autojump
         ref = await system.spawn(Importer)
         for number in range(50):
             ref.tell(number)
-    assert finished == [*range(50), -1]
+    assert finished == list(range(50))
 
 
 async def test_restart_after_a_refusal_sets_the_timer_of_a_supervised_child_again(autojump_clock):
