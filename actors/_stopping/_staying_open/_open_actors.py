@@ -373,7 +373,8 @@ class OpenActors:
         if sender is None:
             return False
         if self._is_report(cell, sender, task):
-            return self._reporting_timers.accepts(cell, sender, item)
+            is_early = self._system.now() < self._times.reports_end
+            return self._reporting_timers.accepts(cell, sender, item, is_early=is_early)
         if cell not in self._open:
             return False
         origin = origin_of(sender, self._system, task)
@@ -402,7 +403,8 @@ class OpenActors:
         if cell in self._open:
             return not self._would_have_stopped(sender) and self._scope_that_delays(sender) is None
         # An actor that no handler has used closes after a quarter of the timeout, even in the middle of its backlog.
-        # Its children's timers keep running until it has finished (`test_reports_arrive_throughout_a_long_backlog`).
+        # Its children's timers keep running until it has finished
+        # (`test_long_backlog_gets_only_the_reports_that_cannot_be_dropped`).
         scope = self._scopes.get(cell)
         if scope is None or scope.policy.is_over:
             return False
@@ -448,9 +450,10 @@ class OpenActors:
     def _record_report(self, ancestor: Cell, child: Cell, message: object) -> None:
         self._reporting_timers.record_report(ancestor, child, message)
         if not self._has_report_deadline and self._times.has_deadline:
-            # The last quarter is left for hooks (`test_slow_reports_leave_time_for_the_stopping_hook`).
+            # The rest is left for hooks, and for the work that the last report has begun or passed on
+            # (`test_slow_reports_leave_time_for_the_stopping_hook`).
             self._has_report_deadline = True
-            self._system.timers.add(self._times.cutoff, self._reporting_timers.drop_unread_reports)
+            self._system.timers.add(self._times.reports_end, self._reporting_timers.drop_unread_reports)
 
     def absorb_refused_report(self, cell: Cell, error: BaseException) -> bool:
         """Decide whether an exception ends only the running handler, because it could not send or forward a report.
@@ -464,16 +467,13 @@ class OpenActors:
                 note_own_messages(cell)
             note_crash(cell, error)
             return True
+        # A supervisor's restart sets the timers again, and its limit ends a poller that loses an item at each tick
+        # (`test_supervised_poller_loses_no_more_items_than_its_restart_limit`).
         tick = timer_of(cell.current)
-        if tick is None:
+        if tick is None or cell.supervisor is not None:
             return False
         ancestor = next((each for each in cell.lineage() if each is not cell and _is_refusal_by(each, error)), None)
         if ancestor is None or not (ancestor.is_drained_by_shutdown and unfinished_work(ancestor)):
-            return False
-        self._reporting_timers.record_uncaught_refusal(cell)
-        # A supervisor's restart sets the timers again, and its limit ends a poller that loses an item at each tick
-        # (`test_supervised_poller_loses_no_more_items_than_its_restart_limit`).
-        if cell.supervisor is not None:
             return False
         note_crash(cell, error)
         self._reporting_timers.pause(cell, tick.series, ancestor)

@@ -1,22 +1,22 @@
 """Decide which messages a draining actor accepts from the timer handlers of its descendants.
 
 Refusing all these *reports* would lose a flush, or crash the child. Accepting them all could extend the backlog until
-the deadline. The aim is that accepting a report loses nothing that refusing it would have saved:
+the deadline. These rules lie in between:
 
 - Each report needs a *credit*, which a child gets for each piece of the backlog that an ancestor gives it. A collector
   can then pass on its rows, but a poller or a heartbeat cannot add work.
-- A refused `tell` is lost anyway, so an accepted one is *expendable*. It is dropped at the cutoff, to leave time for
-  the ancestor's hook. It waits behind the backlog, so what its handler uses may have stopped. That ends only the
-  handler, and a function actor, which could not go on, gets no reports (`test_forwarding_a_late_report_fails_nobody`).
-- A `send` is refused, because its sender may save the data (`test_batcher_saves_what_its_parent_refuses`). Once a child
-  has failed to catch a refusal, its `send` counts as a `tell`.
-- A function actor would not survive that first refusal, so its `send` is accepted if a `def` handler takes it. That
+- A refused `tell` is lost anyway, so an accepted one is *expendable*. It is dropped at half of the timeout. It waits
+  behind the backlog, so what its handler uses may have stopped. That ends only the handler, and a function actor, which
+  could not go on, gets no reports (`test_forwarding_a_late_report_fails_nobody`).
+- A `send` is refused, because its sender may save the data (`test_batcher_saves_what_its_parent_refuses`).
+- A function actor would not survive an uncaught refusal, so its `send` is accepted if a `def` handler takes it. That
   report is not expendable.
 
 Rejected:
 
 - Accepting every report for a `def` handler. It cannot wait, but it can block, or pass the work on to another actor
   (`test_poller_adds_no_work_through_a_def_handler`).
+- Accepting the `send` of a child that does not catch a refusal. The exception still keeps it from deleting its data.
 - Pausing a timer instead of refusing its messages. Its tick may also refill a rate limiter or renew a session that the
   backlog needs (`test_tick_does_its_other_work_although_its_report_is_refused`).
 - Accepting an `ask`. The child would wait behind the whole backlog before it begins its own share of the work
@@ -50,8 +50,6 @@ class ReportingTimers:
         """The value of each actor's `handled` at which it has finished the messages from before the shutdown."""
         self._expendable: dict[Cell, dict[tuple[int, Cell], list[object]]] = {}
         """For each ancestor, its expendable reports by `id` and sender. Holding a report keeps its `id` unique."""
-        self._unprepared: set[Cell] = set()
-        """The children that have failed to catch a refusal."""
         self._sending: MessageEnvelope | None = None
         self._paused: dict[Cell, dict[object, Cell]] = {}
         """For each child, the `TickMark.series` whose handlers did not catch a refusal, and who has refused."""
@@ -61,7 +59,6 @@ class ReportingTimers:
         del self._balance[cell]
         self._backlog_ends.pop(cell, None)
         self._expendable.pop(cell, None)
-        self._unprepared.discard(cell)
         self._paused.pop(cell, None)
 
     # -- credits
@@ -82,7 +79,6 @@ class ReportingTimers:
         is_backlog_from_others = source is not child and self._is_in_backlog(sender)
         if sender in child.lineage() and (is_backlog_from_others or not is_from_subtree):
             self._balance[child] += 1
-            self._paused.pop(child, None)
 
     def _is_in_backlog(self, cell: Cell) -> bool:
         return cell.handled < self._backlog_ends.get(cell, 0)
@@ -101,27 +97,22 @@ class ReportingTimers:
     def _is_send(self, child: Cell, message: object) -> bool:
         return self._sending is not None and self._sending[0] is message and self._sending[1] is child
 
-    def _is_expendable(self, child: Cell, message: object) -> bool:
-        return child in self._unprepared or not self._is_send(child, message)
-
-    def accepts(self, ancestor: Cell, child: Cell, item: MessageEnvelope) -> bool:
-        """Return whether `ancestor` accepts the report `item`."""
+    def accepts(self, ancestor: Cell, child: Cell, item: MessageEnvelope, *, is_early: bool) -> bool:
+        """Return whether `ancestor` accepts the report `item`. `is_early` means before `StopPolicy.reports_end`."""
         message, _, ask = item
         if ask is not None or self._balance[child] <= 0 or not _can_take_report(ancestor, message):
             return False
+        if not self._is_send(child, message):
+            return is_early
         would_not_survive_refusal = not child.body.can_resume(child)
         is_for_def_handler = type(message) in ancestor.sync_handlers
-        return self._is_expendable(child, message) or (would_not_survive_refusal and is_for_def_handler)
+        return would_not_survive_refusal and is_for_def_handler
 
     def record_report(self, ancestor: Cell, child: Cell, message: object) -> None:
         """Record that `ancestor` accepts a report."""
         self._balance[child] -= 1
-        if self._is_expendable(child, message):
+        if not self._is_send(child, message):
             self._expendable.setdefault(ancestor, {}).setdefault((id(message), child), []).append(message)
-
-    def record_uncaught_refusal(self, child: Cell) -> None:
-        """Record that a timer's handler in `child` has ended with the refusal of its report."""
-        self._unprepared.add(child)
 
     def is_handling_report(self, cell: Cell) -> bool:
         """Return whether the current message of `cell` is an expendable report."""
@@ -143,7 +134,7 @@ class ReportingTimers:
             ancestor.mailbox.drop(unread)
 
     def pause(self, child: Cell, series: object, ancestor: Cell) -> None:
-        """Pause a series of ticks until `child` has a credit again, because each refusal could lose an item."""
+        """Pause a series of ticks until `ancestor` is idle, because each refusal could lose an item."""
         self._paused.setdefault(child, {})[series] = ancestor
 
     def paused_for(self, child: Cell, series: object) -> Cell | None:

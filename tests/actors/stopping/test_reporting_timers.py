@@ -103,9 +103,7 @@ async def test_worker_that_reports_its_progress_finishes_every_job(autojump_cloc
 
 @pytest.mark.parametrize("period", [0.95, 8.95])
 @pytest.mark.parametrize(("kind", "how"), [("class", "send"), ("class", "tell"), ("function", "tell")])
-async def test_reports_arrive_throughout_a_long_backlog(autojump_clock, kind, how, period):
-    """A function actor is the exception: it gets none, but finishes its backlog."""
-
+async def test_long_backlog_gets_only_the_reports_that_cannot_be_dropped(autojump_clock, kind, how, period):
     async def worker(inbox, parent):
         inbox.context.send_every(period, "report")
         async for message in inbox:
@@ -129,7 +127,7 @@ async def test_reports_arrive_throughout_a_long_backlog(autojump_clock, kind, ho
         parent = await system.spawn(*(arguments if kind == "class" else [dispatcher]))
         for number in range(200):
             parent.tell(number)
-    assert (finished, len(reports)) == (list(range(200)), 20 // period if kind == "class" else 0)
+    assert (finished, len(reports)) == (list(range(200)), 20 // period if how == "send" else 0)
     assert system.report.is_healthy()
 
 
@@ -358,8 +356,8 @@ async def test_slow_reports_leave_time_for_the_stopping_hook(autojump_clock, mai
             parent.tell(()) if message == "tick" else finished.append(message)
 
     finished, options = [], {"parent_class": Checkpointing, "drops": True, "mailbox": mailbox}
-    reports = await shut_down(lambda context, me: context.spawn(worker, me), forward, 200, **options)
-    assert (finished, reports) == (list(range(200)), [(), (), (), "saved"])
+    reports = await shut_down(lambda context, me: context.spawn(worker, me), forward, 130, **options)
+    assert (finished, reports) == (list(range(130)), [(), (), (), "saved"])
 
 
 class Batcher(Actor[int | str]):
@@ -382,28 +380,28 @@ class Batcher(Actor[int | str]):
             self.unsent.clear()
 
 
+@pytest.mark.parametrize("caught", [[ActorStopped], []], ids=["caught", "uncaught"])
 @pytest.mark.parametrize("parent_class", [Parent, SlowParent])
-async def test_batcher_saves_what_its_parent_refuses(autojump_clock, parent_class):
+async def test_batcher_saves_what_its_parent_refuses(autojump_clock, parent_class, caught):
     def start_child(context, parent):
-        return context.spawn(Batcher, parent, unsent, [ActorStopped])
+        return context.spawn(Batcher, parent, unsent, caught)
 
     unsent = []
-    reports = await shut_down(start_child, forward, parent_class=parent_class)
+    reports = await shut_down(start_child, forward, parent_class=parent_class, drops=not caught)
     assert (reports, unsent) == ([], list(range(50)))
 
 
-@pytest.mark.parametrize("position", ["child", "supervised"])
-@pytest.mark.parametrize("parent_class", [Parent, SlowParent])
-async def test_batcher_that_does_not_catch_the_refusal_is_refused_once(autojump_clock, parent_class, position):
-    async def start_child(context, parent):
-        if position == "child":
-            return await context.spawn(Batcher, parent, unsent, [])
-        return await (await context.supervise(one_for_one())).start(Child(Batcher, parent, unsent, []))
+async def test_batcher_that_empties_its_buffer_first_loses_only_one_batch(autojump_clock):
+    class Swapping(Batcher):
+        @handles(str)
+        async def flush(self, _):
+            batch = tuple(self.unsent)
+            self.unsent.clear()
+            await self.parent.send(batch)
 
     unsent = []
-    reports = await shut_down(start_child, forward, parent_class=parent_class, drops=True)
-    assert [row for rows in reports for row in rows] + unsent == list(range(50))
-    assert len(unsent) <= 1
+    await shut_down(lambda context, me: context.spawn(Swapping, me, unsent, []), forward, drops=True)
+    assert unsent == list(range(4, 50))
 
 
 @pytest.mark.parametrize("parent_class", [Parent, SlowParent])
@@ -491,6 +489,22 @@ async def test_backlog_from_one_child_gives_another_child_credits(autojump_clock
 
     reports = await shut_down(start_child, forward, 0, parent_class=SlowParent)
     assert [row for rows in reports for row in rows] == list(range(50))
+
+
+async def test_slow_report_does_not_begin_after_a_long_backlog(autojump_clock):
+    class Uploading(Parent):
+        @handles(tuple)
+        async def report(self, items):
+            await trio.sleep(10)
+
+    async def worker(inbox, parent):
+        inbox.context.send_every(12, "tick")
+        async for message in inbox:
+            if message == "tick":
+                parent.tell(())
+
+    await shut_down(lambda context, me: context.spawn(worker, me), forward, 205, parent_class=Uploading, drops=True)
+    assert trio.current_time() == pytest.approx(20.5)
 
 
 async def test_poller_adds_no_work_through_a_def_handler(autojump_clock):
