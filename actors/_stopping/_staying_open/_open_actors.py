@@ -29,7 +29,7 @@ from typing import TYPE_CHECKING, cast, final
 
 from actors._errors import ActorStopped, NoMembers
 from actors._mailbox._envelopes import INLINE, timer_of
-from actors._stopping._losses import note_crash, note_own_messages
+from actors._stopping._losses import note_crash
 from actors._stopping._origin import origin_of
 from actors._stopping._policy import StopPolicy
 from lifecycle import leaves
@@ -463,9 +463,7 @@ class OpenActors:
         if cell.current is None or not cell.body.can_resume(cell):
             return False
         if self.is_handling_report(cell) and all(map(_is_refusal, leaves(error))):
-            if _is_refusal_by(cell, error):
-                note_own_messages(cell)
-            note_crash(cell, error)
+            note_crash(cell, error, is_absorbed=True)
             return True
         # A supervisor's restart sets the timers again, and its limit ends a poller that loses an item at each tick
         # (`test_supervised_poller_loses_no_more_items_than_its_restart_limit`).
@@ -475,7 +473,7 @@ class OpenActors:
         ancestor = next((each for each in cell.lineage() if each is not cell and _is_refusal_by(each, error)), None)
         if ancestor is None or not (ancestor.is_drained_by_shutdown and unfinished_work(ancestor)):
             return False
-        note_crash(cell, error)
+        note_crash(cell, error, is_absorbed=True)
         self._reporting_timers.pause(cell, tick.series, ancestor)
         return True
 

@@ -2,12 +2,26 @@
 
 from __future__ import annotations
 
+import re
 from contextlib import suppress
 
 import pytest
 import trio
+import trio.lowlevel
 
-from actors import Actor, ActorStopped, Child, Mailbox, Request, drop_stale, handles, method, one_for_one, open_system
+from actors import (
+    Actor,
+    ActorStopped,
+    Child,
+    Group,
+    Mailbox,
+    Request,
+    drop_stale,
+    handles,
+    method,
+    one_for_one,
+    open_system,
+)
 from lifecycle import Budget
 
 
@@ -448,6 +462,32 @@ async def test_forwarding_a_late_report_fails_nobody(autojump_clock, recipient, 
             parent.tell(number)
     assert (finished, reports, system.report.is_healthy()) == (list(range(110)), [()], True)
     assert "dropped" in str(system.report)
+
+
+@pytest.mark.parametrize("recipient", ["stopped actor", "empty router"])
+async def test_report_that_is_forwarded_to_nobody_is_logged(autojump_clock, caplog, recipient):
+    async def worker(inbox, parent):
+        inbox.context.send_every(3, "tick")
+        async for message in inbox:
+            if message == "tick":
+                parent.tell(())
+
+    class Forwarding(Parent):
+        @handles(tuple)
+        async def report(self, items):
+            await target.send(items)
+
+    async with open_system() as system:
+        if recipient == "stopped actor":
+            target = await system.spawn(worker, None, name="metrics")
+            await target.stop()
+        else:
+            target = Group("metrics").round_robin()
+        parent = await system.spawn(Forwarding, lambda context, me: context.spawn(worker, me), forward, [])
+        for number in range(40):
+            parent.tell(number)
+    assert system.report.is_healthy()
+    assert re.search(r"messages to (/metrics|a member of 'metrics') dropped: 1", caplog.text)
 
 
 @pytest.mark.parametrize("policy", ["wait", "drop_oldest"])
