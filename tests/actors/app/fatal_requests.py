@@ -16,6 +16,9 @@ from actors import Request, handles
 from actors.app import App
 from actors.entities import Entity
 
+TIMEOUT = 150
+"""Seconds for each request. On PostgreSQL, it takes several to notice each process that a fatal one has stopped."""
+
 app = App("fatal", None)
 
 
@@ -57,7 +60,7 @@ class Counter(Entity[Add | Strike, int]):
 
 def ask(key, msg):
     try:
-        return app.ref(Counter, key).ask_sync(msg, timeout=60)
+        return app.ref(Counter, key).ask_sync(msg, timeout=TIMEOUT)
     except Exception as error:
         return type(error).__name__
 

@@ -37,7 +37,7 @@ def outcomes(url, tmp_path, how, hosts, caller=ROOT):
         for host in running:
             host.expect("ready")
         client = start(how, caller)
-        wait_for(has_ended, 120)
+        wait_for(has_ended, 300)
         return client.finish()[1], len(notes.read_text().split())
 
 
@@ -57,8 +57,11 @@ def test_the_fatal_request_of_a_released_caller_fails_alone(url, tmp_path):
 def test_beside_a_released_host_a_fatal_request_ends_and_no_neighbor_applies_twice(url, tmp_path):
     output, strikes = outcomes(url, tmp_path, "kills", [ROOT, release_with_tests(FIRST_RELEASE)])
     replies, totals = (part.split() for part in output.split("|"))
-    assert replies[0] in ("OwnersLost", "DeliveryUnknown")
+    assert replies[0] in ("OwnersLost", "DeliveryUnknown")  # A request that never ends would time out instead.
     assert {*replies[1:]} <= {"1", "2", "DeliveryUnknown"}
     assert int(totals[0]) <= 2
     assert {*totals[1:]} <= {"0", "1"}
-    assert strikes <= 5
+    # The released host neither reads nor records blame, so it starts over each time that it takes the request. The
+    # first attempt stops at most three processes. That host then gets up to five more, one after a crash and one for
+    # each of the caller's four resubmissions, and each stops at most two. The current host adds at most two in all.
+    assert 2 <= strikes <= 3 + 5 * 2 + 2
