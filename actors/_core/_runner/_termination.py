@@ -84,7 +84,7 @@ def _report_undrained_messages(cell: Cell, exit_: Exit) -> Exit:
     """Report the messages that a drain is about to discard. Return the exit, which is then not *drained*."""
     if not cell.is_ready or cell.body.interrupt_on_stop or not _was_expected_to_drain(cell, exit_):
         return exit_
-    unprocessed = cell.backlog()
+    unprocessed = cell.backlog() - cell.system.open_actors_.count_unread_reports(cell)
     if not unprocessed:
         return exit_
     if exit_.kind != "killed":

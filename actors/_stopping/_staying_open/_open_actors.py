@@ -418,12 +418,12 @@ class OpenActors:
         if not self.is_tracking or timer_of(item) is not None:
             return
         has_closed_temporary_children = self.check_for_new_input(cell, item)
-        message, sender, _ = item
+        _, sender, _ = item
         origin = origin_of(sender, self._system)
         if sender is not None and sender is not cell:
             self._reporting_timers.record_input(cell, sender)
             if self._is_report(cell, sender):
-                self._record_report(cell, sender, message)
+                self._record_report(cell, sender, item)
         scopes = self._scopes_around(cell)
         if not scopes:
             return
@@ -447,8 +447,8 @@ class OpenActors:
         if more_may_follow and sender is not None and cell in self._open:
             self._open[cell].policy.record_use(cell, sender)
 
-    def _record_report(self, ancestor: Cell, child: Cell, message: object) -> None:
-        self._reporting_timers.record_report(ancestor, child, message)
+    def _record_report(self, ancestor: Cell, child: Cell, item: MessageEnvelope) -> None:
+        self._reporting_timers.record_report(ancestor, child, item)
         if not self._has_report_deadline and self._times.has_deadline:
             # The rest is left for hooks, and for the work that the last report has begun or passed on
             # (`test_slow_reports_leave_time_for_the_stopping_hook`).
@@ -480,6 +480,14 @@ class OpenActors:
     def is_handling_report(self, cell: Cell) -> bool:
         """Return whether `cell` handles an expendable report; see `_reporting_timers`."""
         return self._reporting_timers.is_handling_report(cell)
+
+    def count_unread_reports(self, cell: Cell) -> int:
+        """Count the expendable reports that `cell` has queued or stashed."""
+        return self._reporting_timers.count_unread_reports(cell)
+
+    def make_room(self, cell: Cell) -> None:
+        """Drop the expendable reports in the full mailbox of `cell`."""
+        self._reporting_timers.make_room(cell)
 
     def sending(self, item: MessageEnvelope) -> AbstractContextManager[None]:
         """Return a context in which a closed mailbox is offered `item` by `send`."""

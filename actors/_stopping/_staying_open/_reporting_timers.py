@@ -5,9 +5,10 @@ the deadline. These rules lie in between:
 
 - Each report needs a *credit*, which a child gets for each piece of the backlog that an ancestor gives it. A collector
   can then pass on its rows, but a poller or a heartbeat cannot add work.
-- A refused `tell` is lost anyway, so an accepted one is *expendable*. It is dropped at half of the timeout. It waits
-  behind the backlog, so what its handler uses may have stopped. That ends only the handler, and a function actor, which
-  could not go on, gets no reports (`test_forwarding_a_late_report_fails_nobody`).
+- A refused `tell` is lost anyway, so an accepted one is *expendable*. It is dropped at half of the timeout, or when
+  another message needs its space, and it never counts as unprocessed work. It waits behind the backlog, so what its
+  handler uses may have stopped. That ends only the handler, and a function actor, which could not go on, gets no
+  reports (`test_forwarding_a_late_report_fails_nobody`).
 - A `send` is refused, because its sender may save the data (`test_batcher_saves_what_its_parent_refuses`).
 - A function actor would not survive an uncaught refusal, so its `send` is accepted if a `def` handler takes it. That
   report is not expendable.
@@ -48,8 +49,10 @@ class ReportingTimers:
         """The credits that each actor has earned, minus those that it has used."""
         self._backlog_ends: dict[Cell, int] = {}
         """The value of each actor's `handled` at which it has finished the messages from before the shutdown."""
-        self._expendable: dict[Cell, dict[tuple[int, Cell], list[object]]] = {}
-        """For each ancestor, its expendable reports by `id` and sender. Holding a report keeps its `id` unique."""
+        self._expendable: dict[Cell, dict[int, MessageEnvelope]] = {}
+        """For each ancestor, the envelopes of its expendable reports by `id`. Holding one keeps its `id` unique."""
+        self._may_hold_reports: set[Cell] = set()
+        """The ancestors that have accepted an expendable report since their mailbox was last searched for them."""
         self._sending: MessageEnvelope | None = None
         self._paused: dict[Cell, dict[object, Cell]] = {}
         """For each child, the `TickMark.series` whose handlers did not catch a refusal, and who has refused."""
@@ -59,6 +62,7 @@ class ReportingTimers:
         del self._balance[cell]
         self._backlog_ends.pop(cell, None)
         self._expendable.pop(cell, None)
+        self._may_hold_reports.discard(cell)
         self._paused.pop(cell, None)
 
     # -- credits
@@ -108,30 +112,32 @@ class ReportingTimers:
         is_for_def_handler = type(message) in ancestor.sync_handlers
         return would_not_survive_refusal and is_for_def_handler
 
-    def record_report(self, ancestor: Cell, child: Cell, message: object) -> None:
+    def record_report(self, ancestor: Cell, child: Cell, item: MessageEnvelope) -> None:
         """Record that `ancestor` accepts a report."""
         self._balance[child] -= 1
-        if not self._is_send(child, message):
-            self._expendable.setdefault(ancestor, {}).setdefault((id(message), child), []).append(message)
+        if not self._is_send(child, item[0]):
+            self._expendable.setdefault(ancestor, {})[id(item)] = item
+            self._may_hold_reports.add(ancestor)
 
     def is_handling_report(self, cell: Cell) -> bool:
         """Return whether the current message of `cell` is an expendable report."""
-        if cell.current is None or self._is_in_backlog(cell):  # The same object may have been sent earlier too.
-            return False
-        message, sender, _ = cell.current
-        return sender is not None and (id(message), sender) in self._expendable.get(cell, ())
+        return id(cell.current) in self._expendable.get(cell, ())
+
+    def count_unread_reports(self, cell: Cell) -> int:
+        """Count the expendable reports that `cell` has queued or stashed."""
+        reports = self._expendable.get(cell)
+        return sum(id(item) in reports for item in cell.unread()) if reports else 0
+
+    def make_room(self, cell: Cell) -> None:
+        """Drop the expendable reports in the full mailbox of `cell`."""
+        if cell in self._may_hold_reports:
+            self._may_hold_reports.remove(cell)
+            cell.mailbox.drop(self._expendable[cell])
 
     def drop_unread_reports(self) -> None:
-        """Drop the queued reports that are expendable."""
+        """Drop the expendable reports in all mailboxes."""
         for ancestor, reports in list(self._expendable.items()):
-            left = Counter({key: len(copies) for key, copies in reports.items()})
-            unread: set[int] = set()
-            for item in reversed(ancestor.mailbox.data):  # The same object may also be in the backlog, further ahead.
-                message, sender, _ = item
-                if sender is not None and left[id(message), sender] > 0:
-                    left[id(message), sender] -= 1
-                    unread.add(id(item))
-            ancestor.mailbox.drop(unread)
+            ancestor.mailbox.drop(reports)
 
     def pause(self, child: Cell, series: object, ancestor: Cell) -> None:
         """Pause a series of ticks until `ancestor` is idle, because each refusal could lose an item."""

@@ -506,6 +506,82 @@ async def test_reports_leave_room_for_results(autojump_clock, limited_by, policy
     assert [each for each in reports if each] == [(number,) for number in range(18)]
 
 
+@pytest.mark.parametrize("how", ["tell", "send"])
+@pytest.mark.parametrize("policy", ["wait", "reject", "drop_oldest", "drop_newest", drop_stale(60)], ids=str)
+async def test_reports_give_their_space_to_results_that_fill_the_mailbox(autojump_clock, policy, how):
+    async def worker(inbox, parent):
+        inbox.context.send_every(0.03, "report")
+        async for message in inbox:
+            if message == "report":
+                parent.tell(())
+                continue
+            for part in range(4):
+                result = (message, part)
+                await parent.send(result) if how == "send" else parent.tell(result)
+
+    async def forward_and_wait(child, number):
+        await child.send(number)
+        await trio.sleep(0.01)  # The last results arrive while nothing has left the mailbox.
+
+    options = {"drops": True, "mailbox": Mailbox(20, policy)}
+    reports = await shut_down(lambda context, me: context.spawn(worker, me), forward_and_wait, 5, **options)
+    assert reports == [(number, part) for number in range(5) for part in range(4)]
+
+
+async def test_result_is_not_mistaken_for_a_report_that_is_the_same_object(autojump_clock):
+    class Uploading(Parent):
+        @handles(tuple)
+        async def report(self, items):
+            await trio.sleep(0.3)
+            self.reports.append(items)
+
+    async def worker(inbox, parent):
+        inbox.context.send_after(0.15, "report")
+        async for _ in inbox:
+            parent.tell(())
+
+    reports = await shut_down(lambda context, me: context.spawn(worker, me), forward, parent_class=Uploading)
+    assert trio.current_time() > 15, "results were still queued when unread reports are dropped"
+    assert len(reports) == 51
+
+
+async def test_stashed_reports_are_not_unprocessed_work(autojump_clock):
+    class Stashing(Parent):
+        @handles(tuple)
+        def report(self, items):
+            self.context.stash()
+
+    async def worker(inbox, parent):
+        inbox.context.send_every(0.45, "report")
+        async for message in inbox:
+            parent.tell(()) if message == "report" else finished.append(message)
+
+    finished = []
+    await shut_down(lambda context, me: context.spawn(worker, me), forward, parent_class=Stashing, drops=True)
+    assert finished == list(range(50))
+    assert trio.current_time() == pytest.approx(5, abs=0.1)
+
+
+async def test_stashed_result_is_still_unprocessed_work_among_reports(autojump_clock):
+    class Stashing(Parent):
+        @handles(tuple)
+        def report(self, items):
+            self.context.stash()
+
+    async def worker(inbox, parent):
+        inbox.context.send_every(0.45, "report")
+        async for message in inbox:
+            if message in ("report", 10):
+                parent.tell(())
+
+    async with open_system() as system:
+        parent = await system.spawn(Stashing, lambda context, me: context.spawn(worker, me), forward, [])
+        for number in range(50):
+            await parent.send(number)
+    assert not system.report.is_healthy()
+    assert "lost 1 unprocessed message" in str(system.report)
+
+
 async def test_backlog_from_one_child_gives_another_child_credits(autojump_clock):
     async def reader(inbox, parent):
         for number in range(50):
