@@ -53,9 +53,9 @@ async def run_incarnation(cell: Cell, fresh: bool) -> Exit:
                     try:
                         await cell.body.run(cell, fresh)
                     except BaseException as raised:
-                        if _skip_refused_report(cell, raised):
+                        if _skip_failed_report(cell, raised):
                             fresh, needs_scope = False, True
-                            continue  # noqa: ASYNC104 (a refusal is never a cancellation)
+                            continue  # noqa: ASYNC104 (a cancellation is never absorbed)
                         _record_interruption(cell, raised)
                         raise
                     return _exit_after_return(cell)
@@ -130,10 +130,10 @@ def _reset_signal(cell: Cell) -> None:
         cell.signal = None
 
 
-def _skip_refused_report(cell: Cell, raised: BaseException) -> bool:
-    """Finish the current message and return True, if `raised` only says that a draining ancestor refused a report."""
+def _skip_failed_report(cell: Cell, raised: BaseException) -> bool:
+    """Finish the current message and return True, if `raised` concerns only a timer's report in a shutdown."""
     item = cell.current
-    if item is None or not cell.system.open_actors_.absorb_refused_report(cell, raised):
+    if item is None or not cell.system.open_actors_.absorb_report_error(cell, raised):
         return False
     uncharge(item)
     cell.current = None

@@ -27,7 +27,7 @@ import logging
 from math import inf
 from typing import TYPE_CHECKING, cast, final
 
-from actors._errors import ActorStopped, NoMembers
+from actors._errors import ActorStopped
 from actors._mailbox._envelopes import INLINE, timer_of
 from actors._stopping._losses import note_crash
 from actors._stopping._origin import origin_of
@@ -455,15 +455,16 @@ class OpenActors:
             self._has_report_deadline = True
             self._system.timers.add(self._times.reports_end, self._reporting_timers.drop_unread_reports)
 
-    def absorb_refused_report(self, cell: Cell, error: BaseException) -> bool:
-        """Decide whether an exception ends only the running handler, because it could not send or forward a report.
+    def absorb_report_error(self, cell: Cell, error: BaseException) -> bool:
+        """Decide whether an exception ends only the running handler, which has failed to send or to handle a report.
 
         An ancestor that has refused one may still have work for this actor (`test_worker_outlives_a_refused_report`).
         """
         if cell.current is None or not cell.body.can_resume(cell):
             return False
-        if self.is_handling_report(cell) and all(map(_is_refusal, leaves(error))):
-            note_crash(cell, error, is_absorbed=True)
+        if self.is_handling_report(cell) and isinstance(error, Exception):
+            text = "dropped a %s from a descendant's timer during the shutdown, because its handler raised %r"
+            self._system.log_(cell, logging.ERROR, text, type(cell.current[0]).__qualname__, error, error=error)
             return True
         # A supervisor's restart sets the timers again, and its limit ends a poller that loses an item at each tick
         # (`test_supervised_poller_loses_no_more_items_than_its_restart_limit`).
@@ -473,7 +474,7 @@ class OpenActors:
         ancestor = next((each for each in cell.lineage() if each is not cell and _is_refusal_by(each, error)), None)
         if ancestor is None or not (ancestor.is_drained_by_shutdown and unfinished_work(ancestor)):
             return False
-        note_crash(cell, error, is_absorbed=True)
+        note_crash(cell, error)
         self._reporting_timers.pause(cell, tick.series, ancestor)
         return True
 
@@ -636,10 +637,6 @@ class OpenActors:
             if scope is not None and not scope.policy.is_over:
                 return scope
         return None
-
-
-def _is_refusal(error: BaseException) -> bool:
-    return isinstance(error, ActorStopped | NoMembers)
 
 
 def _is_refusal_by(cell: Cell, error: BaseException) -> bool:

@@ -3,18 +3,20 @@
 Refusing all these *reports* would lose a flush, or crash the child. Accepting them all could extend the backlog until
 the deadline. These rules lie in between:
 
+- Only a `def` handler takes reports, because it cannot wait for anything.
 - Each report needs a *credit*, which a child gets for each piece of the backlog that an ancestor gives it. A collector
   can then pass on its rows, but a poller or a heartbeat cannot add work.
 - A refused `tell` is lost anyway, so an accepted one is *expendable*. It is dropped at half of the timeout, or when
   another message needs its space, and it never counts as unprocessed work. It waits behind the backlog, so what its
-  handler uses may have stopped. That ends only the handler, and a function actor, which could not go on, gets no
-  reports (`test_forwarding_a_late_report_fails_nobody`).
+  handler uses may have stopped. An exception therefore ends only the handler
+  (`test_report_that_fails_loses_no_result_behind_it`).
 - A `send` is refused, because its sender may save the data (`test_batcher_saves_what_its_parent_refuses`).
-- A function actor would not survive an uncaught refusal, so its `send` is accepted if a `def` handler takes it. That
-  report is not expendable.
+- A function actor would not survive an uncaught refusal, so its `send` is accepted. That report is not expendable.
 
 Rejected:
 
+- Accepting reports for an `async` handler. It may wait for a service that is stopping too, or take the actor past its
+  supervisor's limit (`test_reports_leave_a_final_write_in_its_share`).
 - Accepting every report for a `def` handler. It cannot wait, but it can block, or pass the work on to another actor
   (`test_poller_adds_no_work_through_a_def_handler`).
 - Accepting the `send` of a child that does not catch a refusal. The exception still keeps it from deleting its data.
@@ -108,9 +110,8 @@ class ReportingTimers:
             return False
         if not self._is_send(child, message):
             return is_early
-        would_not_survive_refusal = not child.body.can_resume(child)
-        is_for_def_handler = type(message) in ancestor.sync_handlers
-        return would_not_survive_refusal and is_for_def_handler
+        would_survive_refusal = child.body.can_resume(child)
+        return not would_survive_refusal
 
     def record_report(self, ancestor: Cell, child: Cell, item: MessageEnvelope) -> None:
         """Record that `ancestor` accepts a report."""
@@ -155,7 +156,10 @@ def _can_take_report(ancestor: Cell, message: object) -> bool:
     # The results of the backlog need space too (`test_reports_leave_room_for_results`).
     has_spare_room = box.spec.budget is None and box.free() > box.spec.limit // 2
     overtakes_backlog = box.is_control[type(message)]
-    return has_spare_room and not overtakes_backlog and ancestor.body.can_resume(ancestor)
+    may_replace_message = box.keys is not None
+    is_for_def_handler = type(message) in ancestor.sync_handlers
+    can_handle = is_for_def_handler and ancestor.body.can_resume(ancestor)
+    return can_handle and has_spare_room and not (overtakes_backlog or may_replace_message)
 
 
 def _is_awaited(child: Cell, ancestor: Cell) -> bool:

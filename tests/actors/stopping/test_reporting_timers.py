@@ -16,6 +16,7 @@ from actors import (
     Group,
     Mailbox,
     Request,
+    coalesce,
     drop_stale,
     handles,
     method,
@@ -77,8 +78,8 @@ async def shut_down(start_child, delegate, backlog=50, *, parent_class=Parent, d
 
 @pytest.mark.parametrize("position", ["child", "supervised"])
 @pytest.mark.parametrize("timer", ["send_every", "send_after"])
-@pytest.mark.parametrize(("parent_class", "how"), [(Parent, "tell"), (Parent, "send"), (SlowParent, "tell")])
-async def test_flushes_arrive_while_the_parent_drains(autojump_clock, position, how, timer, parent_class):
+@pytest.mark.parametrize("how", ["tell", "send"])
+async def test_flushes_arrive_while_the_parent_drains(autojump_clock, position, how, timer):
     async def collector(inbox, parent):
         rows = []
         getattr(inbox.context, timer)(0.45, "flush")
@@ -97,8 +98,8 @@ async def test_flushes_arrive_while_the_parent_drains(autojump_clock, position, 
             return await context.spawn(collector, parent)
         return await (await context.supervise(one_for_one())).start(Child(collector, parent))
 
-    rows = [row for rows in await shut_down(start_child, forward, parent_class=parent_class) for row in rows]
-    assert rows == list(range(49 if parent_class is Parent else 50))  # The last row needs a later tick.
+    rows = [row for rows in await shut_down(start_child, forward) for row in rows]
+    assert rows == list(range(49))  # The last row needs a later tick.
 
 
 async def test_worker_that_reports_its_progress_finishes_every_job(autojump_clock):
@@ -201,22 +202,33 @@ async def test_reports_do_not_keep_displacing_the_backlog(autojump_clock):
 
 
 async def test_acknowledgments_give_a_poller_no_credit(autojump_clock):
+    class Acknowledging(Parent):
+        @handles(tuple)
+        def report(self, items):
+            self.reports.append(items)
+            self.child.tell("acknowledged")
+
     async def poller(inbox, parent):
         inbox.context.send_every(0.05, "poll")
         async for message in inbox:
             if message == "poll":
-                parent.tell(len(taken))
-                taken.append(len(taken))
-            else:
-                acknowledged.append(message)
+                parent.tell(("item",))
 
-    taken, acknowledged = [], []
-    async with open_system() as system:
-        await system.spawn(Parent, lambda context, me: context.spawn(poller, me), forward, [])
-        await trio.sleep(16.02)
-        before = len(taken)
-    assert acknowledged == list(range(before))
-    assert system.report.is_healthy()
+    async def expander(inbox, parent):
+        async for _ in inbox:
+            for number in range(2, 20):  # These keep the parent busy after it has acknowledged the first item.
+                parent.tell(number)
+
+    async def start_child(context, parent):
+        children.extend([await context.spawn(poller, parent), await context.spawn(expander, parent)])
+        return children[0]
+
+    async def forward_first_two(child, number):
+        if number < 2:
+            children[number].tell(number)
+
+    children = []
+    assert await shut_down(start_child, forward_first_two, 5, parent_class=Acknowledging, drops=True) == [("item",)]
 
 
 async def test_other_timers_of_a_feeding_child_keep_running(autojump_clock):
@@ -277,8 +289,8 @@ async def test_rows_can_be_flushed_one_by_one(autojump_clock):
             while message == "flush" and rows:
                 parent.tell((rows.pop(0),))
 
-    reports = await shut_down(lambda context, me: context.spawn(collector, me), forward, parent_class=SlowParent)
-    assert reports == [(row,) for row in range(50)]
+    reports = await shut_down(lambda context, me: context.spawn(collector, me), forward)
+    assert reports == [(row,) for row in range(49)]
 
 
 class Status(Request[None]):
@@ -352,26 +364,113 @@ async def test_supervised_poller_loses_no_more_items_than_its_restart_limit(auto
     assert (len(source), finished) == (96, list(range(50)))
 
 
+async def heartbeat(inbox, parent, period):
+    """Report from a timer, and return each number as a result."""
+    inbox.context.send_every(period, "tick")
+    async for message in inbox:
+        parent.tell(() if message == "tick" else (message,))
+
+
 @pytest.mark.parametrize("mailbox", [Mailbox(), Mailbox(policy=drop_stale(100))], ids=["default", "drop_stale"])
 async def test_slow_reports_leave_time_for_the_stopping_hook(autojump_clock, mailbox):
     class Checkpointing(Parent):
         @handles(tuple)
-        async def report(self, items):
-            await trio.sleep(0.6)
-            self.reports.append(items)
+        def report(self, items):
+            if not items:
+                uploader.tell(Status())
 
         async def stopping(self, reason):
             await trio.sleep(5)
             self.reports.append("saved")
 
+    class Uploader(Actor[Status]):
+        @handles(Status)
+        async def upload(self, message):
+            await trio.sleep(2)
+
+    async with open_system() as system:
+        uploader = await system.spawn(Uploader)
+        arguments = lambda context, me: context.spawn(heartbeat, me, 0.95), forward, (reports := [])
+        parent = await system.spawn(Checkpointing, *arguments, mailbox=mailbox)
+        for number in range(160):
+            parent.tell(number)
+    assert (reports, system.report.is_healthy()) == (["saved"], True)
+    assert trio.current_time() == pytest.approx(21)
+
+
+async def test_report_that_would_wait_forever_is_refused(autojump_clock):
+    class Retrying(Parent):
+        @handles(tuple)
+        async def report(self, items):
+            if not items:
+                await trio.sleep_forever()
+            self.reports.append(items)
+
+    options = {"parent_class": Retrying, "drops": True}
+    reports = await shut_down(lambda context, me: context.spawn(heartbeat, me, 0.95), forward, **options)
+    assert reports == [(number,) for number in range(50)]
+    assert trio.current_time() == pytest.approx(5)
+
+
+async def test_reports_leave_a_final_write_in_its_share(autojump_clock):
+    class Uploading(Parent):
+        @handles(tuple)
+        async def report(self, items):
+            await trio.sleep(0 if items else 0.5)
+
+        async def stopping(self, reason):
+            await store.send("final write")
+
+    class Store(Actor[str]):
+        @handles(str)
+        def save(self, row):
+            saved.append(row)
+
+    saved = []
+    async with open_system() as system:
+        supervisor = await system.supervise(one_for_one())
+        store = await supervisor.start(Child(Store))
+        arguments = lambda context, me: context.spawn(heartbeat, me, 0.95), forward, []
+        parent = await supervisor.start(Child(Uploading, *arguments, shutdown=6))
+        for number in range(50):
+            parent.tell(number)
+    assert (saved, system.report.is_healthy()) == (["final write"], True)
+
+
+async def test_report_that_fails_loses_no_result_behind_it(autojump_clock, caplog):
+    class Posting(Parent):
+        @handles(tuple)
+        def report(self, items):
+            if not items:
+                raise ConnectionError("the metrics server has stopped")
+            self.reports.append(items)
+
+    reports = await shut_down(lambda context, me: context.spawn(heartbeat, me, 0.95), forward, parent_class=Posting)
+    assert reports == [(number,) for number in range(50)]
+    assert [type(record.exc_info[1]) for record in caplog.records if record.exc_info] == [ConnectionError] * 5
+
+
+async def test_result_that_fails_among_reports_still_crashes_the_parent(autojump_clock):
+    class Failing(Parent):
+        @handles(tuple)
+        def report(self, items):
+            if items == (20,):
+                raise ValueError("bad result")
+
+    with pytest.RaisesGroup(ValueError, allow_unwrapped=True, flatten_subgroups=True):
+        await shut_down(lambda context, me: context.spawn(heartbeat, me, 0.95), forward, parent_class=Failing)
+
+
+async def test_report_does_not_replace_a_message_in_a_coalescing_mailbox(autojump_clock):
     async def worker(inbox, parent):
         inbox.context.send_every(0.95, "tick")
         async for message in inbox:
-            parent.tell(()) if message == "tick" else finished.append(message)
+            if message in ("tick", 0):
+                parent.tell((message,))
 
-    finished, options = [], {"parent_class": Checkpointing, "drops": True, "mailbox": mailbox}
-    reports = await shut_down(lambda context, me: context.spawn(worker, me), forward, 130, **options)
-    assert (finished, reports) == (list(range(130)), [(), (), (), "saved"])
+    mailbox = Mailbox(policy=coalesce(lambda message: message if isinstance(message, int) else "status"))
+    reports = await shut_down(lambda context, me: context.spawn(worker, me), forward, 160, drops=True, mailbox=mailbox)
+    assert reports == [(0,)]
 
 
 class Batcher(Actor[int | str]):
@@ -433,9 +532,8 @@ async def test_send_of_a_function_actor_needs_a_def_handler_and_is_never_dropped
     assert reports == sent == [()] * (22 if parent_class is Parent else 0)
 
 
-@pytest.mark.parametrize("how", ["tell", "send"])
 @pytest.mark.parametrize("recipient", ["another actor", "itself"])
-async def test_forwarding_a_late_report_fails_nobody(autojump_clock, recipient, how):
+async def test_forwarding_a_late_report_fails_nobody(autojump_clock, recipient):
     class Metrics(Actor[Status]):
         @handles(Status)
         def status(self, message):
@@ -443,12 +541,12 @@ async def test_forwarding_a_late_report_fails_nobody(autojump_clock, recipient, 
 
     class Forwarding(Parent):
         @handles(tuple)
-        async def report(self, items):
+        def report(self, items):
             self.reports.append(items)
             ref, message = (self.context.ref, -1) if recipient == "itself" else (metrics, Status())
-            ref.tell(message) if how == "tell" else await ref.send(message)
+            ref.tell(message)
 
-    async def heartbeat(inbox, parent):
+    async def worker(inbox, parent):
         inbox.context.send_every(6, "beat")
         async for message in inbox:
             parent.tell(()) if message == "beat" else finished.append(message)
@@ -456,7 +554,7 @@ async def test_forwarding_a_late_report_fails_nobody(autojump_clock, recipient, 
     finished, reports = [], []
     async with open_system() as system:
         metrics = await system.spawn(Metrics)
-        arguments = lambda context, me: context.spawn(heartbeat, me), forward, reports
+        arguments = lambda context, me: context.spawn(worker, me), forward, reports
         parent = await system.spawn(Forwarding, *arguments)
         for number in range(110):
             parent.tell(number)
@@ -474,8 +572,8 @@ async def test_report_that_is_forwarded_to_nobody_is_logged(autojump_clock, capl
 
     class Forwarding(Parent):
         @handles(tuple)
-        async def report(self, items):
-            await target.send(items)
+        def report(self, items):
+            target.tell(items)
 
     async with open_system() as system:
         if recipient == "stopped actor":
@@ -487,7 +585,7 @@ async def test_report_that_is_forwarded_to_nobody_is_logged(autojump_clock, capl
         for number in range(40):
             parent.tell(number)
     assert system.report.is_healthy()
-    assert re.search(r"messages to (/metrics|a member of 'metrics') dropped: 1", caplog.text)
+    assert re.search(r"messages to /metrics dropped|dropped a tuple .* raised NoMembers", caplog.text)
 
 
 @pytest.mark.parametrize("policy", ["wait", "drop_oldest"])
@@ -531,8 +629,8 @@ async def test_reports_give_their_space_to_results_that_fill_the_mailbox(autojum
 async def test_result_is_not_mistaken_for_a_report_that_is_the_same_object(autojump_clock):
     class Uploading(Parent):
         @handles(tuple)
-        async def report(self, items):
-            await trio.sleep(0.3)
+        def report(self, items):
+            autojump_clock.jump(0.3)
             self.reports.append(items)
 
     async def worker(inbox, parent):
@@ -603,15 +701,15 @@ async def test_backlog_from_one_child_gives_another_child_credits(autojump_clock
         await context.spawn(reader, parent)
         return await context.spawn(collector, parent)
 
-    reports = await shut_down(start_child, forward, 0, parent_class=SlowParent)
-    assert [row for rows in reports for row in rows] == list(range(50))
+    reports = await shut_down(start_child, forward, 0)
+    assert [row for rows in reports for row in rows] == list(range(49))
 
 
 async def test_slow_report_does_not_begin_after_a_long_backlog(autojump_clock):
     class Uploading(Parent):
         @handles(tuple)
-        async def report(self, items):
-            await trio.sleep(10)
+        def report(self, items):
+            autojump_clock.jump(10)
 
     async def worker(inbox, parent):
         inbox.context.send_every(12, "tick")
@@ -641,14 +739,14 @@ async def test_rows_that_are_queued_behind_a_flush_are_flushed_too(autojump_cloc
                 await trio.sleep(0.3)
                 rows.append(message)
             while message == "flush" and rows:
-                parent.tell(100 + rows.pop(0))
+                parent.tell((rows.pop(0),))
 
     async def forward_first(child, number):
-        child.tell(number) if number < 5 else finished.append(number)
+        if number < 5:
+            child.tell(number)
 
-    finished = []
-    await shut_down(lambda context, me: context.spawn(collector, me), forward_first)
-    assert finished[-5:] == [100, 101, 102, 103, 104]
+    reports = await shut_down(lambda context, me: context.spawn(collector, me), forward_first)
+    assert reports == [(row,) for row in range(5)]
 
 
 @pytest.mark.parametrize("parent_class", [Parent, SlowParent])
@@ -666,11 +764,14 @@ async def test_tell_to_a_full_parent_is_dropped_and_does_not_raise(autojump_cloc
 async def test_slow_control_messages_do_not_overtake_the_backlog(autojump_clock):
     class Checkpointing(Parent):
         @method(control=True)
-        async def checkpoint(self) -> None:
-            await trio.sleep(0.5)
+        def checkpoint(self) -> None:
+            autojump_clock.jump(0.5)
 
     def start_child(context, parent):
-        return context.spawn(ReportingWorker, 1, lambda: parent.send(Checkpointing.checkpoint()), finished)
+        async def report():
+            parent.tell(Checkpointing.checkpoint())
+
+        return context.spawn(ReportingWorker, 1, report, finished)
 
     finished = []
     await shut_down(start_child, forward, 220, parent_class=Checkpointing, drops=True)
@@ -683,13 +784,13 @@ async def test_acknowledgments_of_a_third_actor_give_a_poller_no_credit(autojump
         inbox.context.send_every(0.05, "poll")
         async for message in inbox:
             if message == "poll":
-                parent.tell(-1)
+                parent.tell(("item",))
 
     async def writer(inbox, acknowledgments):
         async for _ in inbox:
             acknowledgments.tell("written")
 
-    class Importer(Actor[int | str]):
+    class Importer(Actor[int | str | tuple]):
         async def started(self):
             me = self.context.ref
             self.source = await self.context.spawn(poller, me)
@@ -698,6 +799,10 @@ async def test_acknowledgments_of_a_third_actor_give_a_poller_no_credit(autojump
         @handles(str)
         def acknowledge(self, message):
             self.source.tell(message)
+
+        @handles(tuple)
+        def take(self, item):
+            finished.append(item)
 
         @handles(int)
         async def store(self, number):
