@@ -7,7 +7,7 @@ the deadline. These rules lie in between:
 - Each report needs a *credit*, which a child gets for each piece of the backlog that an ancestor gives it. A collector
   can then pass on its rows, but a poller or a heartbeat cannot add work.
 - A refused `tell` is lost anyway, so an accepted one is *expendable*. It is dropped at half of the timeout, or when
-  another message needs its space, and it never counts as unprocessed work. It waits behind the backlog, so what its
+  another message needs its space, and a drain may leave it in the stash. It waits behind the backlog, so what its
   handler uses may have stopped. An exception therefore ends only the handler
   (`test_report_that_fails_loses_no_result_behind_it`).
 - A `send` is refused, because its sender may save the data (`test_batcher_saves_what_its_parent_refuses`).
@@ -157,9 +157,14 @@ def _can_take_report(ancestor: Cell, message: object) -> bool:
     has_spare_room = box.spec.budget is None and box.free() > box.spec.limit // 2
     overtakes_backlog = box.is_control[type(message)]
     may_replace_message = box.keys is not None
-    is_for_def_handler = type(message) in ancestor.sync_handlers
-    can_handle = is_for_def_handler and ancestor.body.can_resume(ancestor)
-    return can_handle and has_spare_room and not (overtakes_backlog or may_replace_message)
+    return has_spare_room and not (overtakes_backlog or may_replace_message) and _has_def_handler(ancestor, message)
+
+
+def _has_def_handler(cell: Cell, message: object) -> bool:
+    """Return whether a `def` handler takes the message, in an actor that could continue after its exception."""
+    if cell.target is None or not cell.body.can_resume(cell):
+        return False
+    return cell.target.handlers_.takes_synchronously(type(message))
 
 
 def _is_awaited(child: Cell, ancestor: Cell) -> bool:

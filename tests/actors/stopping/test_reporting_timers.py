@@ -102,6 +102,22 @@ async def test_flushes_arrive_while_the_parent_drains(autojump_clock, position, 
     assert rows == list(range(49))  # The last row needs a later tick.
 
 
+@pytest.mark.parametrize("parent_class", [Parent, SlowParent])
+async def test_first_report_of_a_subclass_needs_a_def_handler_for_its_base(autojump_clock, parent_class):
+    class Progress(tuple):
+        pass
+
+    async def worker(inbox, parent):
+        inbox.context.send_every(0.95, "report")
+        async for message in inbox:
+            if message == "report":
+                parent.tell(Progress())
+
+    options = {"parent_class": parent_class, "drops": parent_class is SlowParent}
+    reports = await shut_down(lambda context, me: context.spawn(worker, me), forward, **options)
+    assert len(reports) == (5 if parent_class is Parent else 0)
+
+
 async def test_worker_that_reports_its_progress_finishes_every_job(autojump_clock):
     async def worker(inbox, parent):
         inbox.context.send_every(0.25, "report")
