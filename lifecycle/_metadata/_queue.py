@@ -199,11 +199,16 @@ class MetadataQueue:
 
     # -- execution
 
-    def take(self) -> Work | None:
-        """Return the next write if one can start. It counts as running until it is settled or withdrawn."""
+    def take(self, entry: ResourceState | None = None) -> Work | None:
+        """Return the next write, or that of `entry`, if it can start. It runs until it is settled or withdrawn."""
         if not self._ready or self.running >= self.settings.max_concurrent_writes:
             return None
-        entry = self._ready.popleft()
+        if entry is None:
+            entry = self._ready.popleft()
+        elif entry in self._ready:
+            self._ready.remove(entry)
+        else:
+            return None
         write = entry.queued
         assert write is not None
         entry.queued = None

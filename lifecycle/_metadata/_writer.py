@@ -85,6 +85,7 @@ class MetadataWriter:
     __slots__ = (
         "__weakref__",
         "_clock",
+        "_has_run",
         "_idle",
         "_idle_workers",
         "_queue",
@@ -92,6 +93,7 @@ class MetadataWriter:
         "_running",
         "_store",
         "_unsubscribe_stop",
+        "_waiting_loads",
         "targets",
     )
 
@@ -115,6 +117,8 @@ class MetadataWriter:
         self._idle: trio.Event | None = None
         self._unsubscribe_stop: Callable[[], None] = _noop
         self._running = False
+        self._has_run = False
+        self._waiting_loads = trio.lowlevel.ParkingLot()
         self._queue = MetadataQueue(
             name,
             settings,
@@ -214,6 +218,7 @@ class MetadataWriter:
         await self._run_workers()
 
     async def _run_workers(self) -> None:
+        self._has_run = True
         try:
             with observed("metadata", self):
                 async with trio.open_nursery() as nursery:
@@ -221,6 +226,7 @@ class MetadataWriter:
                         nursery.start_soon(self._work)
         finally:
             self._running = False
+            self._waiting_loads.unpark_all()
 
     def start(self, group: TaskGroup) -> TaskHandle[None]:
         """Run the writer as a service task of `group`.
@@ -276,6 +282,7 @@ class MetadataWriter:
             self._settle(job)
         elif state == "withdrawn":
             withdrawn()
+            self._waiting_loads.unpark_all()
 
     def _schedule_settlement(self, token: trio.lowlevel.TrioToken, job: BlockingWrite) -> None:
         """Schedule the settlement of an abandoned write. Runs in its worker thread."""
@@ -292,14 +299,16 @@ class MetadataWriter:
             text = "metadata writer %s: writing %r failed (%s)"
             _log.warning(text, self.name, work.entry.resource, outcome.step, exc_info=outcome.cause)
         self._queue.settle(work, outcome, digest)
+        self._waiting_loads.unpark_all()
 
     # -- reading
 
     async def load(self, resource: str, target: Path) -> LoadedMetadata | None:
         """Read `target` and record its generation as durable. Return None if the file does not exist.
 
-        Call this before the first submission, so that generations continue from the stored one. If writes are pending,
-        the generation is not recorded. This is a checkpoint; cancellation affects only the wait.
+        Call this before the first submission, so that generations continue from the stored one. It first finishes
+        the resource's writes that were submitted before the call, unless the writer has never run. If writes are still
+        pending then, the generation is not recorded. This is a checkpoint; cancellation affects only the wait.
 
         Raises `EnvelopeCorrupt`, `EnvelopeUnreadable`, `FormatTooNew`, `MetadataTargetTaken`, `MetadataTargetsFull` or
         `MetadataClosed`. If the file cannot be read, submissions raise `MetadataUnreadable` until a later `load`
@@ -307,6 +316,9 @@ class MetadataWriter:
         """
         entry = begin_load(self._queue, resource, target)
         try:
+            # Before the first run, a load that fails can still keep a queued write from replacing the file.
+            if self._has_run:
+                await self._finish_pending(entry)
             found = await self._run_blocking(_read, self._store, entry.path)
             entry.unreadable = None
             if found is None:
@@ -321,6 +333,20 @@ class MetadataWriter:
             raise
         finally:
             end_read(self._queue, entry)
+
+    @trio.lowlevel.enable_ki_protection
+    async def _finish_pending(self, entry: ResourceState) -> None:
+        """Wait for the outcome of the newest write that is pending now.
+
+        A restarted actor would otherwise read the state before its last submission, and then overwrite that one. While
+        the writer is down, the caller does the write, because the writer's restart may be waiting for the caller's.
+        """
+        newest = entry.queued or entry.in_flight
+        while newest is not None and newest.own_outcome is None:
+            if not self._running and (work := self._queue.take(entry)) is not None:
+                await self._write(work)
+            else:
+                await self._waiting_loads.park()
 
     def allow_overwrite(self, resource: str) -> bool:
         """Let the next submission replace a file that `load` could not read, discarding its content.
@@ -412,6 +438,7 @@ class MetadataWriter:
 
         Use this if the writer will not run again. Writes in flight are settled when they finish.
         """
+        self._waiting_loads.unpark_all()
         return self._queue.give_up()
 
     def snapshot(self) -> MetadataSnapshot:
