@@ -88,9 +88,13 @@ class WorkerRun:
             finally:
                 self._waits.remove(scope)
 
-    def is_cut_short(self, error: BaseException) -> bool:
-        """Return whether the shutdown has caused a handler's `error`, which is then no failure of its job."""
-        is_shutdown = self.is_stopping and self.context.system.stopping.is_set()
+    def is_cut_short(self, error: BaseException, *, is_last_delivery: bool) -> bool:
+        """Return whether the shutdown has caused a handler's `error`, which is then no failure of its job.
+
+        The caller must then stop the worker, which would otherwise get the same job again at once. So until its turn
+        to stop has come, a worker retries a job that has deliveries left, and continues with the others.
+        """
+        is_shutdown = self.context.system.stopping.is_set() and (self.is_stopping or is_last_delivery)
         return is_shutdown and all(map(is_refusal_by_shutdown, leaves(error)))
 
     def stop(self) -> None:

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import inspect
 from math import inf
 
 import trio
 
+import leases
+import lifecycle
 from actors._errors import ActorStopped, DoNotRetry, NoMembers, SystemStopped
 from lifecycle import leaves
 from lifecycle._util._exceptions import is_from_signal, with_ordinary_errors
@@ -22,8 +25,28 @@ def is_interruption(error: BaseException) -> bool:
 
 def is_refusal_by_shutdown(error: BaseException) -> bool:
     """Return whether a shutdown can cause this single error. Near its deadline, actors stop before the last jobs."""
-    is_drained_group = isinstance(error, NoMembers) and error.is_drained_
-    return is_drained_group or isinstance(error, (ActorStopped, SystemStopped))
+    match error:
+        case ActorStopped() | SystemStopped():
+            return True
+        case NoMembers():
+            return error.is_drained_
+        case (
+            lifecycle.MetadataClosed()
+            | lifecycle.ScheduleNotRunning()
+            | lifecycle.LaneClosed()
+            | lifecycle.GroupClosed()
+        ):
+            return True
+        case lifecycle.MetadataWriteFailed():  # A write that the stopping writer has given up has no cause.
+            return error.__cause__ is None or is_refusal_by_shutdown(error.__cause__)
+        case lifecycle.LaneTimedOut():
+            return error.by_deadline
+        case leases.ManagerClosed() | leases.StoreClosed() | leases.IdsClosed() | leases.LeaseLost(reason="unkept"):
+            return True
+        case leases.ClaimLost():
+            return error.__cause__ is not None and is_refusal_by_shutdown(error.__cause__)
+        case _:  # Channels, tubes and nodes are in higher layers, so they mark their errors.
+            return inspect.getattr_static(error, "is_refusal_by_shutdown_", False) is True
 
 
 def is_permanent(error: BaseException) -> bool:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Literal
+from typing import ClassVar, Final, Literal
 
 import attrs
 
@@ -145,15 +145,29 @@ class ConsumerPresent(ChannelError):
 # ---------------------------------------------------------------- producers and consumers
 
 
+PUT_IN_DOUBT: Final = "it left the channel while the put was in flight"
+
+
 @attrs.define(eq=False)
 class ChannelClosed(ChannelError):
-    """A producer or consumer is closed, for the given `reason`."""
+    """A producer or consumer is closed, for the given `reason`.
+
+    A put also raises it if the producer's lease has ended and the store no longer shows whether the message arrived.
+    Its `__cause__` is then a `PutInterrupted`, and on a channel with retention the producer remains usable.
+    """
 
     channel: str
     role: str
     reason: str
 
+    is_refusal_by_shutdown_: ClassVar[bool] = True
+
     def __str__(self) -> str:
+        if self.reason == PUT_IN_DOUBT:
+            return (
+                f"The outcome of a put by the producer of channel {self.channel} is unknown: {self.reason}. "
+                "Put the message again if a duplicate is acceptable."
+            )
         return f"The {self.role} of channel {self.channel} is closed: {self.reason}. Open another one."
 
 
@@ -198,6 +212,8 @@ class ClientClosed(ChannelError):
     """The client is closed or closing."""
 
     client: str
+
+    is_refusal_by_shutdown_: ClassVar[bool] = True
 
     def __str__(self) -> str:
         return (

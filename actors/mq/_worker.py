@@ -234,7 +234,8 @@ class ChannelWorker(QueueWorkerBase[Message]):
             outcome = "the consumer had lost it"
         elif error is None:
             await message.ack()
-        elif run.is_cut_short(error):
+        elif run.is_cut_short(error, is_last_delivery=message.is_last_delivery_):
+            run.stop()
             message.put_back()
             self._report_cut_short(run, message, error)
             return

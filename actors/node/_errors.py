@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import signal
+from typing import ClassVar
 
 import attrs
 
@@ -114,6 +115,8 @@ class RemoteFailure(NodeError):
 @attrs.define(eq=False)
 class NodeStopped(NodeError):
     """The node has not been started, or has stopped."""
+
+    is_refusal_by_shutdown_: ClassVar[bool] = True
 
     node: str
 

@@ -97,6 +97,7 @@ class TubeDraining(TubeRefused):
     """The server is in drain mode and refuses new jobs."""
 
     word = "DRAINING"
+    is_refusal_by_shutdown_: ClassVar[bool] = True
 
 
 @exported_from("actors.tubes")
@@ -106,6 +107,8 @@ class TubeDisconnected(TubesError):
 
     received: bytes = attrs.field(repr=class_only)
     """The partial reply."""
+
+    is_refusal_by_shutdown_: ClassVar[bool] = True
 
     def __str__(self) -> str:
         return f"The tube server closed the connection before completing its reply (after {len(self.received)} bytes)"
@@ -163,12 +166,16 @@ class TubeClient:
         Raises OSError if the connection fails, and ValueError for an invalid address.
         """
         address = normalize_url(address)
-        if address.startswith("unix:"):
-            stream = await trio.open_unix_socket(address.removeprefix("unix:"))
-        elif (target := split_host_port(address)) is not None:
-            stream = await trio.open_tcp_stream(*target)
-        else:
-            raise ValueError(f"address must be 'HOST:PORT' or 'unix:PATH' (got {redact(address)!r})")
+        try:
+            if address.startswith("unix:"):
+                stream = await trio.open_unix_socket(address.removeprefix("unix:"))
+            elif (target := split_host_port(address)) is not None:
+                stream = await trio.open_tcp_stream(*target)
+            else:
+                raise ValueError(f"address must be 'HOST:PORT' or 'unix:PATH' (got {redact(address)!r})")
+        except OSError as error:
+            vars(error)["is_refusal_by_shutdown_"] = True  # The server may be an actor of the caller's system.
+            raise
         close_in_child(stream.socket)  # the server releases reserved jobs only when the connection closes
         return cls(stream, largest=largest)
 

@@ -261,7 +261,8 @@ class TubeWorker(QueueWorkerBase[TubeJob]):
                 return
             if attempt.error is not None:
                 process.attempts.pop(key, None)  # first, because another connection may reserve it at once
-                if run.is_cut_short(attempt.error):
+                if run.is_cut_short(attempt.error, is_last_delivery=history.delivery >= self._max_deliveries):
+                    run.stop()
                     self._report_cut_short(run, job, attempt.error)
                     await self._settle(run, job, partial(client.release, job.id, priority=priority))
                     return

@@ -158,6 +158,11 @@ class Message:
         return self._item.failed_deliveries
 
     @property
+    def is_last_delivery_(self) -> bool:
+        """Whether a failure would make it a dead letter."""
+        return self._item.failed_deliveries + 1 >= self._feed.backlog.limits.max_deliveries
+
+    @property
     def is_dead_letter_(self) -> bool:
         """Whether settling it has made it a dead letter."""
         return bool(self._item.reason)

@@ -8,7 +8,7 @@ import attrs
 import trio
 
 from actors.mq._channel._records import Offsets, bundle, encode_json, encode_packed, read
-from actors.mq._errors import ChannelClosed, PutInterrupted
+from actors.mq._errors import PUT_IN_DOUBT, ChannelClosed, PutInterrupted
 from leases import (
     Compare,
     CompareFailed,
@@ -254,7 +254,7 @@ class CommitTracker:
                 _wake(message)
 
     def _fail(self, write_batch: WriteBatch) -> None:
-        error = ChannelClosed(self._membership.name, "producer", "it left the channel while the put was in flight")
+        error = ChannelClosed(self._membership.name, "producer", PUT_IN_DOUBT)
         error.__cause__ = PutInterrupted("unknown")
         for message in write_batch.pending:
             self.refuse(message, error)
