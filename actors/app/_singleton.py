@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final, Never, final
 import trio
 
 from actors._core._inbox import Inbox
-from actors._core._recovery import record_crash
+from actors._core._recovery import failed_in_handler, record_crash, recovery_of
 from actors._errors import ActorStopped, StartFailed, SystemStopped
 from actors._stopping._slow_stop import internal_stop
 from actors._supervision._backoff import Backoff
@@ -19,6 +19,8 @@ from ._queues import failover_time
 
 if TYPE_CHECKING:
     from actors import ActorContext, Child
+    from actors._core._cell import Cell
+    from leases import HeldClaim
 
 
 @final
@@ -37,6 +39,34 @@ KEEP_RESTARTING: Final = one_for_one(max_restarts=1_000_000, within=5.0, backoff
 _RETRY: Final = Backoff(0.1, max=5.0, jitter=0.2)
 _STABLE_AFTER: Final = 30.0
 
+_HANDOVER_FAILURES: Final = 5
+_HANDOVER_AFTER: Final = 10.0
+"""A singleton moves to a standby when it has failed that many times in a row, for at least this many seconds."""
+
+
+@final
+class _FailureStreak:
+    """The consecutive failures of an actor's start or background tasks. Bad requests say nothing about its host."""
+
+    def __init__(self) -> None:
+        self.count = 0
+        self._since = 0.0
+
+    def add(self, cell: Cell) -> None:
+        """Record the failure that has just ended an incarnation."""
+        now = trio.current_time()
+        was_stable = cell.has_instance and now - recovery_of(cell).restart_at > _STABLE_AFTER
+        if failed_in_handler(cell):
+            self.count = 0
+        elif was_stable or not self.count:
+            self.count, self._since = 1, now
+        else:
+            self.count += 1
+
+    @property
+    def is_persistent(self) -> bool:
+        return self.count >= _HANDOVER_FAILURES and trio.current_time() - self._since >= _HANDOVER_AFTER
+
 
 @final
 class Singleton:
@@ -47,7 +77,8 @@ class Singleton:
         self._claim = leases.claim(f"apps/{app}/singletons/{child.name}", ttl=failover_time(leases.store))
         self._warnings = RateLimitedLog("tenure.app", singleton=child.name)
         self._stopping = trio.Event()
-        self._is_holding = False
+        self._release: trio.Event | None = None
+        """Stops the child and frees the lock. None unless the child has started."""
 
     async def __call__(self, inbox: Inbox[Never], /) -> None:
         self._stopping = trio.Event()
@@ -57,16 +88,18 @@ class Singleton:
             async for message in inbox:
                 inbox.refuse(message)
             self._stopping.set()
-            if not self._is_holding:
+            if self._release is None:
                 nursery.cancel_scope.cancel()
+            else:
+                self._release.set()
 
     async def _compete(self, context: ActorContext[Never]) -> None:
         failures = 0
         while not self._stopping.is_set():
             began = trio.current_time()
             try:
-                async with self._claim.hold():
-                    await self._run_child(context)
+                async with self._claim.hold() as held:
+                    await self._run_child(context, held)
             except (SystemStopped, ActorStopped):
                 return
             except (LeasesError, StartFailed) as error:  # The lock is free again, so another process can try.
@@ -78,15 +111,26 @@ class Singleton:
                 with trio.move_on_after(_RETRY.delay(failures, context.system.random)):
                     await self._stopping.wait()
 
-    async def _run_child(self, context: ActorContext[Never]) -> None:
+    async def _run_child(self, context: ActorContext[Never], held: HeldClaim) -> None:
         """Return when the child has terminated. It is killed if the lock is lost, which cancels this call."""
         supervision = await context.supervise(KEEP_RESTARTING, self._child, name="active")
-        self._is_holding = True
+        self._release = release = trio.Event()
+        failures = _FailureStreak()
+
+        def on_failure(cell: Cell) -> None:
+            failures.add(cell)
+            # Without a standby, nothing could be gained, and the child would lose its ref and its queued messages.
+            if failures.is_persistent and held.has_waiters_:
+                text = "Singleton %s has failed %d times in a row, so it moves to a standby (queued messages lost: %d)."
+                self._warnings.warning("handover", text, self._child.name, failures.count, cell.backlog())
+                release.set()
+
+        supervision.on_child_failed_(on_failure)
         try:
-            await self._stopping.wait()
+            await release.wait()
             with internal_stop():
                 await supervision.stop()
         finally:
-            self._is_holding = False
+            self._release = None
             with context.cleanup():
                 await supervision.ref.kill()  # noqa: ASYNC102 (shielded)
