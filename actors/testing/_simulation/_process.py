@@ -137,6 +137,8 @@ class Process:
         if self.world.io_points.is_armed:
             self._call_in_trio(partial(self.world.io_points.reach, self.host))
             self._stop_if_crashed()
+        if (delay := self.world.disk_delay.get(self.host)) and not self.world.finished.is_set():
+            self.sleep(delay)
 
     def _stop_if_crashed(self) -> None:
         if self.ended.is_set() and not self.world.finished.is_set():

@@ -20,9 +20,11 @@ if TYPE_CHECKING:
 
 FaultKind: TypeAlias = Literal[
     "partition", "one_way_partition", "latency", "reset", "crash", "kill", "pause", "clock_skew", "store_outage",
-    "lost_replies",
+    "lost_replies", "slow_disk",
 ]  # fmt: skip
 KINDS: Final[tuple[FaultKind, ...]] = get_args(FaultKind)
+DEFAULT_KINDS: Final[tuple[FaultKind, ...]] = tuple(kind for kind in KINDS if kind != "slow_disk")
+"""Another default kind would change the faults of every seed that users have recorded."""
 
 _LONGEST: Final = (2.0, 15.0, 40.0)
 """Upper bounds for a fault's length in seconds, on both sides of the default lease TTLs and link timeouts."""
@@ -44,11 +46,15 @@ class RandomFault:
     """The groups of a partition."""
     severity: float
     """From 0 to 1."""
+    targets: Sequence[SimulatedHost]
+    """All hosts that may get faults."""
 
     @property
     def subject(self) -> str:
         if self.kind in ("partition", "one_way_partition"):
             return f"{self.kind} " + (" | " if self.kind == "partition" else " -/-> ").join(map(",".join, self.sides))
+        if self.kind == "slow_disk":
+            return f"{self.kind} " + ",".join(host.name for host in self.targets)
         is_global = self.kind in ("latency", "store_outage", "lost_replies")
         return self.kind if is_global else f"{self.kind} {self.host.name}"
 
@@ -68,8 +74,10 @@ def draw_faults(
         others = [name for name in (*names, STORE) if name != host.name]
         others = sorted(random.sample(others, random.randint(1, len(others))))
         sides = ([host.name], others) if random.random() < 0.5 else (others, [host.name])
-        length = min(random.uniform(0, random.choice(_LONGEST)), duration - delay)
-        yield RandomFault(random.choice(kinds), delay, length, host, sides, random.random())
+        length, kind = random.uniform(0, random.choice(_LONGEST)), random.choice(kinds)
+        if kind == "slow_disk":  # It shows most bugs only together with a crash, so it is long and affects all targets.
+            length = max(_LONGEST)
+        yield RandomFault(kind, delay, min(length, duration - delay), host, sides, random.random(), targets)
 
 
 @final
@@ -154,7 +162,15 @@ class FaultInjector:
             case "lost_replies":
                 repair = partial(simulation.lose_store_replies, world.stores.reply_loss)
                 simulation.lose_store_replies(fault.severity)
+            case "slow_disk":
+                repair = partial(self._set_disk_delay, fault.targets, 0.0)
+                self._set_disk_delay(fault.targets, round(0.05 + 0.25 * fault.severity, 3))
         return repair
+
+    def _set_disk_delay(self, hosts: Sequence[SimulatedHost], seconds: float) -> None:
+        for host in hosts:
+            self._world.disk_delay[host.name] = seconds
+            self._world.record(f"disk delay {seconds:g} s", host.name)
 
     def _heal(self, pairs: frozenset[tuple[str, str]], subject: str) -> None:
         network = self._world.network

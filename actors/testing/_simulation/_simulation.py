@@ -17,7 +17,7 @@ from lifecycle._util._validation import is_number
 
 from ._host import SimulatedHost
 from ._network import SERVERS, STORE
-from ._random_faults import KINDS, FaultInjector, draw_faults
+from ._random_faults import DEFAULT_KINDS, KINDS, FaultInjector, draw_faults
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -145,6 +145,9 @@ class Simulation:
         `"latency"`, `"reset"`, `"crash"`, `"kill"`, `"pause"`, `"clock_skew"`, `"store_outage"` and `"lost_replies"`,
         and defaults to all. Half of the crashes, kills and pauses wait for one of the host's next store, disk or socket
         operations.
+
+        `kinds` can also include `"slow_disk"`, which is not a default. It makes each write and fsync of all `hosts`
+        take 50 to 300 ms, so that a crash can come between an early acknowledgment and its write.
         """
         duration, interval = to_seconds(duration), to_seconds(interval)
         names = sorted(self._hosts if hosts is None else _host_names(hosts, "hosts"))
@@ -159,7 +162,7 @@ class Simulation:
         if not names:
             raise InvalidSetting("inject_faults needs at least one host")
         targets = [self._hosts[name] for name in names]
-        chosen = KINDS if kinds is None else sorted(cast("list[FaultKind]", wanted))
+        chosen = DEFAULT_KINDS if kinds is None else sorted(cast("list[FaultKind]", wanted))
         async with trio.open_nursery() as nursery:
             for fault in draw_faults(self._fault_random, duration, interval, chosen, targets, list(self._hosts)):
                 nursery.start_soon(self._injector.inject, next(self._fault_numbers), fault, duration)

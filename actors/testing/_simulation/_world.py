@@ -55,6 +55,8 @@ class World:
         self.sockets: Sockets = Sockets(self.network, current_host)
         self.stores: Stores = Stores(self.network, self.random("stores"))
         self.skew: dict[str, float] = {}
+        self.disk_delay: dict[str, float] = {}
+        """The seconds that each write or fsync takes on a host."""
         self.clock_steps: dict[str, int] = {}
         """How often the test has set the skew of each host."""
         self.processes: list[Process] = []
