@@ -44,11 +44,13 @@ class StoreContext(Protocol):
 class CallRetry:
     """The state of one operation. `action` completes the sentence "App NAME cannot ..." in the log."""
 
-    __slots__ = ("_backoff", "_context", "_failures", "_problem")
+    __slots__ = ("_backoff", "_context", "_failures", "_problem", "_recovered")
 
     def __init__(self, context: StoreContext, action: str, subject: str = "", backoff: Backoff = BACKOFF) -> None:
         self._context = context
-        self._problem = f"{subject or f'App {context.cluster}'} cannot {action}"
+        subject = subject or f"App {context.cluster}"
+        self._problem = f"{subject} cannot {action}"
+        self._recovered = f"{subject} can {action} again"
         self._backoff = backoff
         self._failures = 0
 
@@ -59,8 +61,8 @@ class CallRetry:
 
     def warn(self, error: Exception) -> None:
         """Log the error, unless the same kind was logged recently for this operation."""
-        kind = type(error).__name__
-        self._context.warnings.warning(f"{self._problem}: {kind}", "%s, retrying. %s: %s", self._problem, kind, error)
+        kind, problem, text = type(error).__name__, self._problem, "%s, retrying. %s: %s"
+        self._context.warnings.warning(f"{problem}: {kind}", text, problem, kind, error, failing=problem)
 
     async def wait(self, error: Exception) -> None:
         """Log the error and back off."""
@@ -75,6 +77,12 @@ class CallRetry:
     def reset(self) -> None:
         """Record a success."""
         self._failures = 0
+        self.log_recovery()
+
+    def log_recovery(self) -> None:
+        """Log that the operation works again, if any instance for it has logged a failure. The backoff remains."""
+        if self._problem in (recovery := self._context.warnings.recovery):
+            recovery.succeeded(self._problem, "%s", self._recovered)
 
     async def call(self, operation: Callable[[], Awaitable[T]]) -> T:
         """Repeat an idempotent store call until it succeeds."""

@@ -149,6 +149,8 @@ class QueueWorkerBase(ABC, Generic[J]):
                 self._report_abandoned(run, job, attempt)
             if attempt.state != "done":
                 self._warn(run, job, "interrupted", "was interrupted, so the job returns to its queue.")
+            elif attempt.error is None and "jobs" in run.warnings.recovery:
+                run.warnings.recovery.succeeded("jobs", "Worker %s has completed a job again", run.context.path)
 
     def _ended(self, job: J, attempt: Attempt) -> None:
         """Record that the handler has returned, raised or been interrupted."""
@@ -173,6 +175,7 @@ class QueueWorkerBase(ABC, Generic[J]):
         event = f"failed on {self._label(job)} ({outcome})" + (message_type and f" while handling {message_type}")
         # Log filters and error trackers read the job's variables, such as its tenant.
         variables.copy().run(run.context.system.count_crash, run.context.cell_, error, event)
+        run.warnings.recovery.failed("jobs")
         record_crash(run.context.cell_, error)
         clear_locals(error)
 

@@ -105,7 +105,9 @@ class Singleton:
             except (LeasesError, StartFailed) as error:  # The lock is free again, so another process can try.
                 text = "Singleton %s is not running in this process, which will try again: %s"
                 cause = error.__cause__ if isinstance(error, StartFailed) else None
-                self._warnings.warning(type(error).__name__, text, self._child.name, error, exc_info=cause)
+                self._warnings.warning(
+                    type(error).__name__, text, self._child.name, error, exc_info=cause, failing="run"
+                )
                 record_crash(context.cell_, error if cause is None else cause)
                 failures = 1 if trio.current_time() - began > _STABLE_AFTER else failures + 1
                 with trio.move_on_after(_RETRY.delay(failures, context.system.random)):
@@ -114,6 +116,7 @@ class Singleton:
     async def _run_child(self, context: ActorContext[Never], held: HeldClaim) -> None:
         """Return when the child has terminated. It is killed if the lock is lost, which cancels this call."""
         supervision = await context.supervise(KEEP_RESTARTING, self._child, name="active")
+        self._warnings.recovery.succeeded("run", "Singleton %s is running in this process", self._child.name)
         self._release = release = trio.Event()
         failures = _FailureStreak()
 
@@ -122,7 +125,9 @@ class Singleton:
             # Without a standby, nothing could be gained, and the child would lose its ref and its queued messages.
             if failures.is_persistent and held.has_waiters_:
                 text = "Singleton %s has failed %d times in a row, so it moves to a standby (queued messages lost: %d)."
-                self._warnings.warning("handover", text, self._child.name, failures.count, cell.backlog())
+                self._warnings.warning(
+                    "handover", text, self._child.name, failures.count, cell.backlog(), failing="run"
+                )
                 release.set()
 
         supervision.on_child_failed_(on_failure)

@@ -189,6 +189,7 @@ class ChannelWorker(QueueWorkerBase[Message]):
             consumer = await self._client.open_consumer_(self._channel, self._settings, options)
         if consumer is None:  # pyright: ignore[reportUnnecessaryComparison]  # the scope may have cancelled the open
             return
+        retry.log_recovery()
         running: dict[str, Message] = {}
         closed: list[ChannelClosed] = []
 

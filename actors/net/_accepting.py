@@ -21,6 +21,7 @@ async def accept(listener: trio.abc.Listener[Any], log: ServerLog) -> trio.abc.S
     while True:
         try:
             stream: trio.abc.Stream = await listener.accept()
+            log.accepted()
             return stream
         except OSError as error:
             if (delay := policy.failed(error.errno)) is None:

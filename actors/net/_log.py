@@ -27,7 +27,10 @@ class ServerLog:
 
     def cannot_accept(self, error: OSError) -> None:
         remedy = ". Raise ulimit -n, or lower max_connections" if error.errno == errno.EMFILE else ""
-        self._warn("accept", f"cannot accept clients, and will keep trying: {error}{remedy}")
+        self._warn("accept", f"cannot accept clients, and will keep trying: {error}{remedy}", failing="accept")
+
+    def accepted(self) -> None:
+        self._warnings.recovery.succeeded("accept", "actor %s accepts clients again", self._path)
 
     def too_many_clients(self, peer: object) -> None:
         limit = self._limits.max_connections
@@ -71,8 +74,9 @@ class ServerLog:
     def _disconnected(self, cause: str, peer: object, reason: str) -> None:
         self._warn(cause, f"disconnected {_describe(peer)}: {reason}")
 
-    def _warn(self, cause: str, event: str) -> None:
-        self._warnings.warning(cause, "actor %s %s. (Logged at most once in %g s.)", self._path, event, INTERVAL)
+    def _warn(self, cause: str, event: str, failing: str | None = None) -> None:
+        text = "actor %s %s. (Logged at most once in %g s.)"
+        self._warnings.warning(cause, text, self._path, event, INTERVAL, failing=failing)
         _log.debug("actor %s %s", self._path, event)
 
 

@@ -26,6 +26,7 @@ from leases import HoldingError, MemberInfo, StoreError
 from lifecycle._util._callables import synchronous
 from lifecycle._util._durations import to_whole_seconds
 from lifecycle._util._logs import get_logger
+from lifecycle._util._recovery_log import RecoveryLog
 from lifecycle._util._released_name import released_as
 from transport.link import LinkError, NotAMember, Redial, TcpAddress
 
@@ -199,10 +200,12 @@ class Cluster:
         incarnation. Other errors, such as invalid settings, propagate.
         """
         redial = Redial(most=MAX_JOIN_DELAY)
+        recovery = RecoveryLog(_log)
         is_ready = False
 
         def ready() -> None:
             nonlocal is_ready
+            recovery.succeeded("join", "Node %r is a member of cluster %r again", self.node.name, self.name)
             if not is_ready:
                 is_ready = True
                 task_status.started()
@@ -224,6 +227,7 @@ class Cluster:
                 _log.warning(
                     "Node %r is not a member of cluster %r. Rejoining after error: %s", self.node.name, self.name, error
                 )
+                recovery.failed("join")
                 await trio.sleep(redial.failed(trio.current_time() - began))
 
     async def _run_membership(self, seen: Members, ready: Callable[[], None]) -> None:

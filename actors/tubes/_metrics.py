@@ -15,6 +15,7 @@ from lifecycle._util._address import split_host_port
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._logs import get_logger
 from lifecycle._util._parse import normalize_url
+from lifecycle._util._recovery_log import RecoveryLog
 
 from ._client import TubeClient
 from ._errors import TubesError, TubeSettingsInvalid
@@ -101,7 +102,7 @@ class TubeMetrics(Collector):
         every = to_seconds(every)
         if not 0 < every < inf:
             raise TubeSettingsInvalid((f"every must be a positive, finite number of seconds (got {every!r})",))
-        is_first = True
+        recovery = RecoveryLog(_log)
         while True:
             try:
                 with trio.fail_after(POLL_TIMEOUT):
@@ -112,11 +113,13 @@ class TubeMetrics(Collector):
                             names = (await client.list_tubes())[:MAX_NAMES]
                             self._tubes = await client.stats_tubes(names)
                             self._stats = await client.stats()
+                        recovery.succeeded("poll", "Can read metrics from the tube server at %s again", self._server)
                         await trio.sleep(every)
             except (OSError, trio.BrokenResourceError, trio.TooSlowError, TubesError, ValueError) as error:
-                if is_first or self._stats is not None:  # once per outage
+                if "poll" not in recovery:  # once per outage
                     _log.warning("Cannot read metrics from the tube server at %s: %r. Retrying.", self._server, error)
-                is_first, self._stats = False, None
+                recovery.failed("poll")
+                self._stats = None
             await trio.sleep(every)
 
     def samples_(self) -> Iterator[Sample]:

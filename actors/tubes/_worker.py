@@ -27,6 +27,7 @@ from lifecycle._util._address import split_host_port
 from lifecycle._util._durations import to_optional_seconds
 from lifecycle._util._logs import get_logger
 from lifecycle._util._parse import normalize_url
+from lifecycle._util._recovery_log import RecoveryLog
 from lifecycle._util._redact import redact
 from lifecycle._util._validation import is_integer, is_number
 from transport.beanstalk import is_tube_name
@@ -121,7 +122,7 @@ class _Shared:
     """Shared state of a worker's connections: the outage, to log it once, and the history of jobs after a crash."""
 
     warned_at: float = -inf
-    is_reported: bool = False
+    recovery: RecoveryLog = attrs.field(factory=lambda: RecoveryLog(_log))
     has_reserve_job: bool = True  # beanstalkd has the command since 1.12
     failures: dict[int, int] = attrs.field(factory=dict[int, int])  # by job id
     isolate_at: dict[int, float] = attrs.field(factory=dict[int, float])  # the end of a job's backoff
@@ -213,17 +214,17 @@ class TubeWorker(QueueWorkerBase[TubeJob]):
                     client = await TubeClient.connect(self._address)
                     if await client.watch(self._tube) > 1:
                         await client.ignore("default")
-                    if shared.is_reported:
-                        shared.is_reported = False
-                        _log.info("Worker %s reconnected to %s.", path, self._address, extra={"actor": path})
+                    shared.recovery.succeeded("server", "Worker %s reconnected to %s", path, self._address, actor=path)
                 while not run.is_stopping:
                     assert client is not None, "only a stop cancels the connect"
                     if (job := await _reserve(run, client)) is not None:
                         await self._process(run, shared, client, job)
                     failures = 0
             except _SERVER_ERRORS as error:
-                if trio.current_time() - shared.warned_at >= WARNING_INTERVAL:
-                    shared.warned_at, shared.is_reported = trio.current_time(), True
+                is_warning_due = trio.current_time() - shared.warned_at >= WARNING_INTERVAL
+                shared.recovery.failed("server", is_logged=is_warning_due)
+                if is_warning_due:
+                    shared.warned_at = trio.current_time()
                     self._warn_of_outage(run, error)
             finally:
                 if client is not None:

@@ -174,6 +174,10 @@ class LeaseHandle:
 
         return unsubscribe
 
+    def mark_long_lived_(self) -> None:
+        """Tell the log that the store keeps the lease for longer than `ttl`, and that its holder registers it again."""
+        self._state.entry.is_long_lived = True
+
     def _loss_error(self) -> LeaseLost | LeaseReleased | None:
         handle_state = self._state
         if handle_state.reason is None and not handle_state.released:

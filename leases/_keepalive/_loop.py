@@ -12,8 +12,7 @@ from leases._errors import StoreUnavailable
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from lifecycle._util._rate_limited_log import RateLimitedLog
-
+    from ._log import KeepaliveLog
     from ._registry import Registry
     from ._registry_entry import Renewal
 
@@ -43,7 +42,7 @@ class RenewalLoop:
 
     __slots__ = ("_clock", "_log", "_lot", "_poll_interval", "_registry")
 
-    def __init__(self, registry: Registry, clock: LeaseClock, log: RateLimitedLog, *, look_every: float) -> None:
+    def __init__(self, registry: Registry, clock: LeaseClock, log: KeepaliveLog, *, look_every: float) -> None:
         self._registry = registry
         self._clock = clock
         self._log = log
@@ -91,11 +90,8 @@ class RenewalLoop:
         if answers is None and error is None:
             error = StoreUnavailable(renewal.state.uid, "keep_alive", f"no reply within {renewal.limit:g} s")
         if error is not None:
-            self._warn(renewal, error)
+            self._log.renewal_failed(renewal, error)
+        elif answers:
+            self._log.renewed(renewal.state.uid)
         registry.finished(renewal, answers or _NO_REPLIES, error, sent_at, now)
         self.wake()
-
-    def _warn(self, renewal: Renewal, error: Exception) -> None:
-        uid, kind, leases = renewal.state.uid, type(error).__name__, len(renewal.entries)
-        message = "Failed to renew %d lease(s) of %s; retrying: %s"
-        self._log.warning(f"{kind} {uid}", message, leases, uid, error, backend=uid, error=kind, leases=leases)

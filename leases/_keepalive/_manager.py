@@ -29,10 +29,10 @@ from leases._store._validation import check_lease_id, check_ttl
 from lifecycle._metrics._discovery import observed
 from lifecycle._util._durations import to_whole_seconds
 from lifecycle._util._environment import id_random, new_random
-from lifecycle._util._rate_limited_log import RateLimitedLog
 
 from ._cleanup import CleanupQueue
 from ._handle import LeaseHandle
+from ._log import KeepaliveLog
 from ._loop import LeaseClock, RenewalLoop
 from ._registry import Registry
 from ._settings import KeepaliveSettings
@@ -82,7 +82,7 @@ class LeaseManager:
         self.settings: KeepaliveSettings = KeepaliveSettings() if settings is None else settings
         self._random = id_random() if seed is None else Random(seed)
         self._clock = LeaseClock(SuspendMeter() if suspended is None else suspended)
-        self._log = RateLimitedLog("tenure.leases.keepalive", manager=name)
+        self._log = KeepaliveLog(name)
         jitter = new_random(seed)
         self._registry = Registry(self.settings, jitter, name=name, on_lost=self._lost)
         self._releases = _ReleaseBridge(self._registry, self._registry.collect)
@@ -148,7 +148,7 @@ class LeaseManager:
             probe: Verify the lease by renewing it first, with up to three attempts within half the TTL and ten seconds.
                 This is skipped if the latest renewal through this backend object succeeded.
             since: Without `probe`, the Trio time of the grant or last renewal. The default is now.
-            label: A name for errors and snapshots.
+            label: A name for errors, logs and snapshots.
 
         Raises TtlMismatch, TtlRefused, ArgumentRefused, LeaseNotFound, StoreUnavailable, a permanent backend error,
         ManagerNotRunning, ManagerClosed or HandlesExhausted. After an error or cancellation, nothing is registered.
@@ -245,7 +245,10 @@ class LeaseManager:
         handle_state = self._registry.add(
             backend, lease_id, ttl, label=label, sent_at=sent_at, answered=answered, now=self._clock(), proven=proven
         )
+        if proven:
+            self._log.renewed(backend.uid)
         if len(handle_state.entry.contributions) == 1:
+            handle_state.entry.task_name = trio.lowlevel.current_task().name
             self._keepalive.wake()  # The new lease may be due before the next wake-up.
         return LeaseHandle(handle_state, self._registry, self._clock, self._releases.put)
 
@@ -263,13 +266,7 @@ class LeaseManager:
         raise AssertionError("unreachable: the last attempt returns or raises")
 
     def _lost(self, entry: LeaseEntry, reason: LossReason) -> None:
-        uid, lease_id, since = entry.state.uid, entry.lease_id, self._clock() - entry.sent_at
-        self._log.warning(
-            f"{reason} {uid}",
-            "Lease %d of %s was lost (%s) %.1f s after its last renewal was sent",
-            lease_id, uid, reason, since,
-            backend=uid, lease_id=lease_id, reason=reason,
-        )  # fmt: skip
+        self._log.lost(entry, reason, self._clock() - entry.sent_at)
 
 
 @final

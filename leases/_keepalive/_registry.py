@@ -323,6 +323,7 @@ class Registry:
 
     def _lose(self, entry: LeaseEntry, reason: LossReason) -> None:
         contributions = list(entry.contributions)
+        entry.labels_at_loss = _labels(entry)
         self._remove(entry)
         self._losses += 1
         # Mark all handles before the first callback runs, so that it sees none of them as alive.
@@ -364,13 +365,17 @@ class Registry:
         return complete
 
 
-def _lease_snapshot(entry: LeaseEntry, now: float) -> KeptLease:
+def _labels(entry: LeaseEntry) -> tuple[str, ...]:
     labels = dict.fromkeys(handle_state.label for handle_state in entry.contributions if handle_state.label)
+    return tuple(labels)[:MAX_LABELS]
+
+
+def _lease_snapshot(entry: LeaseEntry, now: float) -> KeptLease:
     return KeptLease(
         backend=entry.state.uid,
         lease_id=entry.lease_id,
         ttl=entry.ttl,
-        labels=tuple(labels)[:MAX_LABELS],
+        labels=_labels(entry),
         contributions=len(entry.contributions),
         state="retrying" if entry.consecutive_failures else "kept",
         last_success=now - entry.sent_at,

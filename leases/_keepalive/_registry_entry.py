@@ -107,6 +107,9 @@ class LeaseEntry:
     deadline: float
     contributions: dict[HandleState, None] = attrs.field(factory=dict["HandleState", None])
     live: bool = True
+    is_long_lived: bool = False  # See `LeaseHandle.mark_long_lived_`.
+    task_name: str = ""  # Of the task that registered it first, for the log.
+    labels_at_loss: tuple[str, ...] = ()
     in_flight: bool = False
     consecutive_failures: int = 0
     renewals: int = 0

@@ -146,6 +146,5 @@ class WatchHub:
 
     def _warn_waiting(self, watcher: PrefixWatcher) -> None:
         why = "the watch hub is not running" if self._nursery is None else "the store is unreachable"
-        self._log.warning(
-            f"waits: {why}", "Cannot list keys under %r: %s. Still waiting.", watcher.prefix, why, prefix=watcher.prefix
-        )
+        text, prefix = "Cannot list keys under %r: %s. Still waiting.", watcher.prefix
+        self._log.warning(f"waits: {why}", text, prefix, why, failing=prefix, prefix=prefix)

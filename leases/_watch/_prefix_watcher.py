@@ -197,7 +197,7 @@ class PrefixWatcher:
 
     def _warn(self, error: LeasesError, what: str) -> None:
         cause, message = type(error).__name__, "The view of %r is stale because %s; retrying: %s"
-        self._shared.log.warning(cause, message, self.prefix, what, error, prefix=self.prefix)
+        self._shared.log.warning(cause, message, self.prefix, what, error, failing=self.prefix, prefix=self.prefix)
 
     async def _follow(self) -> None:
         """List if necessary, open and verify a watch, then apply changes until it goes idle."""
@@ -341,8 +341,9 @@ class PrefixWatcher:
         self._audit_at = trio.current_time() + self._shared.settings.relist_every * self._shared.rng.uniform(0.9, 1.1)
 
     def _confirm(self, now: float) -> None:
-        if self.failure is not None and self._failures >= WARN_AFTER_FAILURES:
-            self._shared.log.info("The view of %r is in sync with the store again", self.prefix, prefix=self.prefix)
+        if self.prefix in (recovery := self._shared.log.recovery):
+            text = "The view of %r is in sync with the store again"
+            recovery.succeeded(self.prefix, text, self.prefix, prefix=self.prefix)
         self._confirmed = now
         self._following = True
         self.failure = None

@@ -144,6 +144,7 @@ class RpcClient:
         self._selector: EndpointSelector = EndpointSelector(endpoints, self._rng)
         self._slots = {kind: CallLimiter(store, limit) for kind, limit in concurrency(self.settings).items()}
         self._log: RateLimitedLog = RateLimitedLog("tenure.leases.etcd", store=store)
+        self._failed_endpoints: dict[Endpoint, None] = {}
 
     def endpoints(self) -> list[Endpoint]:
         """Return all endpoints in the order in which to try them."""
@@ -197,9 +198,21 @@ class RpcClient:
         """Record an endpoint's failure and start its backoff."""
         self._selector.failed(endpoint, trio.current_time())
         where = str(endpoint)
-        self._log.warning(
-            where, "Endpoint %s of %s failed: %s", where, self.store, problem, endpoint=where, problem=problem
-        )
+        text = "Endpoint %s of %s failed: %s"
+        self._log.warning(where, text, where, self.store, problem, failing=where, endpoint=where, problem=problem)
+        self._failed_endpoints[endpoint] = None
+
+    def _log_recovery(self, endpoint: Endpoint) -> None:
+        """Log that requests succeed again. They stay with `endpoint`, so the return of another may never be seen."""
+        for failed in map(str, self._failed_endpoints):
+            if failed == str(endpoint):
+                self._log.recovery.succeeded(
+                    failed, "Endpoint %s of %s works again", failed, self.store, endpoint=failed
+                )
+            else:
+                text = "Requests to %s work again, through endpoint %s instead of %s"
+                self._log.recovery.succeeded(failed, text, self.store, endpoint, failed, endpoint=failed)
+        self._failed_endpoints.clear()
 
     async def reset(self, endpoint: Endpoint) -> None:
         """Stop reusing an endpoint's current connections. Requests in flight continue."""
@@ -260,6 +273,8 @@ class RpcClient:
             self._selector.succeeded(endpoint)  # An error response shows that the endpoint is up.
             raise
         self._selector.succeeded(endpoint)
+        if self._failed_endpoints and call.operation != "status":  # A member reports its status even without a quorum.
+            self._log_recovery(endpoint)
         return answer
 
     async def _send(self, endpoint: Endpoint, call: _RpcRequest, deadline: float) -> bytes:

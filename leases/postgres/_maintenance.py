@@ -97,9 +97,11 @@ class Maintenance:
             await trio.sleep(delay)
             try:
                 delay = await self.check()
+                self._log.recovery.succeeded("check", "Can check for expired leases again")
             except LeasesError as error:
                 self._follower.on_status(None)
-                self._log.warning(type(error).__name__, "Cannot check for expired leases; retrying: %s", error)
+                text = "Cannot check for expired leases; retrying: %s"
+                self._log.warning(type(error).__name__, text, error, failing="check")
                 delay = CHECK_INTERVAL
 
     async def clean_up(self) -> None:
@@ -116,7 +118,9 @@ class Maintenance:
                     while (await self._session.write(*call, kind="bulk")).number():
                         pass
             except LeasesError as error:
-                self._log.warning("cleanup", "Cannot delete old data; retrying: %s", error)
+                self._log.warning("cleanup", "Cannot delete old data; retrying: %s", error, failing="cleanup")
+            else:
+                self._log.recovery.succeeded("cleanup", "Can delete old data again")
 
     async def _check_clock(self, status: Status, sent: float) -> None:
         """Give all leases a full TTL if the server's clock has jumped, which would expire them early or late."""

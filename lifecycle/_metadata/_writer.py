@@ -16,6 +16,8 @@ from lifecycle._lanes._errors import LaneFull
 from lifecycle._metrics._discovery import observed
 from lifecycle._tasks._task import WatchedTask
 from lifecycle._util._logs import get_logger
+from lifecycle._util._recovery_log import RecoveryLog
+from lifecycle._util._repeated_tracebacks import RepeatedTracebacks
 from lifecycle._util._thread_limit import on_thread_limit
 
 from ._errors import (
@@ -89,9 +91,11 @@ class MetadataWriter:
         "_idle",
         "_idle_workers",
         "_queue",
+        "_recovery",
         "_run_blocking",
         "_running",
         "_store",
+        "_tracebacks",
         "_unsubscribe_stop",
         "_waiting_loads",
         "targets",
@@ -118,6 +122,8 @@ class MetadataWriter:
         self._unsubscribe_stop: Callable[[], None] = _noop
         self._running = False
         self._has_run = False
+        self._recovery = RecoveryLog(_log, clock)
+        self._tracebacks = RepeatedTracebacks(clock)
         self._waiting_loads = trio.lowlevel.ParkingLot()
         self._queue = MetadataQueue(
             name,
@@ -295,9 +301,14 @@ class MetadataWriter:
         self._record(job.work, job.outcome(), job.digest)
 
     def _record(self, work: Work, outcome: MetadataOutcome, digest: bytes = b"") -> None:
-        if not isinstance(outcome, Durable):  # the submitter may never look at its receipt
+        resource = work.entry.resource
+        if isinstance(outcome, Durable):
+            self._recovery.succeeded(resource, "metadata writer %s: writing %r works again", self.name, resource)
+        else:  # the submitter may never look at its receipt
             text = "metadata writer %s: writing %r failed (%s)"
-            _log.warning(text, self.name, work.entry.resource, outcome.step, exc_info=outcome.cause)
+            extra = self._tracebacks.extra(resource)
+            _log.warning(text, self.name, resource, outcome.step, exc_info=outcome.cause, extra=extra)
+            self._recovery.failed(resource)
         self._queue.settle(work, outcome, digest)
         self._waiting_loads.unpark_all()
 

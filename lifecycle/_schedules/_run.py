@@ -19,6 +19,7 @@ if TYPE_CHECKING:
 
     from lifecycle._report._outcomes import Outcome
     from lifecycle._tasks._group import TaskGroup
+    from lifecycle._util._repeated_tracebacks import RepeatedTracebacks
 
     from ._snapshot import RunEnd
 
@@ -44,6 +45,7 @@ class ScheduledRun:
         "_job",
         "_limit",
         "_settle",
+        "_tracebacks",
         "asked_to_stop",
         "due",
         "failure",
@@ -62,6 +64,7 @@ class ScheduledRun:
         limit: float | None,
         logs_failure: bool,
         settle: Callable[[ScheduledRun], None],
+        tracebacks: RepeatedTracebacks,
     ) -> None:
         self.name: str = name
         self.due: float = due
@@ -74,6 +77,7 @@ class ScheduledRun:
         self._job = job
         self._limit = inf if limit is None else limit
         self._settle = settle
+        self._tracebacks = tracebacks
 
     async def perform(self) -> None:
         """Run the job and record its result. Only non-`Exception` errors, such as `Cancelled`, propagate."""
@@ -122,7 +126,7 @@ class ScheduledRun:
         self.close()
 
     def _log_fields(self) -> dict[str, object]:
-        return {"schedule": self.name, "trace_id": current_trace_id()}
+        return {"schedule": self.name, "trace_id": current_trace_id(), **self._tracebacks.extra(self.name)}
 
     def close(self) -> None:
         """Count the result and release the slot."""

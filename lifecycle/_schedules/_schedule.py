@@ -16,6 +16,8 @@ from lifecycle._util._durations import to_optional_seconds
 from lifecycle._util._environment import wall_time
 from lifecycle._util._error_observers import report_caught
 from lifecycle._util._logs import get_logger
+from lifecycle._util._recovery_log import RecoveryLog
+from lifecycle._util._repeated_tracebacks import RepeatedTracebacks
 
 from ._backlog import MissedTicks, RunBacklog, RunNowAnswer
 from ._run import RunTask, ScheduledRun
@@ -69,10 +71,12 @@ class Schedule:
         "_job",
         "_last",
         "_paused",
+        "_recovery",
         "_runs",
         "_settings",
         "_sleep",
         "_stopping",
+        "_tracebacks",
         "_upcoming",
         "_wake_pending",
         "_wall_clock",
@@ -114,6 +118,8 @@ class Schedule:
         self._wake_pending = False
         self._sleep: trio.Event | None = None
         self._counters = ScheduleCounters()
+        self._recovery = RecoveryLog(_log, schedule=name)
+        self._tracebacks = RepeatedTracebacks()
         self._runs: set[ScheduledRun] = set()
         self._wall_offset: float | None = None
         self.driver_: TaskHandle[None] | None = None
@@ -304,7 +310,9 @@ class Schedule:
         """Start a run in an already reserved slot, which only `_settle` releases."""
         settings = self._settings
         logs_failure = settings.on_failure == "continue"
-        run = ScheduledRun(self.name, self._job, due, settings.max_run_time, logs_failure, self._settle)
+        run = ScheduledRun(
+            self.name, self._job, due, settings.max_run_time, logs_failure, self._settle, self._tracebacks
+        )
         self._runs.add(run)
         try:
             start(run)
@@ -324,6 +332,10 @@ class Schedule:
                 self._failure = run.failure
             elif not run.logs_failure:
                 run.log_failure()  # run() raises only one failure, and only while it is running
+        if run.result == "completed":
+            self._recovery.succeeded("runs", "schedule %s has completed a run again", self.name)
+        elif run.result != "cancelled":
+            self._recovery.failed("runs")
         if run.asked_to_stop:
             self.stop()
         self._wake_driver()

@@ -127,7 +127,8 @@ class ServiceTasks:
                 await stopping.wait()
             late = trio.current_time() - due
             if late > STALL:
-                _log.warning("the event loop was blocked for %.1f s; run blocking code in a lane", late)
+                advice = "unless the process or its machine was paused, run blocking code in a lane"
+                _log.warning("the event loop was blocked for %.1f s; %s", late, advice)
         polls = 0
         while not self._others_finished():
             self._progress()

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, final
 import trio
 
 from ._logs import GuardedLogger, get_logger
+from ._recovery_log import RecoveryLog
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -25,7 +26,7 @@ class RateLimitedLog:
     warning counts the warnings with the same cause that were dropped since the previous one.
     """
 
-    __slots__ = ("_context", "_log", "_logged_at", "_now", "_suppressed")
+    __slots__ = ("_context", "_log", "_logged_at", "_now", "_suppressed", "recovery")
 
     def __init__(
         self, logger: str | GuardedLogger, now: Callable[[], float] = trio.current_time, /, **context: object
@@ -35,13 +36,18 @@ class RateLimitedLog:
         self._context = context
         self._logged_at: dict[str, float] = {}
         self._suppressed: dict[str, int] = {}
+        self.recovery: RecoveryLog = RecoveryLog(self._log, now, **context)
 
     def warning(
-        self, cause: str, message: str, *args: object, exc_info: BaseException | None = None, **extra: object
-    ) -> None:
-        """Log a warning unless one with the same `cause` was logged recently."""
+        self, cause: str, message: str, *args: object, exc_info: BaseException | None = None,
+        failing: str | None = None, **extra: object,
+    ) -> None:  # fmt: skip
+        """Log a warning unless one with the same `cause` was logged recently. `failing` is a subject of `recovery`."""
         now = self._now()
-        if now < self._logged_at.get(cause, -INTERVAL) + INTERVAL:
+        is_recent = now < self._logged_at.get(cause, -INTERVAL) + INTERVAL
+        if failing is not None:
+            self.recovery.failed(failing, is_logged=not is_recent)
+        if is_recent:
             self._suppressed[cause] = self._suppressed.get(cause, 0) + 1
             return
         if len(self._logged_at) >= MAX_CAUSES:
@@ -51,7 +57,3 @@ class RateLimitedLog:
         suppressed = self._suppressed.pop(cause, 0)
         extra = {**self._context, "cause": cause, "suppressed": suppressed, **extra}
         self._log.warning(message, *args, exc_info=exc_info, extra=extra)
-
-    def info(self, message: str, *args: object, **extra: object) -> None:
-        """Log at INFO level, without rate limiting."""
-        self._log.info(message, *args, extra={**self._context, **extra})

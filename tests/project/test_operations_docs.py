@@ -34,9 +34,10 @@ PAGE = (ROOT / "docs/operations/index.md").read_text()
 
 
 def normalize(text: str) -> str:
-    """Replace store URLs, file names and numbers with placeholders."""
+    """Replace store URLs, file names, labels and numbers with placeholders."""
     text = re.sub(r"\b(memory:\w+|(etcd|redis)://[\d.:]+(/\d)?)", "STORE", text)
     text = re.sub(r"(?<=')/[^']+(?=' was not replaced)", "FILE", text)
+    text = text.replace("(claim importer)", "(worker)")
     return re.sub(r"\d+(\.\d+)?", "N", text)
 
 

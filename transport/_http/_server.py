@@ -15,6 +15,7 @@ from lifecycle._util._accept import AcceptPolicy
 from lifecycle._util._error_observers import report_caught
 from lifecycle._util._fork import close_in_child
 from lifecycle._util._logs import get_logger
+from lifecycle._util._recovery_log import RecoveryLog
 from lifecycle._util._released_name import released_as
 from lifecycle._util._text import printable
 from transport._errors import AcceptFailed, ListenFailed, NotBound, SocketClosed
@@ -220,7 +221,7 @@ class HttpServer:
 
     async def _accept(self, listener: _Listener, nursery: trio.Nursery) -> AcceptFailed | None:
         slots = trio.Semaphore(self._settings.connections)
-        policy = AcceptPolicy()
+        policy, recovery = AcceptPolicy(), RecoveryLog(_log)
         while not self._closed:
             await slots.acquire()
             try:
@@ -238,10 +239,12 @@ class HttpServer:
                     return failure
                 if policy.failures == 1:
                     _log.warning("HTTP server %r cannot accept a connection and will retry: %r", self._name, exc)
+                    recovery.failed("accept")
                 with self._until_close(inf):
                     await trio.sleep(pause)
             else:
                 policy.accepted()
+                recovery.succeeded("accept", "HTTP server %r accepts connections again", self._name)
                 nursery.start_soon(self._in_slot, slots, stream)
         return None
 

@@ -16,6 +16,7 @@ from lifecycle._util._error_observers import report_caught
 from lifecycle._util._fork import close_in_child
 from lifecycle._util._logs import get_logger
 from lifecycle._util._rate_limited_log import RateLimitedLog
+from lifecycle._util._recovery_log import RecoveryLog
 from lifecycle._util._tls import tls_reason
 
 from .._errors import AcceptFailed, ListenFailed
@@ -121,7 +122,7 @@ class Acceptor:
         raise failure
 
     async def _accept(self, listener: trio.SocketListener, nursery: trio.Nursery) -> AcceptFailed:
-        policy = AcceptPolicy()
+        policy, recovery = AcceptPolicy(), RecoveryLog(_log)
         while True:
             try:
                 stream = await listener.accept()
@@ -134,9 +135,11 @@ class Acceptor:
                     return failure
                 if policy.failures == 1:
                     _log.warning("Cannot accept a connection on %s, retrying: %r", self.address, exc)
+                    recovery.failed("accept")
                 await trio.sleep(pause)
                 continue
             policy.accepted()
+            recovery.succeeded("accept", "Accepting connections on %s again", self.address)
             source = self._source(stream)
             if self._is_full(source):
                 self.refused["full"] += 1

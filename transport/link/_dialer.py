@@ -183,4 +183,5 @@ class Dialer:
             self._logged.add(kind)
             log = _log.info if isinstance(failure, (ConnectFailed, NotAMember)) else _log.warning
             log("%s Retrying.", failure)
+            self._links.note_failure_(self._node or str(self.address))
         self.failure = failure

@@ -131,6 +131,10 @@ class Links:
                     self._change = trio.Event()
                 self._on_closed(link)
 
+    def note_failure_(self, peer: str) -> None:
+        """Log the next link to `peer`, a node's name or address, because the caller has logged its failure."""
+        self._warnings.recovery.failed(peer)
+
     def _admit(self, peer: Peer) -> None:
         self._on_admit(peer)
         self._peers.check(peer)
@@ -153,6 +157,10 @@ class Links:
                 earlier.cut(Why.REPLACED)  # Frames of the old process must not follow those of the new one.
             else:
                 earlier.close(Why.REPLACED)
+        recovery = self._warnings.recovery
+        subject = peer.node if peer.node in recovery else peer.address
+        recovery.succeeded(subject, "Connected to node %r at %s", peer.node, peer.address)
+        recovery.forget(peer.address)
         self._on_opened(link, restarted)
 
 

@@ -8,7 +8,7 @@ from trio.lowlevel import current_task
 
 from actors._core._current import CURRENT
 from actors._core._ended import break_cycles
-from actors._core._recovery import exit_with_failures
+from actors._core._recovery import exit_with_failures, failed_in_handler, recovery_of
 from actors._telemetry._tracing import clear_trace_context
 
 from ._cleanup import EXITS, exit_failed_resources
@@ -52,6 +52,8 @@ async def _run_incarnations(cell: Cell) -> Exit:
             return exit_
 
         has_crashed = exit_.failed
+        if has_crashed:
+            recovery_of(cell).restart_log.crashed(cell, in_handler=failed_in_handler(cell))
         if cell.stop_requested:
             decision, exit_ = await decide_after_stop_request(cell, exit_)
         else:

@@ -62,6 +62,8 @@ def _stop_taking_messages(cell: Cell, exit_: Exit) -> Exit:
     system = cell.system
     if cell.state != "running":
         system.starts_.remove(cell)
+    if cell.recovery is not None:
+        cell.recovery.restart_log.log_if_running(cell)
     cell.enter("stopping")
     if system.open_actors_.is_tracking:
         system.open_actors_.close_by_own_decision(cell)

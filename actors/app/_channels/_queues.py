@@ -120,6 +120,8 @@ class ChannelQueues(JobQueues):
                     self._open_errors[channel] = error
                     retry = retry or StoreRetry(self.client.stores, repr(channel), "enqueue jobs")
                     await retry.wait(error)
+        if retry is not None:
+            retry.reset()
         return producer
 
     async def _open(self, channel: str) -> Producer:

@@ -113,7 +113,7 @@ class TopicFeed:
 
     async def _serve(self) -> None:
         store, key = self._context.control, batch_key(self._context.cluster, self._name)
-        retry = CallRetry(self._context, f"watch topic {self._name}, so its subscriptions have ended")
+        retry = CallRetry(self._context, f"serve the subscriptions of topic {self._name}")
         while True:
             while not self._joining:
                 with trio.CancelScope() as self._interrupt:

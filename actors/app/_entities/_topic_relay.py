@@ -64,12 +64,15 @@ class TopicRelay:
         """By key, the revision of this relay's last batch, if that has left the outbox. It saves the read."""
 
     async def __call__(self, messages: Sequence[StoredMessage], write: FencedWrite, /) -> bool:
-        topic = messages[0].key.decode()
+        topic, log = messages[0].key.decode(), self._context.warnings
+        subject = f"publish {topic}"
         try:
-            return await self._relay(batch_key(self._context.cluster, topic), messages, write)
+            result = await self._relay(batch_key(self._context.cluster, topic), messages, write)
         except LeasesError as error:
-            self._context.warnings.warning(f"publish {topic}", "Cannot publish to topic %s, retrying: %s", topic, error)
+            log.warning(subject, "Cannot publish to topic %s, retrying: %s", topic, error, failing=subject)
             return False
+        log.recovery.succeeded(subject, "Can publish to topic %s again", topic)
+        return result
 
     async def _relay(self, key: str, messages: Sequence[StoredMessage], write: FencedWrite) -> bool:
         store, revision, written = self._context.control, self._revisions.pop(key, 0), list[bytes]()

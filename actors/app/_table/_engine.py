@@ -104,11 +104,14 @@ class Engine:
         retry, deadline = CallRetry(self._stores, action), trio.current_time() + ENQUEUE_TIMEOUT
         while True:
             try:
-                return await call()
+                await call()
             except LeasesError as error:
                 if error.is_permanent_ or trio.current_time() >= deadline:
                     raise
                 await retry.wait(error)
+            else:
+                retry.reset()
+                return
 
     async def _serving(
         self, stack: AsyncExitStack, served: Sequence[JobDefinition], setting: int | None
@@ -172,6 +175,7 @@ class Engine:
         while True:
             try:
                 await fetcher.leave()
+                retry.reset()
             except LeasesError as error:
                 if fetcher.has_claims:
                     await retry.wait(error)

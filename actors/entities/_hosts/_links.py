@@ -181,11 +181,13 @@ class ClusterLinks:
                         if item.key == prefix + context.host_id:
                             break
                         self._check(item.value)
+                    context.log.recovery.succeeded("cluster", "Can compare entity stores with the cluster again")
                     task_status.started()
                     task_status = trio.TASK_STATUS_IGNORED
                     await trio.sleep_forever()
             except* (StoreError, HoldingError) as group:
-                context.log.warning("cluster", "Cannot compare entity stores with the cluster: %s", leaves(group)[0])
+                text = "Cannot compare entity stores with the cluster: %s"
+                context.log.warning("cluster", text, leaves(group)[0], failing="cluster")
             task_status.started()  # Entities do not depend on the coordination store.
             task_status = trio.TASK_STATUS_IGNORED
             await trio.sleep(RETRY_DELAY)

@@ -183,6 +183,7 @@ class Ownership:
             was_blocked = partitions.was_blocked
             if partitions.failures:
                 context.store_problem, partitions.failures = "", 0
+                context.store_succeeded("renew the ownership of entity partitions")
             self._renewed_at, partitions.valid_until = trio.current_time(), self._sent_at + self._record.ttl
             self._apply(renewal, owners, elapsed, was_blocked)
         partitions.is_store_slow = False

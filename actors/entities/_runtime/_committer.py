@@ -236,6 +236,7 @@ class GroupCommitter:
     def _committed(self, batch: WriteBatch, seconds: float) -> None:
         context = self._context
         self._failures, context.store_problem = 0, ""
+        context.store_succeeded("commit entity turns")
         context.counters.commits += 1
         context.counters.commit_seconds += seconds
         for turn in self._writing if batch.updated else ():

@@ -147,7 +147,11 @@ class EntityContext:
             self.store_error = error
             raise error
         cause = f"{action}: {type(error).__name__}"
-        self.log.warning(cause, "Cannot %s: %s", action, error)
+        self.log.warning(cause, "Cannot %s: %s", action, error, failing=action)
+
+    def store_succeeded(self, action: str) -> None:
+        """Log the end of the failures that `store_failed` has logged for `action`."""
+        self.log.recovery.succeeded(action, "Can %s again", action)
 
     async def back_off(self, failures: int) -> None:
         """Wait before the next call to a failing store."""

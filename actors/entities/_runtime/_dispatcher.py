@@ -96,6 +96,8 @@ class Dispatcher:
                     delay = await self._dispatch(nursery) - self._context.clock.now()
                 except StoreError as error:
                     self._context.store_failed("read reminders and outbox messages", error)
+                else:
+                    self._context.store_succeeded("read reminders and outbox messages")
                 if delay < inf:
                     delay = min(delay, step_check_interval())
                 # The minimum keeps rounding errors between the two clocks from causing a busy loop.

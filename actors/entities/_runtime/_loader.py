@@ -93,6 +93,7 @@ class Loader:
             failure = error
         else:
             self._failures = 0
+            self._context.store_succeeded("load entities")
             for lookup in lookups:
                 if lookup.request_id is None:
                     lookup.stored = entities.get(lookup.entity)

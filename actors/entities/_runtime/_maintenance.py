@@ -30,6 +30,8 @@ async def maintain(context: EntityContext) -> None:
         except StoreError as error:
             context.store_failed("maintain the entity store", error)
             seen = -1
+        else:
+            context.store_succeeded("maintain the entity store")
         if purged or counters.due:
             seen = -1
         await trio.sleep(INTERVAL if purged < PURGE_BATCH else 0)

@@ -177,6 +177,8 @@ class RequestIndex:
         except StoreError as error:
             self._context.store_failed("list request IDs", error)
             found = {}
+        else:
+            self._context.store_succeeded("list request IDs")
         for listing in listings:
             if listing.entity in found:
                 for request_id in found[listing.entity]:

@@ -285,6 +285,9 @@ class EndpointEngine(ABC):
                 message = "Channel %s: %s %s rejoined as %s. Cause: %s"
                 arguments = (old.name, self._role, old.member, self.membership.member, self._interruption)
                 self._context.warnings.warning(f"{old.name} {self._role} rejoined", message, *arguments)
+                retry.log_recovery()
+                for name in self.membership.handles:  # The join has renewed or replaced each lease.
+                    old.renewal_retry(name).log_recovery()
                 self._interruption, self._may_rejoin, self._lost_name = "", False, None
                 return
 

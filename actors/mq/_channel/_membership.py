@@ -105,6 +105,10 @@ class ChannelMembership:
         """Return new backoff state for an operation on this channel."""
         return StoreRetry(self.context, self.name, action)
 
+    def renewal_retry(self, name: LeaseName) -> StoreRetry:
+        """Return new backoff state for the renewal of one of the leases."""
+        return self.retry(f"renew the {name} lease")
+
     async def was_undone(self) -> bool:
         """Return whether the store has skipped the revision of the join, as PostgreSQL does with lost commits."""
         control = self.context.control
@@ -139,9 +143,11 @@ class ChannelMembership:
         all TTLs after an outage, and retention makes them longer), so it is registered again. `on_attempt` is called
         after each attempt that does not end this call.
         """
-        context, retry = self.context, self.retry(f"renew the {name} lease")
+        context, retry = self.context, self.renewal_retry(name)
         store = context.payloads if name == "payloads" else context.control
         while (lost := self.handles.get(name)) is not None:
+            if name != "member" and self.meta.retention is not None:
+                lost.mark_long_lived_()
             await lost.lost.wait()
             try:
                 if name == "payloads" and not await self.restore_payloads():
@@ -196,12 +202,15 @@ class ChannelMembership:
     async def delete_orphans(self) -> None:
         """Delete the remembered payloads. After a store error they are kept for the next call."""
         names, self.orphans = self.orphans, []
+        if not names:
+            return
+        retry = self.retry("delete payloads")
         try:
-            if names:
-                await self.context.payloads.delete(self.meta.payload_lease, names)
-                names = []
+            await self.context.payloads.delete(self.meta.payload_lease, names)
+            names = []
+            retry.reset()
         except LeasesError as error:
-            self.retry("delete payloads").warn(error)
+            retry.warn(error)
         finally:
             self.add_orphans(names)
 

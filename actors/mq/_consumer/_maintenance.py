@@ -73,13 +73,15 @@ class ChannelMaintenance:
         retry = self._membership.retry("do maintenance")
         while True:
             await trio.sleep(self._every)
-            self._is_due = False
+            self._is_due = has_failed = False
             for step in (self._maintain_feeds, self._evict_stalled, self._delete_departed_payloads):
                 try:
                     await step()
                 except LeasesError as error:
                     retry.warn(error)
-                    self._is_due = True
+                    self._is_due = has_failed = True
+            if not has_failed:
+                retry.reset()
             if not (self._is_due or self._has_backlog() or self._idle or self._seen or self._membership.orphans):
                 with trio.CancelScope() as self._waiting:
                     await self._wait_for_peer_backlog()

@@ -222,7 +222,7 @@ async def fetch_payloads(membership: ChannelMembership, names: Sequence[str]) ->
     retry, attempts_left = membership.retry("fetch payloads"), 3
     while attempts_left:
         try:
-            return await membership.context.payloads.get(membership.meta.payload_lease, names)
+            payloads = await membership.context.payloads.get(membership.meta.payload_lease, names)
         except (RecordDamaged, NewerFormat) as error:
             if len(names) > 1:  # find the bad ones, so that only their messages become dead letters
                 found: dict[str, Parts] = {}
@@ -233,6 +233,9 @@ async def fetch_payloads(membership: ChannelMembership, names: Sequence[str]) ->
             await retry.wait(error)
         except LeasesError as error:
             await retry.wait(error)
+        else:
+            retry.reset()
+            return payloads
     return {}
 
 

@@ -200,6 +200,7 @@ class CommitTracker:
                 is_member, (_, put, done) = True, result.answers
                 self._buffer.revision = result.revision
                 break
+        retry.log_recovery()
         was_undone = not is_member and put is None and await retry.call(self._membership.was_undone)
         if self._in_flight is not write_batch:  # the reply arrived after all
             return

@@ -238,6 +238,8 @@ class ProducerEngine(EndpointEngine):
                 if membership.orphans:
                     await membership.delete_orphans()
                 await self._context.payloads.put(membership.meta.payload_lease, values)
+                if retry is not None:
+                    retry.reset()
                 return
             except ValueTooLarge as error:
                 raise PayloadTooLarge(membership.name, error.size, error.limit) from error

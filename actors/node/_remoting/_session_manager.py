@@ -270,4 +270,5 @@ class SessionManager:
             reason = close_reason(link)
             if why is not Why.CANCELLED and not clean:
                 _log.warning("Disconnected from node %r (%s). Messages in flight may be lost.", session.node, reason)
+                self.links.note_failure_(session.node)
             self._await_reconnect(session, reason)

@@ -10,6 +10,7 @@ import trio
 from actors.tubes._errors import JobIdsExhausted
 from lifecycle import LifecycleError
 from lifecycle._util._logs import get_logger
+from lifecycle._util._recovery_log import RecoveryLog
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -89,6 +90,7 @@ class IdSequences:
         ids = self._ids
         if ids is None:
             await trio.sleep_forever()
+        recovery = RecoveryLog(_log)
         while True:
             while self._next < self._low and self.has(self._needed):
                 await self._wanted.park()
@@ -99,10 +101,12 @@ class IdSequences:
             except (OSError, LifecycleError) as error:
                 if not self._is_failing:
                     _log.error("Cannot reserve more job ids, so new jobs are refused: %s", error)
+                recovery.failed("ids")
                 self._is_failing = True
                 self._changed.unpark_all()
                 await trio.sleep(RETRY_INTERVAL)
             else:
+                recovery.succeeded("ids", "Can reserve job ids again")
                 self._is_failing = False
                 self._end = end
                 self._low = end - ID_BLOCK_SIZE // 2

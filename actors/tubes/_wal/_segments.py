@@ -11,6 +11,9 @@ from typing import TYPE_CHECKING, Final, Protocol, TypeVar, TypeVarTuple, final
 
 import trio
 
+from lifecycle._util._logs import get_logger
+from lifecycle._util._recovery_log import RecoveryLog
+
 from ._records import JOB_SIZE, SEGMENT_OVERHEAD
 
 if TYPE_CHECKING:
@@ -103,7 +106,7 @@ class SegmentManager:
         "_last_number",
         "_log_dir",
         "_needed",
-        "_retry",
+        "_recovery", "_retry",
         "_wanted",
         "compactor",
         "is_full",
@@ -122,6 +125,7 @@ class SegmentManager:
         self._last_number = last_number
         self._needed = 0
         self._retry = -inf
+        self._recovery = RecoveryLog(get_logger("tenure.tubes"))
         self._is_over = False
         self._wanted = trio.lowlevel.ParkingLot()
         self._changed = trio.lowlevel.ParkingLot()
@@ -187,10 +191,12 @@ class SegmentManager:
         is_retry = self._retry > -inf
         file = await call(self._log_dir.create_segment, self._last_number + 1, size, is_retry)
         if file is None:
+            self._recovery.failed("create")
             self.is_full = True
             self._retry = trio.current_time() + RETRY_INTERVAL
             self._needed = 0
         else:
+            self._recovery.succeeded("create", "Can create log files in %s again", self._log_dir.path)
             self._last_number = file.number
             self._retry = -inf
             self._log_dir.add_ahead(self._buffer.ahead, file)

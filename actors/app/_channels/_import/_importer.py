@@ -193,6 +193,7 @@ class Importer:
                     await self._hold(queue, retry)
                     queue.lock = None
                     continue
+                retry.log_recovery()
                 self._end_head_start(queue)
                 if not changed.is_set():
                     async with self._watch.removing_dead_owners(queue.channel):
