@@ -1,0 +1,118 @@
+"""A job is not given up because the shutdown has closed a component that its handler uses."""
+
+from __future__ import annotations
+
+import math
+from functools import partial
+from pathlib import Path
+
+import pytest
+import trio
+
+from actors import Child, one_for_one, open_system
+from actors.keepalive import LeaseKeepalive
+from actors.metadata_io import MetadataIo
+from actors.mq import ChannelWorker, open_channels
+from actors.scheduled import ScheduledTask
+from actors.tubes import TubeClient, TubeServer, TubeWorker
+from leases import Leases
+from lifecycle import FixedRate, MetadataClosed, MetadataWriter, RuntimeConfig, Schedule, open_runtime
+from tests.actors.workers.conftest import text_of
+
+pytestmark = pytest.mark.tenure_simulation(seeds=1)
+
+URL = "etcd://store/shop"
+SERVER = partial(TubeServer, listen=[("0.0.0.0", 11300)])
+
+
+async def tube_server():
+    async with open_system() as system:
+        await system.spawn(SERVER)
+        await system.wait_stopped()
+
+
+async def slow_to_stop(inbox):
+    async for _ in inbox:
+        pass
+    await trio.sleep(2)
+
+
+async def service(component, kind, between, errors):
+    """Run a worker whose only job uses `component` until that fails. The components stop before the worker."""
+    async with (
+        open_runtime(RuntimeConfig()) as context,
+        open_system(context) as system,
+        open_channels(URL, system=system) as client,
+    ):
+        writer, leases = MetadataWriter.of(system.service, "state"), Leases(client.stores.control)
+        schedule = Schedule("tick", trio.lowlevel.checkpoint, FixedRate(60))
+        producer = await client.open_producer("full", retention=math.inf, capacity=1)
+
+        async def use():
+            match component:
+                case "producer":
+                    await producer.put("tea")
+                case "writer":
+                    await writer.submit_next("state", Path("/data/state"), b"").durable()
+                case "schedule":
+                    schedule.run_now()
+                case "leases":
+                    (await leases.grant(10)).release()
+                case "new connection":
+                    await (await TubeClient.connect("localhost:11300")).aclose()
+                case "connection":
+                    async with await TubeClient.connect("localhost:11300") as tubes:
+                        await tubes.reserve()
+
+        async def handle(job):
+            try:
+                while True:
+                    await trio.sleep(0.5)
+                    await use()
+            except Exception as error:
+                errors.append(error)
+                raise
+
+        worker = partial(TubeWorker, "tubes:11300") if kind == "tube" else partial(ChannelWorker, client)
+        await system.supervise(
+            one_for_one(),
+            Child(worker("default", handle, max_deliveries=1), shutdown=60),
+            *between,
+            Child(LeaseKeepalive, leases.manager),
+            Child(MetadataIo, writer),
+            Child(ScheduledTask, schedule),
+            Child(SERVER),
+        )
+        await system.wait_stopped()
+
+
+@pytest.mark.parametrize("component", ["producer", "writer", "schedule", "leases", "connection", "new connection"])
+@pytest.mark.parametrize("kind", ["tube", "channel"])
+@pytest.mark.parametrize("between", [[], [Child(slow_to_stop)]], ids=["stopping", "before its turn"])
+async def test_job_returns_to_its_queue_if_the_shutdown_closes_a_component(simulation, component, kind, between):
+    await simulation.start_host("tubes", tube_server)
+    await trio.sleep(1)
+    async with (
+        await TubeClient.connect("tubes:11300") as tubes,
+        open_channels(URL) as client,
+        client.producer("default", retention=math.inf) as producer,
+    ):
+        number = await tubes.put(b"tea")
+        await producer.put("tea")
+        host = await simulation.start_host("service", service, component, kind, between, errors := [])
+        await trio.sleep(3)
+        await host.stop()
+        await trio.sleep(2)
+        assert len(errors) == 1 or component == "producer"
+        assert (await tubes.stats_job(number))["state"] == "ready"
+        assert (await client.channel("default")).dead_letters.messages == 0
+
+
+async def test_closed_component_fails_a_job_outside_a_shutdown(queue):
+    async def handle(job):
+        raise MetadataClosed("state", text_of(job))
+
+    await queue.start(handle, max_deliveries=1)
+    await queue.put("a", "b")
+    await trio.sleep(5)
+    assert await queue.outcome() == (0, ["a", "b"])
