@@ -21,11 +21,11 @@ from uuid import uuid4
 import attrs
 import trio
 
-from actors import Child, Inbox, one_for_one, open_system
+from actors import Backoff, Child, Inbox, one_for_one, open_system
 from actors.mq import ChannelClient, ChannelNotFound, ChannelWorker, open_channels
 from examples._etcd import NoEtcd, etcd_program, etcd_server
 from examples._redis import NoRedis, redis_program, redis_server
-from leases import StoreLimits, StoreUrlInvalid
+from leases import StoreLimits, StoreUnavailable, StoreUrlInvalid
 from lifecycle import Runtime, RuntimeConfig
 
 if TYPE_CHECKING:
@@ -36,6 +36,8 @@ RETENTION = 3600  # seconds that messages are kept with no producer or consumer
 TTL = 3
 """Seconds. Short to keep the example fast; use ten or more in production."""
 LIMITS = StoreLimits(min_ttl=2)
+RETRY = one_for_one(max_restarts=100, within=60, backoff=Backoff(0.1, max=5))
+"""Outlasts a store outage of any length; see docs/howto/elect-a-leader.md."""
 FRAME_SIZE = 20_000
 """Bytes."""
 
@@ -67,7 +69,7 @@ async def work(context: ServiceContext, options: argparse.Namespace) -> None:
         ) as client,
     ):
         if options.role == "producer":
-            await system.supervise(one_for_one(), Child(produce, client, options.name, name="producer"), name="frames")
+            await system.supervise(RETRY, Child(produce, client, options.name, name="producer"), name="frames")
         else:
             worker = ChannelWorker(client, "frames", consume, ttl=TTL, retention=RETENTION, capacity=200)
             await system.supervise(one_for_one(), Child(worker, name="consumer"), name="frames")
@@ -136,7 +138,7 @@ async def table(client: ChannelClient, frames: Frames) -> None:
     print(f"{'s':>5}  {'producers':<14}{'consumers':<14}{'waiting':>8}{'unacked':>9}{'put':>8}{'done':>8}")
     began = trio.current_time()
     while True:
-        with suppress(ChannelNotFound):  # no worker has created it yet
+        with suppress(ChannelNotFound, StoreUnavailable):  # no worker has created it yet, or the store is down
             seen = await client.channel("frames")
             print(
                 f"{trio.current_time() - began:5.1f}  {_row(seen)}{len(frames.put):>8}{len(frames.done):>8}", flush=True

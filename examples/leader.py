@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Never
 import attrs
 import trio
 
-from actors import Child, Inbox, one_for_one, open_system
+from actors import Backoff, Child, Inbox, one_for_one, open_system
 from examples._etcd import NoEtcd, etcd_server
 from leases import NO_LEASE, Leases, MemoryClient, MemoryStore, Put, StoreLimits, StoreUrlInvalid, open_leases
 
@@ -33,6 +33,8 @@ if TYPE_CHECKING:
 TTL = 3
 """Seconds. Short to keep the example fast; use five or more in production."""
 LIMITS = StoreLimits(min_ttl=2)
+RETRY = one_for_one(max_restarts=100, within=60, backoff=Backoff(0.1, max=5))
+"""Outlasts a store outage of any length; see docs/howto/elect-a-leader.md."""
 CLAIM = "example"
 NAMES = ("ada", "ben", "cleo")
 
@@ -53,7 +55,7 @@ async def campaign(inbox: Inbox[Never], leases: Leases, name: str, log: Callable
 async def run_candidate(leases: Leases, name: str, log: Callable[[str], None]) -> None:
     """Supervise a candidate until cancelled."""
     async with open_system(name=name) as system:
-        await system.supervise(one_for_one(), Child(campaign, leases, name, log, name="candidate"), name="election")
+        await system.supervise(RETRY, Child(campaign, leases, name, log, name="candidate"), name="election")
         await system.wait_stopped()
 
 
