@@ -62,13 +62,13 @@ def _make_printable(record: logging.LogRecord) -> bool:
         record.args = ()
     if (len(message) > MAX_LINE or not message.isprintable()) and (shown := printable_lines(message)) != message:
         record.msg, record.args = shown, ()
-    shorten = vars(record).pop(SHORTEN, str)
+    shorten = vars(record).pop(SHORTEN, None)
     if record.exc_info and record.exc_info[1] is not None:
         error, text = with_traceback_text(record.exc_info[1])
         if error is not record.exc_info[1]:
             record.exc_info = type(error), error, record.exc_info[2]
         text = text.removesuffix("\n")
-        if (shown := printable_lines(shorten(text))) != text:
+        if (shown := printable_lines(text if shorten is None else shorten(error, text))) != text:
             record.exc_text = shown  # formatters use this cache
     return True
 

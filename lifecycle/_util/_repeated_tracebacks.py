@@ -8,6 +8,8 @@ from typing import TYPE_CHECKING, Final, final
 
 import trio
 
+from ._text import describe_error
+
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -34,11 +36,11 @@ class RepeatedTracebacks:
         """Return the `extra` fields for the record of a failure of `source`, such as an actor's path."""
         return {SHORTEN: partial(self._shorten, source)}
 
-    def _shorten(self, source: str, text: str) -> str:
+    def _shorten(self, source: str, error: BaseException, text: str) -> str:
         now, key = self._now(), (source, hash(text))
         age = now - self._printed_at.get(key, -inf)
         if 0 <= age < REPEAT_AFTER:  # The owner may have moved to a new run, which has another clock.
-            return f"(same traceback as {age:.1f} s ago)"
+            return f"{describe_error(error)} (same traceback as {age:.1f} s ago)"
         if len(self._printed_at) >= MAX_TRACEBACKS:
             self._printed_at.clear()
         self._printed_at[key] = now
