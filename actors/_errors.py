@@ -279,9 +279,12 @@ class AskCycle(ActorError):
         return f"Deadlock: these actors would wait for each other ({' -> '.join(self.path)}). {advice}"
 
 
+WAIT_IDLE = "system.wait_idle()"
+
+
 @attrs.define(eq=False)
 class WouldDeadlock(ActorError):
-    """Waiting for the actor at `path` to stop would deadlock, because it waits for the caller or contains it.
+    """Waiting for the actor at `path` to stop or be idle would deadlock, because it waits for or contains the caller.
 
     `operation` is the call that was made.
     """
@@ -290,6 +293,11 @@ class WouldDeadlock(ActorError):
     operation: str
 
     def __str__(self) -> str:
+        if self.operation == WAIT_IDLE:
+            return (
+                f"Deadlock in {WAIT_IDLE}: {self.path} is busy while the caller waits. Wait outside the actors, or in "
+                "a task started with context.start_soon()."
+            )
         return (
             f"Deadlock in {self.operation}: {self.path} cannot stop while the caller waits. Use context.stop() or "
             "context.drain() to stop the current actor, or wait in a task started with context.start_soon()."
@@ -414,15 +422,12 @@ class NotABody(ActorError, ValueError):
 
 @attrs.define(eq=False)
 class SystemStopped(ActorError):
-    """The system cannot spawn actors because it is shutting down or has stopped."""
+    """The system cannot spawn actors or become idle, because it is shutting down or has stopped."""
 
     name: str
 
     def __str__(self) -> str:
-        return (
-            f"Cannot spawn: system {self.name!r} is shutting down or has stopped. Use it only inside its "
-            "open_system() block."
-        )
+        return f"System {self.name!r} is shutting down or has stopped. Use it only inside its open_system() block."
 
 
 @attrs.define(eq=False)

@@ -108,9 +108,9 @@ async def open_system(
 ) -> AsyncGenerator[System, None]:
     """Run an actor system for the duration of an `async with` block.
 
-    Leaving the block normally drains the system: every actor processes its queued messages. Leaving it with an
-    exception kills the actors. In both cases the block waits for the last actor, and `system.report` describes the
-    shutdown.
+    Leaving the block normally drains the system: the actors process their queued messages, within the limits of a
+    shutdown. To finish all work first, await `System.wait_idle`. Leaving it with an exception kills the actors. In both
+    cases the block waits for the last actor, and `system.report` describes the shutdown.
 
     - `context`: the parent component. By default the system has its own runtime, without signal handlers.
     - `name`: the name used in logs, metrics and reports.

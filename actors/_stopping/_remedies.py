@@ -32,7 +32,20 @@ OWN_RESULT: Final = (
     " to an actor in needs="
 )
 
-BEYOND_NEEDS: Final = "needs= waits for at most three quarters of the timeout, so raise shutdown_within"
+BEYOND_NEEDS: Final = (
+    "needs= waits for half of the timeout, or up to three quarters while the sender keeps finishing messages, so raise"
+    " shutdown_within"
+)
+
+WAIT_FIRST: Final = (
+    "The shutdown began because the program left its block. To let the actors finish first, without a timeout, end the"
+    " block with `await system.wait_idle()`"
+)
+
+PAUSED_TIMER: Final = (
+    "A timer of {path} was paused after its message was refused, so its later ticks did not run. If they flush data,"
+    " start that actor with needs=[context.ref], and flush in its stopping hook"
+)
 
 EARLIER_STAGES: Final = (
     "an actor with needs= does not stay open, so each earlier stage must list the next one too, or else start all"
@@ -57,8 +70,11 @@ def refusal_remedy(recipient: Cell, sender: Cell | None = None, task: Task | Non
     is_own_input = sender is not None and (sender is recipient or _is_feeding(sender, recipient, task))
     if is_own_input or is_forced or not has_stopped_too_early(recipient):
         return CATCH_STOPPED
-    if _has_outrun_needs(recipient, sender or current_cell()):
+    sender = sender or current_cell()
+    if _has_outrun_needs(recipient, sender):
         return f"The system is shutting down, and this work is too long for its timeout: {BEYOND_NEEDS}."
+    if (branch := _branch_that_stops_first(recipient, sender)) is not None:
+        return f"The system is shutting down, and its supervisor has stopped waiting: {_more_time_for_child(branch)}."
     return (
         "The system is shutting down. To keep it open for another actor, list it in that one's needs=, or start it"
         " first under the same supervisor. Outside an actor, catch ActorStopped and stop sending."
@@ -106,6 +122,21 @@ def _has_outrun_needs(recipient: Cell, sender: Cell | None) -> bool:
     return _is_needed_by(senders, [recipient, *(each for each in recipient.lineage() if each not in senders)])
 
 
+def _branch_that_stops_first(recipient: Cell, sender: Cell | None) -> Cell | None:
+    """Return the sender or its ancestor, if a supervisor's order has already made the recipient wait for that one."""
+    recipients = list(recipient.lineage())
+    for branch in () if sender is None else sender.lineage():
+        sibling = next((each for each in recipients if each.namespace is branch.namespace), None)
+        if sibling is not None:
+            supervisor = None if sibling is branch else branch.supervisor
+            return branch if supervisor is not None and supervisor.stops_first_(branch, sibling) else None
+    return None
+
+
+def _more_time_for_child(child: Cell) -> str:
+    return f"give {child.path} more time with Child(shutdown=), or raise shutdown_within"
+
+
 def _is_feeding(sender: Cell, recipient: Cell | None, task: Task | None = None) -> bool:
     """Return whether a background task sends to an ancestor. With `needs=`, it would extend that one's backlog."""
     return recipient in list(sender.lineage()) and origin_of(sender, sender.system, task) == "task"
@@ -119,7 +150,7 @@ def _between_siblings(supervisor: Supervisor, sender: Cell, recipient: Cell) -> 
             f" each other, {ONE_DIRECTION}, and start the one that replies first"
         )
     if supervisor.stops_first_(sender, recipient):
-        return f"give {sender.path} more time with Child(shutdown=), or raise shutdown_within"
+        return _more_time_for_child(sender)
     return (
         "the members of a pool and added temporary children stop first, in no order, so send to an actor outside their"
         " supervisor, and list it in needs="

@@ -10,7 +10,7 @@ Rejected: Starting a server below another actor. Whether a hub's backlog is deli
 from __future__ import annotations
 
 import logging
-from typing import TYPE_CHECKING, Any, Never, final
+from typing import TYPE_CHECKING, Any, ClassVar, Never, final
 
 import trio
 
@@ -41,6 +41,8 @@ if TYPE_CHECKING:
 @final
 class ServerActor(Actor[Never]):
     """Accepts clients, and starts `connection(*args)` for each."""
+
+    has_endless_tasks_: ClassVar[bool] = True
 
     def __init__(
         self, listeners: Sequence[trio.abc.Listener[Any]], connection: Callable[..., Actor[Never]],

@@ -7,6 +7,8 @@ from typing import TYPE_CHECKING, Final
 import trio
 
 from actors._core._current import CURRENT
+from actors._core._idle._work import describe_work
+from actors._core._system import System
 from lifecycle._util._tracebacks import TENURE, application_frame, module_of
 
 from ._source import KIT
@@ -27,9 +29,19 @@ def task_locations() -> tuple[str, ...]:
     for task in tasks:  # grows as it is read
         tasks.extend(child for nursery in task.child_nurseries for child in nursery.child_tasks)
     found = sorted(
-        (not _application_location(task), f"{_name(task)}: {place}") for task in tasks if (place := task_location(task))
+        (not _application_location(task), f"{_name(task)}: {place}{_awaited_work(task)}")
+        for task in tasks
+        if (place := task_location(task))
     )
     return tuple(line for _, line in found[:MAX_TASKS])
+
+
+def _awaited_work(task: Task) -> str:
+    """Describe what keeps the system busy, if `task` is in `System.wait_idle`."""
+    for frame, _ in task.iter_await_frames():
+        if frame.f_code is System.wait_idle.__code__:
+            return f", in wait_idle() while {describe_work(frame.f_locals['self'])}"
+    return ""
 
 
 def task_location(task: Task, *, skip: tuple[str, ...] = ()) -> str:

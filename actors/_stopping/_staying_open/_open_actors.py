@@ -478,6 +478,11 @@ class OpenActors:
         self._reporting_timers.pause(cell, tick.series, ancestor)
         return True
 
+    @property
+    def paths_with_paused_timers(self) -> list[str]:
+        """The first few actors whose timers were paused after a refusal."""
+        return self._reporting_timers.paused_paths
+
     def is_handling_report(self, cell: Cell) -> bool:
         """Return whether `cell` handles an expendable report; see `_reporting_timers`."""
         return self._reporting_timers.is_handling_report(cell)

@@ -41,6 +41,8 @@ if TYPE_CHECKING:
     from actors._core._cell import Cell
     from actors._mailbox._envelopes import MessageEnvelope
 
+MAX_NAMED = 5
+
 
 @final
 class ReportingTimers:
@@ -58,6 +60,8 @@ class ReportingTimers:
         self._sending: MessageEnvelope | None = None
         self._paused: dict[Cell, dict[object, Cell]] = {}
         """For each child, the `TickMark.series` whose handlers did not catch a refusal, and who has refused."""
+        self.paused_paths: list[str] = []
+        """The first few children that have had such a series, for the log."""
 
     def forget(self, cell: Cell) -> None:
         """Forget an actor that has terminated."""
@@ -143,6 +147,8 @@ class ReportingTimers:
     def pause(self, child: Cell, series: object, ancestor: Cell) -> None:
         """Pause a series of ticks until `ancestor` is idle, because each refusal could lose an item."""
         self._paused.setdefault(child, {})[series] = ancestor
+        if len(self.paused_paths) < MAX_NAMED and child.path not in self.paused_paths:
+            self.paused_paths.append(child.path)
 
     def paused_for(self, child: Cell, series: object) -> Cell | None:
         """Return the ancestor for whose backlog this series of ticks to `child` has to pause, if any."""

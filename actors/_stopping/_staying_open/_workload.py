@@ -65,14 +65,14 @@ def _is_left_to_the_shutdown(awaited: Cell, waiter: Cell) -> bool:
 def can_stay_open(cell: Cell) -> bool:
     """Return whether this is an application's actor that can still handle messages."""
     has_left_its_loop = cell.state == "stopping" or cell.instance == "inbox_ended"
-    if has_left_its_loop or _stops_by_own_rules(cell):
+    if has_left_its_loop or stops_by_own_rules(cell):
         return False
     if cell.reads_own_inbox:
         return not _declares_no_messages(cell)
     return bool(cell.sync_handlers or cell.async_handlers or cell.behaviors)
 
 
-def _stops_by_own_rules(cell: Cell) -> bool:
+def stops_by_own_rules(cell: Cell) -> bool:
     """Return whether this is a supervisor, a worker, a schedule or another part of Tenure."""
     if cell.body.interrupt_on_stop or takes_jobs(cell):
         return True

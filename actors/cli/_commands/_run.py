@@ -25,8 +25,9 @@ INTERRUPTED = 130
 
 DESCRIPTION = """\
 NAME is an App, which runs until a signal arrives, or an async function that receives a running System. When that
-returns, the actors drain their mailboxes and the program exits. End it with `await system.wait_stopped()` to run until
-a signal arrives. For an App, it first logs the store, whether it was created, and what this process serves.
+returns, the system shuts down. End it with `await system.wait_idle()` to finish a batch, or with
+`await system.wait_stopped()` to run until a signal arrives. For an App, it first logs the store, whether it was
+created, and what this process serves.
 
 SIGTERM or Ctrl-C starts a graceful shutdown; a second signal cancels the remaining work. The shutdown report goes
 to standard error. A healthy one is a single line, which --log-level warning suppresses."""

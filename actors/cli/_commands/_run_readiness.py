@@ -83,6 +83,8 @@ async def run_topology(
     async def poll() -> None:
         give_up = trio.current_time() + ASSUME_STARTED_AFTER
         while not _waits_for_shutdown(task, system):
+            if not will_wait and _waits_for_idle(task):  # A service may use that wait as a part of its start.
+                break
             if not will_wait and trio.current_time() >= give_up:
                 _log.warning(
                     "Assuming that the topology is ready after %g s. To report readiness exactly, end it with "
@@ -96,6 +98,10 @@ async def run_topology(
     if not system.stopping.is_set():
         system.service.group.spawn_cancellable(poll, name="readiness")
     await function(system)
+
+
+def _waits_for_idle(task: trio.lowlevel.Task) -> bool:
+    return any(frame.f_code is System.wait_idle.__code__ for frame, _ in task.iter_await_frames())
 
 
 def _waits_for_shutdown(task: trio.lowlevel.Task, system: System) -> bool:

@@ -47,7 +47,7 @@ class FrameSender:
 
     __slots__ = (
         "_deferred", "_last_bulk", "_link", "_messages", "_names", "_refs", "_senders", "_session", "_stalled",
-        "_traces", "_types", "boxes",
+        "_traces", "_types", "boxes", "carried",
     )  # fmt: skip
 
     def __init__(self, link: Link, session: PeerSession) -> None:
@@ -67,6 +67,8 @@ class FrameSender:
         """The number of the last frame that `try_announce` sent through the bulk queue."""
         self.boxes: dict[int | str, RemoteQueue] = {}
         """The queues that receive credit, by interned actor address."""
+        self.carried: int = 0
+        """The number of messages that `carry` has queued."""
 
     @property
     def link(self) -> Link:
@@ -125,6 +127,7 @@ class FrameSender:
             raise self._types.not_portable(box.cell.path, message, error) from error
         if target not in self.boxes:
             self.boxes[target] = box
+        self.carried += 1
         box.credit -= cost_of(size)
         if priority is _BULK:
             box.bulk = number

@@ -284,6 +284,11 @@ class PeerSession:
             self._sender.resume()
         self._resumed.unpark_all()
 
+    @property
+    def has_unsent_messages(self) -> bool:
+        """Whether a short message could overtake others that are large, or that wait for credit."""
+        return self.link is not None and (bool(self.buffering) or not self.link.is_quiet)
+
     async def flush(self) -> None:
         """Send the buffered and relayed messages, even without credit. The caller sets a timeout."""
         while self.is_open and not all(box.send_accepted() for box in list(self.buffering)):

@@ -229,7 +229,7 @@ CASES = {
     "needs": (pipeline, "each earlier stage must list the next one too", ["needs", "earlier stages"]),
     "one supervisor": (pipeline, "or else start all stages under one supervisor, the last", ["one supervisor"]),
     "needs and time": (slow_hook, "/batcher with needs=[the recipient], and raise shutdown_within", ["needs", "time"]),
-    "time": (slow_hook_with_needs, "at most three quarters of the timeout, so raise shutdown_within", ["time"]),
+    "time": (slow_hook_with_needs, "needs= waits for half of the timeout, or up to three quarters", ["time"]),
     "second need": (child_with_two_recipients, "start /parent with needs=[the recipient];", ["needs"]),
     "parent": (hook_to_parent, "start /parent/batcher with needs=[context.ref])", ["needs"]),
     "child": (hook_to_child, "spawn the recipient outside the sender, and list it in needs=", ["outside"]),

@@ -359,6 +359,9 @@ async def test_worker_outlives_a_refused_report(autojump_clock, caplog):
     await shut_down(start_child, forward_slowly, 8, parent_class=SlowParent, drops=True)
     assert finished == list(range(8))
     assert "crashed" not in caplog.text
+    (warning,) = (text for text in caplog.messages if "did not finish all accepted work" in text)
+    assert "ReportingWorker-1 was paused" in warning
+    assert "needs=[context.ref], and flush in its stopping hook" in warning
 
 
 async def test_poller_that_does_not_catch_the_refusal_takes_no_more_items(autojump_clock):

@@ -1,0 +1,50 @@
+"""The parent's side of `System.wait_idle` for a child process.
+
+The proxy's own messages are not enough to tell. The process can have further actors and tasks, and the refs that it has
+sent to the parent bypass the proxy. So this counts all messages on its link.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, cast, final
+
+import trio
+
+from actors._errors import ActorError
+
+from ._controller import POLL_INTERVAL, AwaitIdle
+
+if TYPE_CHECKING:
+    from actors._core._ref import Ref
+    from actors.node._remoting._remote_cell import RemoteQueue
+
+
+@final
+class ProcessIdleness:
+    """The `ChildProcess` of a proxy. `reaped` is set when the process has exited."""
+
+    def __init__(self, controller: Ref[AwaitIdle], reaped: trio.Event) -> None:
+        self._controller = controller
+        self._session = cast("RemoteQueue", controller.mailbox_).cell.session
+        self._reaped = reaped
+        self._confirmed = 0
+        """The number of messages that the process is known to have finished."""
+
+    @property
+    def _sent(self) -> int:
+        return -1 if self._session.outbound is None else self._session.outbound.carried
+
+    @property
+    def is_still_idle(self) -> bool:
+        return self._sent == self._confirmed and not self._session.has_unsent_messages
+
+    async def wait_idle(self) -> None:
+        while self._session.has_unsent_messages:  # noqa: ASYNC110 (no event signals this)
+            await trio.sleep(POLL_INTERVAL)
+        including_request = self._sent + 1
+        try:
+            await self._controller.ask(AwaitIdle())
+        except ActorError:
+            await self._reaped.wait()  # The proxy looks idle until then, although it is about to stop or crash.
+        else:
+            self._confirmed = max(self._confirmed, including_request)
