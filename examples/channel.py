@@ -90,8 +90,9 @@ async def show(count: int) -> bool:
         for name in CONSUMERS[1:]:
             worker = ChannelWorker(client, "frames", partial(tally.record, name), ttl=TTL, retention=RETENTION)
             await consumers.start(Child(worker, name=name))
-        for producer in [await system.spawn(produce, client, count, tally, name=name) for name in PRODUCERS]:
-            await producer.wait_stopped()
+        for name in PRODUCERS:
+            await system.spawn(produce, client, count, tally, name=name)
+        await system.wait_idle()  # The producers have finished, but this does not wait for the channel's backlog.
         while tally.done.keys() != tally.put:  # noqa: ASYNC110 (the workers run until the client closes)
             await trio.sleep(0.05)
         nursery.cancel_scope.cancel()

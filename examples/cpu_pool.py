@@ -74,6 +74,7 @@ async def main(size: int) -> None:
             nursery.start_soon(kill_soon, victim)
             primes, shares = await count_all(pool)
         print(f"{primes} primes, although process {victim} was killed; {len(shares)} processes took part")
+        await system.wait_idle()  # The killed process may still be restarting.
     print(system.report)
 
 

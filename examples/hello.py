@@ -16,6 +16,7 @@ async def main() -> None:
     async with open_system(name="hello") as system:
         ref = await system.spawn(greeter)
         ref.tell("world")
+        await system.wait_idle()
     print(system.report)
 
 

@@ -72,9 +72,9 @@ async def choices(system: System) -> None:
     print("A supervisor chooses a directive by exception type. This one stops the actor:")
     await system.supervise(one_for_one(on={Stolen: "stop"}), Child(Till, name="kiosk"))
     kiosk = system.find("/kiosk", Till)
-    guard = await system.spawn(watcher, kiosk, name="guard")
+    await system.spawn(watcher, kiosk, name="guard")
     await crash(kiosk, "last")
-    await guard.wait_stopped()
+    await system.wait_idle()
 
 
 async def crash(till: Ref[Call[Till]], kind: str) -> None:

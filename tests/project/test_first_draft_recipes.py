@@ -10,7 +10,7 @@ import trio
 import trio.testing
 
 from actors import Actor, Call, Child, Exit, Inbox, method, one_for_one, open_system
-from tests.project._recipes import definitions
+from tests.project._recipes import definitions, program_with
 from tests.project.tutorial_runner import marked_blocks
 
 
@@ -176,7 +176,7 @@ async def test_the_batches_survive_bad_lines_and_an_outage_of_most_of_the_shutdo
 
 def crawler_of(pages, fetched):
     """Return the guide's crawler for a site with this many pages. Every seventh page without links fails."""
-    recipe = definitions("graceful-shutdown.md", -1)
+    exec(program_with("class Crawler("), recipe := {"__name__": __name__})
 
     async def fetch_links(page):
         await trio.sleep(0.01)
@@ -196,7 +196,7 @@ async def test_the_crawler_finishes_more_pages_than_mailboxes_can_hold(autojump_
     crawler = crawler_of(10_000, fetched)
     async with open_system() as system:
         (await system.spawn(crawler)).tell(crawler.add([0]))
-        await trio.sleep(3600)
+        await system.wait_idle()
     assert sorted(fetched) == list(range(10_000))
     assert system.report.is_healthy()
 
