@@ -37,6 +37,9 @@ J = TypeVar("J")
 DEFAULT_BACKOFF: Final = Backoff(1.0, max=300.0, jitter=0.2)
 """The default delay before a failed job is retried."""
 
+REFUSED_DELAY: Final = 2
+"""Seconds after which a job returns if a shutdown has refused its last delivery before the worker's turn to stop."""
+
 _FRAMEWORK: Final = tuple(
     os.path.dirname(path) + os.sep for path in (os.path.dirname(__file__), lifecycle.__file__, trio.__file__)
 )
@@ -88,14 +91,13 @@ class WorkerRun:
             finally:
                 self._waits.remove(scope)
 
-    def is_cut_short(self, error: BaseException, *, is_last_delivery: bool) -> bool:
-        """Return whether the shutdown has caused a handler's `error`, which is then no failure of its job.
+    def is_refused_by_shutdown(self, error: BaseException) -> bool:
+        """Return whether the shutdown has caused a handler's `error`, which must then not be its job's last failure."""
+        return self.context.system.stopping.is_set() and all(map(is_refusal_by_shutdown, leaves(error)))
 
-        The caller must then stop the worker, which would otherwise get the same job again at once. So until its turn
-        to stop has come, a worker retries a job that has deliveries left, and continues with the others.
-        """
-        is_shutdown = self.context.system.stopping.is_set() and (self.is_stopping or is_last_delivery)
-        return is_shutdown and all(map(is_refusal_by_shutdown, leaves(error)))
+    def is_cut_short(self, error: BaseException) -> bool:
+        """Return whether the job can return to its queue at once, because the shutdown has also stopped this worker."""
+        return self.is_stopping and self.is_refused_by_shutdown(error)
 
     def stop(self) -> None:
         """Take no more jobs. Running handlers continue."""

@@ -8,6 +8,7 @@ import trio
 
 from actors._core._inbox import Inbox
 from actors._core._recovery import failed_in_handler, record_crash, recovery_of
+from actors._core._restart_log import SLOWEST_CRASH_LOOP
 from actors._errors import ActorStopped, StartFailed, SystemStopped
 from actors._stopping._slow_stop import internal_stop
 from actors._supervision._backoff import Backoff
@@ -42,30 +43,36 @@ _STABLE_AFTER: Final = 30.0
 _HANDOVER_FAILURES: Final = 5
 _HANDOVER_AFTER: Final = 10.0
 """A singleton moves to a standby when it has failed that many times in a row, for at least this many seconds."""
+_HANDOVER_WITH_BACKLOG_AFTER: Final = 120.0
+"""A move loses the queued messages, and gains nothing in an outage that affects every host."""
 
 
 @final
 class _FailureStreak:
-    """The consecutive failures of an actor's start or background tasks. Bad requests say nothing about its host."""
+    """The consecutive failures of an actor that no request can have caused. Only those may be due to its host."""
 
     def __init__(self) -> None:
         self.count = 0
         self._since = 0.0
+        self._requests = 0
 
     def add(self, cell: Cell) -> None:
         """Record the failure that has just ended an incarnation."""
-        now = trio.current_time()
-        was_stable = cell.has_instance and now - recovery_of(cell).restart_at > _STABLE_AFTER
-        if failed_in_handler(cell):
+        now, recovery = trio.current_time(), recovery_of(cell)
+        # A request can also crash a task or a later flush, so any message counts that did not come from a timer.
+        before, self._requests = self._requests, cell.handled - recovery.ticks
+        took_request = self._requests + failed_in_handler(cell) > before
+        was_stable = cell.has_instance and now - recovery.restart_at > SLOWEST_CRASH_LOOP
+        if took_request:
             self.count = 0
         elif was_stable or not self.count:
             self.count, self._since = 1, now
         else:
             self.count += 1
 
-    @property
-    def is_persistent(self) -> bool:
-        return self.count >= _HANDOVER_FAILURES and trio.current_time() - self._since >= _HANDOVER_AFTER
+    def is_persistent(self, *, has_backlog: bool) -> bool:
+        limit = _HANDOVER_WITH_BACKLOG_AFTER if has_backlog else _HANDOVER_AFTER
+        return self.count >= _HANDOVER_FAILURES and trio.current_time() - self._since >= limit
 
 
 @final
@@ -123,7 +130,7 @@ class Singleton:
         def on_failure(cell: Cell) -> None:
             failures.add(cell)
             # Without a standby, nothing could be gained, and the child would lose its ref and its queued messages.
-            if failures.is_persistent and held.has_waiters_:
+            if failures.is_persistent(has_backlog=cell.backlog() > 0) and held.has_waiters_:
                 text = "Singleton %s has failed %d times in a row, so it moves to a standby (queued messages lost: %d)."
                 self._warnings.warning(
                     "handover", text, self._child.name, failures.count, cell.backlog(), failing="run"

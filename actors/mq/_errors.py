@@ -153,7 +153,7 @@ class ChannelClosed(ChannelError):
     """A producer or consumer is closed, for the given `reason`.
 
     A put also raises it if the producer's lease has ended and the store no longer shows whether the message arrived.
-    Its `__cause__` is then a `PutInterrupted`, and on a channel with retention the producer remains usable.
+    Its `__cause__` is then a `PutInterrupted`, and the producer remains usable if it can rejoin the channel.
     """
 
     channel: str
@@ -166,7 +166,7 @@ class ChannelClosed(ChannelError):
         if self.reason == PUT_IN_DOUBT:
             return (
                 f"The outcome of a put by the producer of channel {self.channel} is unknown: {self.reason}. "
-                "Put the message again if a duplicate is acceptable."
+                "If a duplicate is acceptable, check producer.is_closed and put the message again."
             )
         return f"The {self.role} of channel {self.channel} is closed: {self.reason}. Open another one."
 

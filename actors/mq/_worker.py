@@ -11,7 +11,7 @@ import trio
 
 from actors._store_retry import StoreRetry
 from actors._supervision._backoff import Backoff
-from actors._workers._base import DEFAULT_BACKOFF, QueueWorkerBase
+from actors._workers._base import DEFAULT_BACKOFF, REFUSED_DELAY, QueueWorkerBase
 from actors._workers._handler import JobHandler
 from actors._workers._process import Attempt
 from leases import LeasesError
@@ -235,9 +235,12 @@ class ChannelWorker(QueueWorkerBase[Message]):
             outcome = "the consumer had lost it"
         elif error is None:
             await message.ack()
-        elif run.is_cut_short(error, is_last_delivery=message.is_last_delivery_):
-            run.stop()
+        elif run.is_cut_short(error):
             message.put_back()
+            self._report_cut_short(run, message, error)
+            return
+        elif message.is_last_delivery_ and run.is_refused_by_shutdown(error):
+            message.pass_on_(REFUSED_DELAY)
             self._report_cut_short(run, message, error)
             return
         else:

@@ -19,7 +19,7 @@ import attrs
 import trio
 
 from actors._supervision._backoff import Backoff
-from actors._workers._base import DEFAULT_BACKOFF, QueueWorkerBase
+from actors._workers._base import DEFAULT_BACKOFF, REFUSED_DELAY, QueueWorkerBase
 from actors._workers._failures import is_permanent
 from actors._workers._handler import JobHandler
 from actors._workers._process import AWAITS_ISOLATION, RUNS_ISOLATED, Attempt
@@ -262,8 +262,7 @@ class TubeWorker(QueueWorkerBase[TubeJob]):
                 return
             if attempt.error is not None:
                 process.attempts.pop(key, None)  # first, because another connection may reserve it at once
-                if run.is_cut_short(attempt.error, is_last_delivery=history.delivery >= self._max_deliveries):
-                    run.stop()
+                if run.is_cut_short(attempt.error):
                     self._report_cut_short(run, job, attempt.error)
                     await self._settle(run, job, partial(client.release, job.id, priority=priority))
                     return
@@ -324,7 +323,11 @@ class TubeWorker(QueueWorkerBase[TubeJob]):
         self, run: WorkerRun, client: TubeClient, job: TubeJob, attempt: Attempt, delivery: int, priority: int
     ) -> None:
         assert attempt.error is not None
-        if delivery >= self._max_deliveries or is_permanent(attempt.error):
+        is_last = delivery >= self._max_deliveries
+        if is_last and run.is_refused_by_shutdown(attempt.error):
+            self._report_cut_short(run, job, attempt.error)
+            await self._settle(run, job, partial(client.release, job.id, priority=priority, delay=REFUSED_DELAY))
+        elif is_last or is_permanent(attempt.error):
             self._report_failure(run, job, attempt, f"delivery {delivery}; final, now buried")
             await self._settle(run, job, partial(client.bury, job.id, priority=priority))
         else:

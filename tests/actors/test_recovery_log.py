@@ -73,13 +73,22 @@ def test_one_line_follows_a_series_of_crashes(recoveries, run, place, expected):
     assert len(recoveries()) == len(expected)
 
 
-@pytest.mark.parametrize(("seconds", "lines"), [(15.5, 1), (27, 2)])
+@pytest.mark.parametrize(("seconds", "lines"), [(15.5, 1), (18, 1), (27, 2)])
 async def test_stop_logs_a_recovery_only_if_the_actor_runs(actor_system, recoveries, seconds, lines):
     (ref := await start_feed(actor_system, "task")).tell("bad")
     await trio.sleep(seconds)
     await ref.stop()
     await trio.sleep(20)
     assert len(recoveries()) == lines
+
+
+async def test_slow_crash_loop_is_not_logged_as_recovered_after_each_restart(actor_system, recoveries):
+    ref = await start_feed(actor_system)
+    for text in "xxxxx111":
+        ref.tell(text)
+        await trio.sleep(30)
+    _, last = recoveries()
+    assert "91.0 s after the first of 4 crashes" in last
 
 
 async def test_identical_crashes_print_one_traceback_in_ten_minutes_and_keep_their_exceptions(actor_system, caplog):

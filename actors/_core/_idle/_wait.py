@@ -75,7 +75,7 @@ class IdleWait(trio.abc.Instrument):
         self._task = trio.lowlevel.current_task()
         self._busy: list[Runner] = []
         self._woken: deque[trio.lowlevel.Task] = deque(maxlen=MAX_WOKEN)
-        """Where the work has probably gone. Without this, each hop of a message would cost a scan."""
+        """The tasks that were scheduled last. Without them, each hop of a message would cost a scan."""
         self._may_be_idle: trio.Event | None = None
         self._awaited_proxy: Cell | None = None
 

@@ -96,8 +96,6 @@ class Dispatcher:
                     delay = await self._dispatch(nursery) - self._context.clock.now()
                 except StoreError as error:
                     self._context.store_failed("read reminders and outbox messages", error)
-                else:
-                    self._context.store_succeeded("read reminders and outbox messages")
                 if delay < inf:
                     delay = min(delay, step_check_interval())
                 # The minimum keeps rounding errors between the two clocks from causing a busy loop.
@@ -178,6 +176,7 @@ class Dispatcher:
             return inf
         skip = [entity for kind in kinds for entity in self._in_flight[kind].recipients]
         messages, next_due = await context.store.due(list(serving), context.clock.now(), PAGE_SIZE, skip)
+        context.store_succeeded("read reminders and outbox messages")
         is_full = len(messages) >= PAGE_SIZE
         if is_full:
             messages = await self._keep_order(messages)

@@ -143,8 +143,8 @@ class Simulation:
         Faults begin every `interval` seconds on average, last up to 40 seconds and may overlap. `hosts` is one or more
         hosts or their names, and defaults to all. `kinds` is one or more of `"partition"`, `"one_way_partition"`,
         `"latency"`, `"reset"`, `"crash"`, `"kill"`, `"pause"`, `"clock_skew"`, `"store_outage"` and `"lost_replies"`,
-        and defaults to all. Half of the crashes, kills and pauses wait for one of the host's next store, disk or socket
-        operations.
+        and defaults to those ten. Half of the crashes, kills and pauses wait for one of the host's next store, disk or
+        socket operations.
 
         `kinds` can also include `"slow_disk"`, which is not a default. It makes each write and fsync of all `hosts`
         take 50 to 300 ms, so that a crash can come between an early acknowledgment and its write.

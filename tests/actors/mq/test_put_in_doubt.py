@@ -24,7 +24,7 @@ async def test_error_after_a_partition_says_that_the_outcome_is_unknown(simulati
         simulation.partition(["test"], ["store"])
         with pytest.raises(ChannelClosed, match=r"outcome .* is unknown") as caught:
             await producer.put("tea")
-        assert "closed" not in str(caught.value)
+        assert "is closed" not in str(caught.value)
         assert caught.value.__cause__.outcome == "unknown"
         await producer.put("milk")
         assert (await client.channel("orders")).messages == 1

@@ -103,8 +103,8 @@ async def test_job_returns_to_its_queue_if_the_shutdown_closes_a_component(simul
         await trio.sleep(3)
         await host.stop()
         await trio.sleep(2)
-        assert len(errors) == 1 or component == "producer"
-        assert (await tubes.stats_job(number))["state"] == "ready"
+        assert errors or component == "producer"
+        assert (await tubes.stats_job(number))["state"] in ("ready", "delayed")
         assert (await client.channel("default")).dead_letters.messages == 0
 
 
@@ -116,3 +116,25 @@ async def test_closed_component_fails_a_job_outside_a_shutdown(queue):
     await queue.put("a", "b")
     await trio.sleep(5)
     assert await queue.outcome() == (0, ["a", "b"])
+
+
+async def test_refused_job_does_not_end_a_worker_before_its_turn(queue):
+    handled = []
+
+    async def handle(job):
+        if text_of(job) == "refused":
+            raise MetadataClosed("state", "offset")
+        handled.append(text_of(job))
+
+    async def feeder(inbox):
+        async for _ in inbox:
+            pass
+        await queue.put("refused", "a", "b")
+        await trio.sleep(1)
+
+    process = await queue.start(handle, name="other")
+    worker = process.worker("work", handle, max_deliveries=1)
+    await process.system.supervise(one_for_one(), Child(worker), Child(feeder))
+    process.system.drain()
+    await trio.sleep(5)
+    assert (handled, await queue.outcome()) == (["a", "b"], (1, []))

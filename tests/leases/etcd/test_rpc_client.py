@@ -339,6 +339,22 @@ async def test_endpoint_warnings_are_rate_limited(autojump_clock: object, caplog
     assert (record.endpoint, record.problem, record.store) == ("a.test:2379", "refused", "etcd")  # type: ignore[attr-defined]
 
 
+async def test_first_success_after_an_outage_is_logged_for_each_failed_endpoint(autojump_clock, caplog) -> None:
+    caplog.set_level(logging.INFO, "tenure.leases.etcd")
+    calls = calls_over(transport := ScriptedTransport(a=NotSent("refused"), b=NotSent("refused")), A, B)
+    with pytest.raises(_errors.StoreUnavailable):
+        await ask(calls)
+    await trio.sleep_until(20)
+    transport.answers["b"] = b"{}"
+    await ask(calls)
+    await ask(calls)
+    assert caplog.messages[2:] == [
+        "Requests to etcd work again, through endpoint b.test:2379 instead of a.test:2379, "
+        "20.0 s after the first failure",
+        "Endpoint b.test:2379 of etcd works again, 20.0 s after the first failure",
+    ]
+
+
 # ---------------------------------------------------------------- one endpoint, streams
 
 
