@@ -427,7 +427,10 @@ class SystemStopped(ActorError):
     name: str
 
     def __str__(self) -> str:
-        return f"System {self.name!r} is shutting down or has stopped. Use it only inside its open_system() block."
+        return (
+            f"Cannot spawn or wait for idle actors: system {self.name!r} is shutting down or has stopped. Do that "
+            "inside its open_system() block, before the shutdown."
+        )
 
 
 @attrs.define(eq=False)

@@ -38,7 +38,7 @@ BEYOND_NEEDS: Final = (
 )
 
 WAIT_FIRST: Final = (
-    "The shutdown began because the program left its block. To let the actors finish first, without a timeout, end the"
+    "The shutdown began because the program left its block. If it is a batch whose work needed more time, end that"
     " block with `await system.wait_idle()`"
 )
 

@@ -26,6 +26,11 @@ async def worker(inbox: Inbox[str], output: Ref[bytes], requests: Ref[Ref[bytes]
                     await output.send(bytes(3_000_000))
             case "own ref":
                 await requests.send(helper)
+            case "timer":
+                inbox.context.send_after(0.2, "slow")
+            case "slow":
+                await trio.sleep(1.5)
+                await output.send(b"")
             case "exit":
                 os._exit(1)
             case "crash":

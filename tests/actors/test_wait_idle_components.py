@@ -21,7 +21,7 @@ from actors.mq import ChannelWorker, open_channels
 from actors.net import Connection, listen
 from actors.node import Node, NodeActor, NodeSettings, in_process
 from actors.scheduled import ScheduledTask
-from actors.testing import eventually
+from actors.testing import eventually, open_probe
 from actors.tubes import TubeClient, TubeServer, TubeWorker
 from leases import LeaseManager
 from lifecycle import FixedRate, MetadataWriter, Schedule
@@ -145,6 +145,26 @@ async def test_wait_covers_the_work_of_a_child_process(caplog):
             await system.wait_idle()
         assert "Still busy: /worker" in caplog.text
     assert system.report.is_healthy()
+
+
+@pytest.mark.system
+async def test_child_process_is_asked_again_after_another_was_busy_and_exits_quietly(capfd):
+    async def drain_soon():
+        await trio.sleep(0.5)
+        system.drain()
+
+    async with open_system() as system:
+        probe = await open_probe(system, bytes)
+        first, second = [await system.spawn(in_process(worker), probe.ref, probe.ref) for _ in range(2)]
+        first.tell("timer")
+        second.tell("slow")
+        await system.wait_idle()
+        for _ in range(2):
+            await probe.expect(b"", within=0)
+        first.tell("endless")
+        system.service.spawner.spawn(drain_soon)
+        await system.wait_idle()
+    assert (system.report.reason, capfd.readouterr().err) == ("drain", "")
 
 
 @pytest.mark.system

@@ -4,7 +4,8 @@ Invariant: The result comes from one scan of all actors, without a checkpoint. T
 
 Design: A Trio instrument watches one busy actor at a time, and follows the work to the tasks that it wakes. It exists
 only during a wait, so other programs pay nothing, and no code that ends a piece of work has to report that. When this
-process is idle, each child process is asked to become idle too. Its answer holds until it is sent another message.
+process is idle, each child process is asked to become idle too. Its timers can start new work while another
+process is busy, so the wait ends only after a round in which none had work or was sent a message.
 
 Rejected:
 
@@ -43,8 +44,9 @@ _log = get_logger("tenure.actors")
 class ChildProcess(Protocol):
     """The process behind a proxy."""
 
-    async def wait_idle(self) -> None:
-        """Wait until its actors are idle and their messages have arrived, or until it has ended."""
+    async def wait_idle(self) -> bool:
+        """Wait until its actors are idle and their messages have arrived. Return whether that was so at once."""
+        ...
 
     @property
     def is_still_idle(self) -> bool:
@@ -77,6 +79,7 @@ class IdleWait(trio.abc.Instrument):
         self._woken: deque[trio.lowlevel.Task] = deque(maxlen=MAX_WOKEN)
         """The tasks that were scheduled last. Without them, each hop of a message would cost a scan."""
         self._may_be_idle: trio.Event | None = None
+        self.has_found_work: bool = False
         self._awaited_proxy: Cell | None = None
 
     async def run(self) -> None:
@@ -91,30 +94,35 @@ class IdleWait(trio.abc.Instrument):
             trio.lowlevel.remove_instrument(self)
 
     async def _wait(self) -> None:
-        asked: set[ChildProcess] = set()
+        idle: set[ChildProcess] = set()
         await trio.lowlevel.checkpoint()
         while True:
-            # After the last actor of a shutdown, the block is about to be cancelled, and would miss `SystemStopped`.
-            if not self._system.is_shutting_down_:
-                await self._settle()
+            await self._settle()
             self._busy = [*filter(is_busy, runners_of(self._system))]
             if self._busy:
-                self._may_be_idle = trio.Event()
+                idle.clear()
+                self.has_found_work, self._may_be_idle = True, trio.Event()
                 await self._may_be_idle.wait()
                 continue
             processes = _child_processes(self._system)
-            unconfirmed = [each for each in processes if each not in asked or not each.is_still_idle]
+            unconfirmed = [each for each in processes if each not in idle or not each.is_still_idle]
             if not unconfirmed:
                 return
             for process in unconfirmed:
                 self._awaited_proxy = processes[process]
-                await process.wait_idle()
-            asked, self._awaited_proxy = set(processes), None
+                if not await process.wait_idle():
+                    idle.clear()
+                    self.has_found_work = True
+                    break
+                idle.add(process)
+            self._awaited_proxy = None
 
     async def _settle(self) -> None:
         """Let runnable tasks pass on what they hold, such as the result of an ask that has just been answered."""
         quiet_rounds = 0
         for _ in range(MAX_SETTLE_ROUNDS):
+            if self._system.is_shutting_down_:  # Its end cancels the block, which would then miss `SystemStopped`.
+                return
             self._woken.clear()
             await trio.lowlevel.checkpoint()
             quiet_rounds = 0 if self._woken else quiet_rounds + 1

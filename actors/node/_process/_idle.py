@@ -38,13 +38,14 @@ class ProcessIdleness:
     def is_still_idle(self) -> bool:
         return self._sent == self._confirmed and not self._session.has_unsent_messages
 
-    async def wait_idle(self) -> None:
+    async def wait_idle(self) -> bool:
         while self._session.has_unsent_messages:  # noqa: ASYNC110 (no event signals this)
             await trio.sleep(POLL_INTERVAL)
         including_request = self._sent + 1
         try:
-            await self._controller.ask(AwaitIdle())
+            was_idle = await self._controller.ask(AwaitIdle())
         except ActorError:
             await self._reaped.wait()  # The proxy looks idle until then, although it is about to stop or crash.
-        else:
-            self._confirmed = max(self._confirmed, including_request)
+            return False
+        self._confirmed = max(self._confirmed, including_request)
+        return was_idle

@@ -84,6 +84,7 @@ async def _main(link: socket.socket, setup: Setup) -> None:
     async with open_system(name=node.name, shutdown_within=setup["within"]) as outside:
         await outside.spawn(NodeActor, node, name="node")
         async with open_system(outside.service, name=node.name, shutdown_within=setup["within"]) as inside:
+            inside.advises_wait_idle_ = outside.advises_wait_idle_ = False
             controller = ProcessController(inside)
             node.export(await outside.spawn(controller, name=CONTROLLER), CONTROLLER)
             node.spawn_by(controller.spawn)

@@ -193,6 +193,20 @@ async def test_shutdown_raises_after_the_actors_have_stopped_and_ends_the_block_
         await system.wait_idle()
 
 
+@pytest.mark.parametrize("steps", range(4))
+async def test_shutdown_that_takes_no_time_raises_too(autojump_clock, steps):
+    async def drain():
+        for _ in range(steps):
+            await trio.lowlevel.checkpoint()
+        system.drain()
+
+    async with open_system() as system:
+        (await system.spawn(Runner)).tell(Runner.run(drain))
+        with pytest.raises(SystemStopped) as caught:
+            await system.wait_idle()
+    assert caught.value.name == system.name
+
+
 async def test_failure_of_an_unsupervised_actor_is_not_idleness(autojump_clock):
     with pytest.RaisesGroup(ValueError):
         async with open_system() as system:

@@ -118,10 +118,12 @@ async def test_closed_component_fails_a_job_outside_a_shutdown(queue):
     assert await queue.outcome() == (0, ["a", "b"])
 
 
+@pytest.mark.parametrize("queue", ["tube"], indirect=True)  # A channel's client stops its workers itself.
 async def test_refused_job_does_not_end_a_worker_before_its_turn(queue):
     handled = []
 
     async def handle(job):
+        await process.system.stopping.wait()
         if text_of(job) == "refused":
             raise MetadataClosed("state", "offset")
         handled.append(text_of(job))
@@ -129,12 +131,13 @@ async def test_refused_job_does_not_end_a_worker_before_its_turn(queue):
     async def feeder(inbox):
         async for _ in inbox:
             pass
-        await queue.put("refused", "a", "b")
         await trio.sleep(1)
 
     process = await queue.start(handle, name="other")
     worker = process.worker("work", handle, max_deliveries=1)
     await process.system.supervise(one_for_one(), Child(worker), Child(feeder))
+    await queue.put("refused", "a", "b")
+    await trio.sleep(1)
     process.system.drain()
     await trio.sleep(5)
     assert (handled, await queue.outcome()) == (["a", "b"], (1, []))
