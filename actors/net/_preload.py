@@ -16,6 +16,7 @@ PACKAGES: Final = ("actors", "lifecycle")
 
 MODULES: Final = (
     "_tenure.packages",
+    "actors._core._idle._wait",
     "actors._core._trace_hooks",
     "actors._mailbox._budgeted",
     "actors._mailbox._traced",

@@ -40,7 +40,7 @@ class RepeatedTracebacks:
         now, key = self._now(), (source, hash(text))
         age = now - self._printed_at.get(key, -inf)
         if 0 <= age < REPEAT_AFTER:  # The owner may have moved to a new run, which has another clock.
-            return f"{describe_error(error)} (same traceback as {age:.1f} s ago)"
+            return f"(same traceback as {age:.1f} s ago)\n{describe_error(error)}"
         if len(self._printed_at) >= MAX_TRACEBACKS:
             self._printed_at.clear()
         self._printed_at[key] = now
