@@ -218,7 +218,7 @@ async def test_pause_lets_running_jobs_finish_and_outlasts_a_restart(url):
 
 def test_blocking_calls_need_no_app_and_no_thread(url):
     app, price = shop(url)
-    threads = threading.active_count()
+    threads = set(threading.enumerate())
     assert (price.list_sync(), price.get_sync("a")) == ([], None)
     price.pause_sync()
     good, bad, unwanted = (price.enqueue_sync(Order("tea", quantity)) for quantity in (1, -1, 5))
@@ -227,7 +227,7 @@ def test_blocking_calls_need_no_app_and_no_thread(url):
     with pytest.raises(trio.TooSlowError):
         price.result_sync(good, timeout=0.05)
     price.resume_sync()
-    assert threading.active_count() == threads
+    assert set(threading.enumerate()) <= threads  # Those of earlier tests may have ended.
 
     async def serve():
         async with app.open():
