@@ -149,6 +149,10 @@ class StoreClosed(LeaseContractViolation):
 
     store: str
 
+    @property
+    def is_refusal_by_shutdown_(self) -> bool:
+        return True
+
     def __str__(self) -> str:
         return f"Store {self.store} is not open. Use it inside its `async with` block."
 
@@ -178,6 +182,10 @@ class ManagerClosed(LeaseContractViolation):
     """A lease manager was used after `close`."""
 
     manager: str
+
+    @property
+    def is_refusal_by_shutdown_(self) -> bool:
+        return True
 
     def __str__(self) -> str:
         return f"Lease manager {self.manager!r} is closed. Create a new one."
@@ -455,6 +463,10 @@ class LeaseLost(HoldingError):
     label: str
     reason: str
 
+    @property
+    def is_refusal_by_shutdown_(self) -> bool:
+        return self.reason == "unkept"
+
     def __str__(self) -> str:
         name = f" ({self.label})" if self.label else ""
         why = {
@@ -555,6 +567,13 @@ class ClaimLost(HoldingError):
     claim: str
     token: int
     reason: str
+
+    @property
+    def is_refusal_by_shutdown_(self) -> bool:
+        return (
+            isinstance(self.__cause__, (LeaseLost, ManagerClosed, StoreClosed))
+            and self.__cause__.is_refusal_by_shutdown_
+        )
 
     def __str__(self) -> str:
         why = {
@@ -716,6 +735,10 @@ class IdsClosed(LeaseContractViolation):
     """An id allocator was used after it was closed."""
 
     key: str
+
+    @property
+    def is_refusal_by_shutdown_(self) -> bool:
+        return True
 
     def __str__(self) -> str:
         return f"The ID allocator for {self.key!r} is closed. Create a new one."

@@ -7,7 +7,6 @@ from math import inf
 
 import trio
 
-import leases
 import lifecycle
 from actors._errors import ActorStopped, DoNotRetry, NoMembers, SystemStopped
 from lifecycle import leaves
@@ -41,12 +40,9 @@ def is_refusal_by_shutdown(error: BaseException) -> bool:
             return error.__cause__ is None or is_refusal_by_shutdown(error.__cause__)
         case lifecycle.LaneTimedOut():
             return error.by_deadline
-        case leases.ManagerClosed() | leases.StoreClosed() | leases.IdsClosed() | leases.LeaseLost(reason="unkept"):
-            return True
-        case leases.ClaimLost():
-            return error.__cause__ is not None and is_refusal_by_shutdown(error.__cause__)
-        case _:  # Channels, tubes and nodes are in higher layers, so they mark their errors.
-            return inspect.getattr_static(error, "is_refusal_by_shutdown_", False) is True
+        case _:  # Channels, tubes and nodes are higher layers, and a program for tubes may have its own `leases.py`.
+            mark = inspect.getattr_static(error, "is_refusal_by_shutdown_", False)
+            return (mark.__get__(error) if isinstance(mark, property) else mark) is True
 
 
 def is_permanent(error: BaseException) -> bool:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import math
+import subprocess
+import sys
 from functools import partial
 from pathlib import Path
 
@@ -17,6 +19,7 @@ from actors.scheduled import ScheduledTask
 from actors.tubes import TubeClient, TubeServer, TubeWorker
 from leases import Leases
 from lifecycle import FixedRate, MetadataClosed, MetadataWriter, RuntimeConfig, Schedule, open_runtime
+from tests._subprocess import TIMEOUT, environment
 from tests.actors.workers.conftest import text_of
 
 pytestmark = pytest.mark.tenure_simulation(seeds=1)
@@ -58,6 +61,10 @@ async def service(component, kind, between, errors):
                     schedule.run_now()
                 case "leases":
                     (await leases.grant(10)).release()
+                case "held lease":
+                    async with await leases.grant(10):
+                        await system.stopping.wait()
+                        leases.manager.close()
                 case "new connection":
                     await (await TubeClient.connect("localhost:11300")).aclose()
                 case "connection":
@@ -86,7 +93,9 @@ async def service(component, kind, between, errors):
         await system.wait_stopped()
 
 
-@pytest.mark.parametrize("component", ["producer", "writer", "schedule", "leases", "connection", "new connection"])
+@pytest.mark.parametrize(
+    "component", ["producer", "writer", "schedule", "leases", "held lease", "connection", "new connection"]
+)
 @pytest.mark.parametrize("kind", ["tube", "channel"])
 @pytest.mark.parametrize("between", [[], [Child(slow_to_stop)]], ids=["stopping", "before its turn"])
 async def test_job_returns_to_its_queue_if_the_shutdown_closes_a_component(simulation, component, kind, between):
@@ -141,3 +150,10 @@ async def test_refused_job_does_not_end_a_worker_before_its_turn(queue):
     process.system.drain()
     await trio.sleep(5)
     assert (handled, await queue.outcome()) == (["a", "b"], (1, []))
+
+
+@pytest.mark.system
+def test_tube_worker_does_not_import_a_programs_own_leases_module(tmp_path):
+    (tmp_path / "leases.py").write_text("raise SystemExit(1)")
+    command = [sys.executable, "-c", "from actors.tubes import TubeWorker"]
+    assert subprocess.run(command, cwd=tmp_path, env=environment(), timeout=TIMEOUT).returncode == 0
