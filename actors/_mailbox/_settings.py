@@ -114,7 +114,8 @@ class Mailbox:
     size: Callable[[Any], int] | None = None
     """A function that returns a message's size in bytes, for `budget`.
 
-    The size counts as 0 if this is None, raises, or returns anything but a nonnegative integer.
+    The size counts as 0 if this is None or returns a negative number. It also does if this raises or returns anything
+    but an `int`, which is logged as a warning.
     """
 
     def __attrs_post_init__(self) -> None:

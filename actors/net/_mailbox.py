@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING
 
 import attrs
 
 from actors._errors import InvalidMailbox
 
+from ._input import ClientInput
+
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from actors._mailbox._settings import Mailbox
 
 
@@ -38,4 +43,10 @@ def mailbox_for_client(declared: Mailbox) -> Mailbox:
         budget = budget.root(
             budget.name, count=limits.count, bytes=limits.bytes, control_reserve=limits.control_reserve
         )
-    return attrs.evolve(declared, policy="drop_newest", budget=budget)
+    size = None if declared.size is None else partial(_size_of_push, declared.size)
+    return attrs.evolve(declared, policy="drop_newest", budget=budget, size=size)
+
+
+def _size_of_push(size: Callable[[object], int], message: object) -> int:
+    """The application's function knows only the application's messages."""
+    return 0 if type(message) is ClientInput else size(message)
