@@ -5,6 +5,7 @@ Invariants:
 - The actor is ended by a stop or a drain, so that no client can cancel a hub's handler. Only `_orphans` kills it.
 - Nothing that a client does raises an exception, here or in an actor that tells the connection something.
 - The client receives a prefix of what was written. Whatever would leave a gap disconnects it instead.
+- Input that a lost connection or a stopping server leaves unhandled is logged.
 
 Rejected: Reading and writing in tasks of the connection's own actor. A crash or a stop cancels those before the
 `stopping` hook, with output still unsent. They would also have to begin in `started`, which the application overrides.
@@ -12,18 +13,30 @@ Rejected: Reading and writing in tasks of the connection's own actor. A crash or
 
 from __future__ import annotations
 
+from contextlib import suppress
+from functools import partial
 from math import inf
-from typing import TYPE_CHECKING, Any, final
+from typing import TYPE_CHECKING, Any, Final
 
+import attrs
 import trio
 
 from actors._core._links import links_of
 
-from ._closing import linger
-from ._input import Input
+from ._byte_input import ByteInput
+from ._closing import MAX_SILENCE, linger
 from ._orphans import Orphan
 from ._output import Output
-from ._streams import STREAM_ERRORS, has_undelivered_output, transport_of
+from ._streams import (
+    STREAM_ERRORS,
+    as_tls,
+    catch_tls_send_errors,
+    enable_keepalive,
+    has_undelivered_output,
+    send_eof,
+    transport_of,
+    unread_bytes,
+)
 from ._timeouts import Timeouts
 
 if TYPE_CHECKING:
@@ -32,122 +45,222 @@ if TYPE_CHECKING:
     from actors._core._cell import Cell
     from actors._stopping._policy import StopPolicy
 
+    from ._capacity import Slot
+    from ._input import Input
     from ._limits import Limits
     from ._log import ServerLog
+    from ._output import Flusher
+
+DROPPED_WRITES_PER_TURN: Final = 64
 
 
-@final
+@attrs.frozen
+class ServerParts:
+    """What the clients of one server share."""
+
+    limits: Limits
+    log: ServerLog
+    flusher: Flusher
+    on_ended: Callable[[Cell], object]
+    """Called with a client's actor when both that and `Client.serve` have ended."""
+
+
 class Client:
-    """The link between a stream and the actor that serves it. Create it before the actor's task first runs.
+    """The link between a stream and the actor that serves it. Create it before the actor's task first runs."""
 
-    `on_ended(actor)` is called when both `serve` and the actor have ended. `on_overdue(actor)` is called before
-    that if the actor must no longer count toward `max_connections`.
-    """
-
-    def __init__(
-        self, stream: trio.abc.Stream, peer: Any, actor: Cell, limits: Limits, log: ServerLog,
-        on_overdue: Callable[[Cell], object], on_ended: Callable[[Cell], object],
-    ) -> None:  # fmt: skip
+    def __init__(self, stream: trio.abc.Stream, peer: Any, slot: Slot, actor: Cell, server: ServerParts) -> None:
+        tls = as_tls(stream)
         self.peer: Any = peer
-        self.limits: Limits = limits
-        self.log: ServerLog = log
+        self.peer_certificate: Any = None if tls is None else tls.getpeercert()
+        self.limits: Limits = server.limits
+        self.log: ServerLog = server.log
         self._stream = stream
+        self._transport = transport_of(stream)  # A TLS stream forgets it when it is unwrapped.
+        self._has_protocol_bytes = tls is not None
+        """Whether the transport also carries bytes that are not the application's input."""
+        self._slot = slot
         self._actor = actor
-        self._output = Output()
+        self._actor_ended = trio.Event()
+        self._on_ended = server.on_ended
+        self._timeouts = Timeouts(
+            actor.system, self.limits, self._on_idle, self._on_long_request, self._on_write_timeout
+        )
+        self.output: Output = Output(stream, self._timeouts, actor.mailbox, server.flusher)
+        self.input: Input = self._create_input()
         self._scope = trio.CancelScope()
-        self._input: Input | None = None
+        self._nursery: trio.Nursery | None = None
         self._orphan: Orphan | None = None
-        self._on_overdue = on_overdue
-        self._on_ended = on_ended
+        self._dropped_writes = 0
         self._is_serving = True
         self._is_disconnected = False
+        self._is_lost = False
         self._is_overdue = False
         self._has_been_idle = False
         self.is_server_stopping: bool = False
+        self._is_ended_by_server = False
         self._needs_policy: StopPolicy | None = None
         self._work_deadline = inf
         links_of(actor).exit_callbacks.append(self._on_actor_ended)
         actor.mailbox.on_drop = self._on_message_dropped
+        if self.limits.idle_timeout == inf:
+            enable_keepalive(stream)  # Nothing else would notice a host that has lost its power or its network.
+
+    def _create_input(self) -> Input:
+        on_too_long = partial(self.log.frame_too_long, self.peer)
+        return ByteInput(self._stream, self._actor, self.limits, self._timeouts, on_too_long)
 
     async def serve(self) -> None:
         """Move data in both directions, until the actor has ended and its output is sent, or the client is lost."""
-        timeouts = Timeouts(
-            self._actor.system, self.limits, self._on_idle, self._on_long_request, self._on_write_timeout
-        )
-        transport = transport_of(self._stream)  # A TLS stream forgets it when it is unwrapped.
         try:
             with self._scope:
-                async with trio.open_nursery() as nursery:
-                    self._input = Input(self._stream, self._actor, timeouts, nursery)
-                    nursery.start_soon(self._receive, self._input)
-                    await self._send(timeouts)
-                    nursery.cancel_scope.cancel()
-                timeouts.cancel()
-                if not await linger(self._stream, self.limits.write_timeout):
-                    self.log.write_timed_out(self.peer)
+                await self._exchange()
+                await self._linger()
             is_out_of_time = self._scope.cancelled_caught and not self._is_disconnected  # See `_limit_wait`.
-            if is_out_of_time and (not self._output.is_empty or has_undelivered_output(transport)):
+            if is_out_of_time and (not self.output.is_empty or has_undelivered_output(self._transport)):
                 self._disconnect_for_shutdown()
+            if self._is_lost and self._is_disconnected and self._has_protocol_bytes:
+                await self._count_input_of_lost_client()
         finally:
-            timeouts.cancel()
-            self._output.discard()  # After a kill of the server, a hook would otherwise wait in `write`.
+            self.output.discard()  # After a kill of the server, a hook would otherwise wait in `write`.
             self._is_serving = False
-            self._input = None
+            self._report_unhandled_input()
             if self._actor.exit is None:
                 timeout = self.limits.idle_timeout
                 self._orphan = Orphan(self._actor, timeout, self._on_orphan_overdue, is_overdue=self._is_overdue)
                 self._actor.end("stop", explicit=False)
             else:
-                self._on_ended(self._actor)
+                self._finish()
+
+    async def _exchange(self) -> None:
+        try:
+            with catch_tls_send_errors(self._stream, self._on_lost):
+                async with trio.open_nursery() as nursery:
+                    self._nursery = nursery
+                    nursery.start_soon(self._receive)
+                    try:
+                        await self.output.send_all()
+                    except STREAM_ERRORS:
+                        self._timeouts.end_send()
+                        self._on_lost()
+                    if not self._is_disconnected:
+                        await self._after_output()
+                    nursery.cancel_scope.cancel()
+        finally:
+            self._nursery = None
+            self._timeouts.close()
+
+    async def _receive(self) -> None:
+        try:
+            if not await self.input.pass_frames():
+                # Otherwise a client that sends all its requests before it reads would never get to its last answers.
+                await self.input.discard_rest()
+                return
+        except STREAM_ERRORS:
+            self._on_lost()
+        self._slot.mark_closing()
+        awaits_backlog_of_hub = self._actor.system.stopping.is_set() and not self.limits.one_way
+        if not (self._is_disconnected or awaits_backlog_of_hub):
+            self._actor.end("drain", explicit=False)
+
+    async def _after_output(self) -> None:
+        """Wait for the actor, if the output has ended before it."""
+        if self._actor.exit is None:
+            await send_eof(self._stream)
+            await self._actor_ended.wait()
+
+    async def _linger(self) -> None:
+        has_lingered = self.limits.one_way and self._is_ended_by_server
+        if has_lingered and not has_undelivered_output(self._transport):
+            return  # If the client is still sending, only a reset can tell it that nothing reads.
+        if not await linger(self._stream, self.limits.write_timeout, self._on_late_input):
+            self.log.write_timed_out(self.peer)
 
     async def write(self, data: bytes | bytearray | memoryview) -> None:
         """See `Connection.write`."""
-        output = self._output
-        if output.is_full:
+        if self.output.is_full:
             await self._wait_for_space()
-        if output.is_closed:
-            await trio.lowlevel.checkpoint()  # A loop of writes must not starve the task that stops its actor.
-        else:
-            output.append(data)
+        if self.output.append(data):
+            return
+        # A loop of writes must not starve the task that stops its actor. But an actor that still has input to handle
+        # must keep up with its pushes, or they would fill its mailbox.
+        self._dropped_writes += 1
+        if self._scope.cancel_called or not self._is_serving or self._dropped_writes % DROPPED_WRITES_PER_TURN == 0:
+            await trio.lowlevel.checkpoint()
 
     async def _wait_for_space(self) -> None:
         self._limit_wait()
-        while self._output.is_full:
+        while self.output.is_full and not self.output.is_closed:
             with trio.move_on_at(self._progress_deadline()) as wait:
-                await self._output.wait_for_progress()
-            if wait.cancelled_caught and self._output.is_full:
+                await self.output.wait_for_progress()
+            if wait.cancelled_caught and self.output.is_full:
                 self._disconnect_for_shutdown()
 
-    async def _receive(self, client_input: Input) -> None:
-        try:
-            await client_input.read()
-        except STREAM_ERRORS:
-            self._disconnect()
+    # -- input that is not handled
 
-    async def _send(self, timeouts: Timeouts) -> None:
-        try:
-            await self._output.send_to(self._stream, timeouts, self._actor.mailbox)
-        except STREAM_ERRORS:
-            self._disconnect()
+    async def _count_input_of_lost_client(self) -> None:
+        self._actor.end("stop", explicit=False)
+        with trio.move_on_after(MAX_SILENCE), suppress(*STREAM_ERRORS):
+            await self.input.discard_rest()
+
+    def _on_late_input(self, size: int) -> None:
+        self.input.count_discarded(size)
+
+    def _report_unhandled_input(self) -> None:
+        """A limit and a crash have their own log lines, and `context.stop()` discards the input on purpose."""
+        size = self.input.unhandled_bytes
+        if size or not self._has_protocol_bytes:
+            size += unread_bytes(self._transport)
+        if not size:
+            return
+        if self._is_ended_by_server:
+            self.log.count_discarded_by_stop(size)
+        elif self.limits.one_way:
+            if self._actor.ending != "stop":
+                self.log.ended_with_input(self.peer, size, is_incomplete=self.input.waiting_since < inf)
+        elif self._is_lost:
+            self.log.lost_with_input(self.peer, size)
 
     # -- the ways in which a connection ends
+
+    @property
+    def is_active(self) -> bool:
+        """Whether the actor has neither ended nor been asked to."""
+        return self._actor.ending is None and self._actor.exit is None
+
+    def _on_lost(self) -> None:
+        self._is_lost |= self.is_active
+        if self.limits.one_way:
+            self.output.discard()
+        else:
+            self.input.discard_stashed_request()
+            self._disconnect()
 
     def _disconnect(self) -> None:
         """Drop the unsent output, and end `serve`. That stops the actor, which is not safe inside a sender's `tell`."""
         self._is_disconnected = True
+        self._slot.mark_closing()
         self._scope.cancel()
-        self._output.discard()
+        self.output.discard()
+
+    def _end_output(self) -> None:
+        self.output.close()
 
     def _on_actor_ended(self, actor: Cell) -> None:
         actor.mailbox.on_drop = None  # A ref keeps the mailbox, which must not keep the stream.
+        self._actor_ended.set()
         if self._orphan is not None:
             self._orphan.cancel()
             self._orphan = None
         if self._is_serving:
-            self._output.close()
+            self._slot.mark_closing()
+            self._end_output()
             self._limit_wait()
         else:
-            self._on_ended(actor)
+            self._finish()
+
+    def _finish(self) -> None:
+        self._slot.release()
+        self._on_ended(self._actor)
 
     def _on_message_dropped(self) -> None:
         if not self._scope.cancel_called:
@@ -171,8 +284,8 @@ class Client:
 
     def _on_long_request(self) -> None:
         # An EOF does not show whether the client has left or has only half-closed, so it has had its time until now.
-        may_read = not self._scope.cancel_called and not self._output.is_closed
-        if may_read and self._input is not None and self._input.has_ended():
+        may_read = not self._scope.cancel_called and self._actor.exit is None
+        if may_read and self._nursery is not None and self.input.has_ended(self._nursery):
             self._disconnect_as_overdue()
 
     def _disconnect_as_overdue(self) -> None:
@@ -181,19 +294,33 @@ class Client:
 
     def _on_orphan_overdue(self) -> None:
         self.log.handler_overdue(self.peer)
-        self._on_overdue(self._actor)
+        self._slot.release()
 
     # -- shutdown
 
     def note_server_stopping(self) -> None:
-        """From now on, discard a request that the actor has stashed."""
-        self.is_server_stopping = True
-        self.discard_stashed_request()
+        """From now on, discard a request that the actor has stashed. With `one_way`, ask the client to close."""
+        if not self.is_server_stopping:
+            self.is_server_stopping = True
+            self._is_ended_by_server = self.is_active or self._actor.stop_requested
+            self.discard_stashed_request()
+            if self.limits.one_way:
+                self._end_output()
 
     def discard_stashed_request(self) -> None:
         """Treat a stashed request like pipelined input. A drain would report it as lost, which is unhealthy."""
-        if self._input is not None:
-            self._input.discard_stashed_request()
+        if not self.input.outlasts_stop:
+            self.input.discard_stashed_request()
+
+    def is_silent_since(self, time: float) -> bool:
+        """Return whether all input was handled by `time`, and no more has arrived."""
+        return self.input.waiting_since <= time and not unread_bytes(self._transport)
+
+    def end_input(self) -> None:
+        """Pass no more of a `one_way` client's input, and drain its actor."""
+        self.input.outlasts_stop = False
+        self.discard_stashed_request()
+        self._actor.end("drain", explicit=False)
 
     def disconnect_if_behind(self, needs_policy: StopPolicy | None) -> None:
         """Disconnect the client if its actor has to wait for it.
@@ -201,7 +328,7 @@ class Client:
         With the policy by which the actors in `needs=` wait, also do so later if the client stalls before they stop.
         """
         self._needs_policy = needs_policy
-        if self._output.is_full:
+        if self.output.is_full:
             self._disconnect_for_shutdown()
 
     def _progress_deadline(self) -> float:
@@ -215,7 +342,7 @@ class Client:
     def finish_before(self, work_deadline: float) -> None:
         """Keep the client from delaying the server until `work_deadline`. A running handler may still answer it."""
         self._work_deadline = work_deadline
-        if self._output.is_full or self._output.is_closed:
+        if self.output.is_full or self.output.is_closed:
             self._limit_wait()
 
     def _limit_wait(self) -> None:

@@ -22,6 +22,21 @@ M_contra = TypeVar("M_contra", contravariant=True)
 _BYTES_LIKE = (bytes, bytearray, memoryview)
 
 
+class _PeerCertificate:
+    """Like a property, but a subclass or a mixin may have its own attribute of this name, as released programs do."""
+
+    def __get__(self, connection: Connection[Any] | None, owner: type[Connection[Any]]) -> object:
+        later_bases: Any = super(Connection, owner if connection is None else connection)
+        if connection is None:
+            # A dataclass would take this object as the default value of its own field.
+            has_field = owner is not Connection and "peer_certificate" in getattr(owner, "__annotations__", ())
+            return later_bases.peer_certificate if has_field else getattr(later_bases, "peer_certificate", self)
+        try:
+            return later_bases.peer_certificate
+        except AttributeError:
+            return find_client(connection).peer_certificate
+
+
 class Connection(Actor[M_contra], ABC):
     """Base class for the actor that serves one client. Implement `received`, and pass the class to `listen`.
 
@@ -52,6 +67,14 @@ class Connection(Actor[M_contra], ABC):
 
     To limit their bytes too, set `budget` and `size`. Each connection gets its own copy of the budget.
     """
+
+    peer_certificate: Any
+    """The client's TLS certificate, as the `dict` of `ssl.SSLSocket.getpeercert`, or None. Use it from `started` on.
+
+    A client sends one only if the `verify_mode` of the server's `ssl.SSLContext` asks for it.
+    """
+    if not TYPE_CHECKING:
+        peer_certificate = _PeerCertificate()
 
     client_: Client | None = None
 
@@ -95,57 +118,33 @@ class Connection(Actor[M_contra], ABC):
     async def write(self, data: bytes | bytearray | memoryview, /) -> None:
         """Queue exactly these bytes for the client, without a delimiter. Wait first if 64 KiB are still unsent.
 
-        If the client has left or was disconnected, this does nothing, and the actor stops after its current message.
-        Raises `TypeError` for a `str`. This is a checkpoint only if it has to wait or the client is gone. If it is
-        cancelled, nothing was written.
+        If the client has left or was disconnected, this does nothing, and the actor stops after its current message, or
+        with `one_way`, after the client's input. Raises `TypeError` for a `str`. This is a checkpoint only if it has to
+        wait or the client is gone. If it is cancelled, nothing was written.
         """
         if not isinstance(data, _BYTES_LIKE):  # pyright: ignore[reportUnnecessaryIsInstance]
             raise _not_bytes_error(data)
-        await (self.client_ or _find_client(self)).write(data)
+        client = self.client_ or find_client(self)
+        if not client.output.append(data):  # The usual case saves a coroutine.
+            await client.write(data)
 
     @property
     def peer(self) -> Any:
         """The client's address, as from `socket.getpeername`, or None without a socket. Use it from `started` on."""
-        return _find_client(self).peer
+        return find_client(self).peer
 
     @handles(ClientInput)
     async def on_client_input_(self, msg: ClientInput) -> None:
+        client = self.client_ or find_client(self)
         if msg.frame is None:
-            msg.frame = _take_checked_frame(self, msg.buffer)
+            msg.frame = client.input.take_frame(self)
         if msg.frame is not None:
             await self.received(msg.frame)
-            client = self.client_ or _find_client(self)
             if client.is_server_stopping:
                 client.discard_stashed_request()
 
 
-def _take_checked_frame(connection: Connection[Any], buffer: bytearray) -> bytes | None:
-    """Call `take_frame`, and stop the actor instead of returning a frame that is too long."""
-    available = len(buffer)
-    try:
-        frame = connection.take_frame(buffer)
-    except Exception as error:
-        error.add_note(
-            "To reject malformed input in take_frame() without a crash, call context.stop() and return None."
-        )
-        raise
-    # An incomplete frame needs at least one more byte. So the result does not depend on how the bytes arrive.
-    size = len(buffer) + 1 if frame is None else available - len(buffer)
-    if size <= 0:
-        raise ContractViolation(
-            f"{type(connection).__qualname__}.take_frame() returned a frame without removing it from the buffer, and"
-            " would return it forever. Remove it in place, as in `del buffer[:size]`."
-        )
-    has_only_skipped = frame is None and len(buffer) < available  # What is left may be several frames.
-    client = connection.client_ or _find_client(connection)
-    if size > client.limits.max_frame and not has_only_skipped:
-        client.log.frame_too_long(client.peer)
-        connection.context.stop()
-        return None
-    return frame
-
-
-def _find_client(connection: Connection[Any]) -> Client:
+def find_client(connection: Connection[Any]) -> Client:
     """Look up the client by the actor, which the constructor's instance shares with those of `become`."""
     connection.client_ = connection.client_ or client_of(connection.context.cell_)
     if connection.client_ is None:

@@ -17,8 +17,11 @@ class Limits:
     handshake_timeout: float
     idle_timeout: float
     write_timeout: float
+    one_way: bool
 
     def __attrs_post_init__(self) -> None:
+        if self.one_way not in (True, False):
+            raise InvalidSetting(f"one_way must be True or False (got {self.one_way!r})")
         for name in ("max_connections", "max_frame"):
             if not is_integer(value := getattr(self, name), 1):
                 raise InvalidSetting(f"{name} must be an integer of at least 1 (got {value!r})")

@@ -11,9 +11,10 @@ from lifecycle._util._durations import to_seconds
 
 from ._arguments import check_connection, check_host, check_system, declared_mailbox, given_listeners
 from ._limits import Limits
+from ._one_way import OneWayServerActor
 from ._preload import preload
 from ._server_actor import ServerActor
-from ._streams import bound_address
+from ._streams import bound_address, peer_address
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
@@ -33,7 +34,7 @@ async def listen(
     system: System, on: int | Sequence[trio.abc.Listener[Any]], connection: Callable[[*Ts], Connection[Never]], /,
     *args: *Ts, host: str | None = "127.0.0.1", name: str | None = None, needs: Iterable[AnyRef] = (),
     max_connections: int = 1000, max_frame: int = 65536, handshake_timeout: float | timedelta = 10,
-    idle_timeout: float | timedelta | None = 300, write_timeout: float | timedelta = 10,
+    idle_timeout: float | timedelta | None = 300, write_timeout: float | timedelta = 10, one_way: bool = False,
 ) -> Server:  # fmt: skip
     """Accept clients, and start the actor `connection(*args)` for each. Return when the server is listening.
 
@@ -48,12 +49,16 @@ async def listen(
     - `host`: the interface for a port, or None for all interfaces.
     - `name`: the name of the server's actor.
     - `needs`: every actor that the connections send to. A shutdown stops those only after the last request.
-    - `max_connections`: the number of clients. A further one is closed at once.
+    - `max_connections`: the number of clients. A further one is closed at once, unless a connection is already closing.
+      It waits up to a second for that.
     - `max_frame`: the bytes of one frame, including its delimiter or header.
     - `handshake_timeout`: seconds for a TLS handshake.
     - `idle_timeout`: seconds without a complete frame and without output, or None for no limit. A pending request
-      suspends it, unless the client's input has ended. See `Connection.received`.
+      suspends it, unless the client's input has ended. See `Connection.received`. None enables TCP keepalive.
     - `write_timeout`: seconds in which a client must take 64 KiB of output.
+    - `one_way`: for clients that never resend, as in syslog. By default, a lost connection or a stopping server
+      discards the remaining input, with a warning. With `one_way=True`, those events end only the output. A stopping
+      server then reads until the client closes or is silent for a second, for at most a third of the shutdown timeout.
 
     A client that exceeds a limit is disconnected, with a warning that names the limit. If the process runs out of file
     descriptors, new clients wait until some are free.
@@ -85,12 +90,13 @@ async def listen(
         mailbox = declared_mailbox(connection)
         idle_seconds = inf if idle_timeout is None else to_seconds(idle_timeout)
         limits = Limits(
-            max_connections, max_frame, to_seconds(handshake_timeout), idle_seconds, to_seconds(write_timeout)
+            max_connections, max_frame, to_seconds(handshake_timeout), idle_seconds, to_seconds(write_timeout), one_way
         )
         if isinstance(on, int):
             listeners += await trio.open_tcp_listeners(on, host=host)
         addresses = tuple(map(bound_address, listeners))
-        actor = ServerActor(listeners, connection, args, mailbox, limits)
+        server_class = OneWayServerActor if one_way else ServerActor
+        actor = server_class(listeners, connection, args, mailbox, limits, None)
         return Server(await system.spawn(actor, name=name, needs=needs), actor, addresses)
     except BaseException:
         for listener in listeners:
@@ -148,4 +154,4 @@ class Server:
         cell.check_thread()
         if self._actor.is_stopping:
             raise cell.stopped_error("refused")
-        self._actor.attach(stream)
+        self._actor.attach(stream, peer_address(stream))

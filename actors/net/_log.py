@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import errno
-from typing import TYPE_CHECKING, final
+from typing import TYPE_CHECKING, Final, final
 
 from lifecycle._util._logs import get_logger
 from lifecycle._util._rate_limited_log import INTERVAL, RateLimitedLog
+from lifecycle._util._text import counted
 
 if TYPE_CHECKING:
     from actors._mailbox._settings import Mailbox
@@ -14,6 +15,8 @@ if TYPE_CHECKING:
     from ._limits import Limits
 
 _log = get_logger("tenure.actors")
+
+_USE_ONE_WAY: Final = "If the clients never resend their input, pass one_way=True to listen()"
 
 
 @final
@@ -24,6 +27,8 @@ class ServerLog:
         self._path = path
         self._limits = limits
         self._warnings = RateLimitedLog(_log, actor=path)
+        self._discarded_bytes = 0
+        self._discarded_clients = 0
 
     def cannot_accept(self, error: OSError) -> None:
         remedy = ". Raise ulimit -n, or lower max_connections" if error.errno == errno.EMFILE else ""
@@ -39,8 +44,8 @@ class ServerLog:
     def handshake_failed(self, peer: object, error: Exception) -> None:
         self._disconnected("handshake", peer, f"its TLS handshake failed with {error.__cause__ or error!r}")
 
-    def handshake_timed_out(self, peer: object) -> None:
-        reason = f"its TLS handshake took longer than handshake_timeout={self._limits.handshake_timeout:g} s"
+    def handshake_timed_out(self, peer: object, protocol: str) -> None:
+        reason = f"its {protocol} handshake took longer than handshake_timeout={self._limits.handshake_timeout:g} s"
         self._disconnected("handshake_timeout", peer, reason)
 
     def frame_too_long(self, peer: object) -> None:
@@ -71,6 +76,36 @@ class ServerLog:
         reason = f"it reads too slowly for a shutdown with shutdown_within={shutdown_within:g} s"
         self._disconnected("shutdown_within", peer, reason)
 
+    # -- input that is not handled
+
+    def lost_with_input(self, peer: object, size: int) -> None:
+        self._warn("input", f"lost {_describe(peer)}, and discarded about {_bytes(size)} of its input. {_USE_ONE_WAY}")
+
+    def ended_with_input(self, peer: object, size: int, *, is_incomplete: bool) -> None:
+        reason = "it ended with an incomplete frame" if is_incomplete else "the connection ended early"
+        self._warn(reason, f"discarded about {_bytes(size)} of the input of {_describe(peer)}: {reason}")
+
+    def input_cut_off(self, peer: object) -> None:
+        reason = "its input was not finished after a third of the shutdown timeout, which is the limit for one_way=True"
+        self._disconnected("one_way", peer, reason)
+
+    def backlog_discarded(self, error: OSError) -> None:
+        self._warn("backlog", f"is stopping, and has discarded the input of any clients that it cannot accept: {error}")
+
+    def count_discarded_by_stop(self, size: int) -> None:
+        self._discarded_bytes += size
+        self._discarded_clients += 1
+
+    def stopped(self) -> None:
+        """Log the total of `count_discarded_by_stop`."""
+        if self._discarded_clients:
+            text = "actor %s stopped, and discarded about %s of input from %s.%s"
+            amounts = _bytes(self._discarded_bytes), counted(self._discarded_clients, "client")
+            remedy = "" if self._limits.one_way else f" {_USE_ONE_WAY}."
+            _log.warning(text, self._path, *amounts, remedy, extra={"actor": self._path})
+
+    # -- rate limiting
+
     def _disconnected(self, cause: str, peer: object, reason: str) -> None:
         self._warn(cause, f"disconnected {_describe(peer)}: {reason}")
 
@@ -78,6 +113,10 @@ class ServerLog:
         text = "actor %s %s. (Logged at most once in %g s.)"
         self._warnings.warning(cause, text, self._path, event, INTERVAL, failing=failing)
         _log.debug("actor %s %s", self._path, event)
+
+
+def _bytes(size: int) -> str:
+    return counted(size, "byte")
 
 
 def _describe(peer: object) -> str:

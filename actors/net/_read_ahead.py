@@ -33,6 +33,11 @@ class ReadAhead:
         self._reader = trio.lowlevel.ParkingLot()
         enable_keepalive(stream)  # A host that has lost its power or its network sends neither an EOF nor a reset.
 
+    @property
+    def kept_bytes(self) -> int:
+        """The size of what was read, and not yet returned."""
+        return len(self._data)
+
     def has_input_ended(self) -> bool:
         """Return whether the input has ended. If that is not known yet, start reading."""
         if self._is_at_end:

@@ -10,7 +10,8 @@ Rejected: Starting a server below another actor. Whether a hub's backlog is deli
 from __future__ import annotations
 
 import logging
-from typing import TYPE_CHECKING, Any, ClassVar, Never, final
+from contextlib import asynccontextmanager, suppress
+from typing import TYPE_CHECKING, Any, ClassVar, Final, Never, TypeAlias
 
 import trio
 
@@ -23,22 +24,36 @@ from actors._supervision._policy import one_for_one
 from actors._telemetry._tracing import clear_trace_context
 from lifecycle import scope_until
 
-from ._accepting import accept, complete_handshake
-from ._client import Client
+from ._accepting import Acceptor, complete_handshake
+from ._capacity import Capacity
+from ._client import Client, ServerParts
 from ._log import ServerLog
 from ._mailbox import mailbox_for_client
-from ._streams import as_tls, peer_address, transport_of
+from ._output import Flusher
+from ._streams import as_tls, transport_of, unread_bytes
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 
     from actors._core._cell import Cell
     from actors._mailbox._settings import Mailbox
 
+    from ._capacity import Slot
     from ._limits import Limits
 
 
-@final
+MAX_ACCEPT_BATCH: Final = 64
+"""How many waiting clients are accepted in one pass of the scheduler."""
+
+MAX_BACKLOG: Final = 65535
+"""The most clients that Trio lets wait at a listener."""
+
+ClientFactory: TypeAlias = "Callable[[trio.abc.Stream, object, Slot, Cell, ServerParts], Client]"
+
+Handshake: TypeAlias = "Callable[[trio.abc.Stream, object, Slot, ServerParts], Awaitable[ClientFactory | None]]"
+"""The opening of a protocol, which precedes the actor. It returns None if it has refused the client."""
+
+
 class ServerActor(Actor[Never]):
     """Accepts clients, and starts `connection(*args)` for each."""
 
@@ -46,31 +61,48 @@ class ServerActor(Actor[Never]):
 
     def __init__(
         self, listeners: Sequence[trio.abc.Listener[Any]], connection: Callable[..., Actor[Never]],
-        args: tuple[object, ...], mailbox: Mailbox, limits: Limits,
+        args: tuple[object, ...], mailbox: Mailbox, limits: Limits, handshake: Handshake | None,
     ) -> None:  # fmt: skip
         self._listeners = listeners
         self._connection = connection
         self._args = args
         self._client_mailbox = mailbox
         self._limits = limits
-        self._handshakes: dict[trio.CancelScope, None] = {}
+        self._handshake = handshake
+        self._capacity = Capacity(limits.max_connections)
+        self._accepting = trio.CancelScope()
+        self._admissions: dict[trio.CancelScope, trio.abc.Stream] = {}
+        """The streams that have no actor yet, by the scope of their wait for a slot and of their handshakes."""
         self.clients: dict[Cell, Client] = {}
-        """Each client by its actor. It counts toward `max_connections` until both its stream and its actor end."""
-        self._overdue: set[Cell] = set()
-        """The actors in `clients` that no longer count, because they have outlasted their streams for too long."""
+        """Each client by its actor, until both its stream and its actor have ended."""
 
     async def started(self) -> None:
         self._log = ServerLog(self.context.path, self._limits)
         self._supervision = await self.context.supervise(one_for_one())
-        nursery = await self.context.enter(trio.open_nursery())  # Unlike `start_soon`, this outlasts the clients.
+        nursery = await self.context.enter(self._open_nursery())  # Unlike `start_soon`, this outlasts the clients.
+        self._parts = ServerParts(self._limits, self._log, Flusher(nursery), self.clients.pop)
         nursery.start_soon(self._limit_shutdown)
         self.context.start_soon(self._accept_until_stopped, name="accept")
+
+    @asynccontextmanager
+    async def _open_nursery(self) -> AsyncGenerator[trio.Nursery]:
+        try:
+            async with trio.open_nursery() as nursery:
+                yield nursery
+                nursery.cancel_scope.cancel()
+        finally:
+            self._log.stopped()
 
     @property
     def is_stopping(self) -> bool:
         """Whether the server takes no more clients."""
         cell = self.context.cell_
         return cell.ending is not None or cell.state in ("stopping", "ended") or cell.system.stopping.is_set()
+
+    @property
+    def _starts_actors(self) -> bool:
+        """Whether a client that has already connected still gets an actor."""
+        return not self.is_stopping
 
     # -- accepting
 
@@ -80,38 +112,75 @@ class ServerActor(Actor[Never]):
                 for listener in self._listeners:
                     nursery.start_soon(self._accept_from, listener)
                 try:
-                    await self.context.system.stopping.wait()
+                    with self._accepting:
+                        await self.context.system.stopping.wait()
                 finally:  # A drain of only this server cancels the wait. The connections stop a few turns later.
                     for client in self.clients.values():
                         client.note_server_stopping()
                 nursery.cancel_scope.cancel()
         finally:
-            for handshake in self._handshakes:
-                handshake.cancel()
+            self._on_listeners_closed()
+
+    def _on_listeners_closed(self) -> None:
+        self._cancel_admissions()
+
+    def _cancel_admissions(self) -> None:
+        for admission in self._admissions:
+            admission.cancel()
 
     async def _accept_from(self, listener: trio.abc.Listener[Any]) -> None:
+        acceptor = Acceptor(listener, self._log)
         async with listener:
-            while True:
-                stream = await accept(listener, self._log)
-                if self.is_stopping:
-                    await trio.aclose_forcefully(stream)
-                    return
-                self.attach(stream)
+            try:
+                while not self.is_stopping:
+                    await self._take(*await acceptor.accept())
+                    # A larger share of the free slots would make a burst of brief clients exceed `max_connections`.
+                    with suppress(OSError):  # `accept` reports an error that lasts.
+                        await self._take_waiting(acceptor, min(MAX_ACCEPT_BATCH, self._capacity.free // 4))
+            finally:
+                with trio.CancelScope(shield=True):
+                    await self._take_last_clients(acceptor)
 
-    def attach(self, stream: trio.abc.Stream) -> None:
+    async def _take_last_clients(self, acceptor: Acceptor) -> None:
+        """Empty the listener's backlog, whose clients may have sent their input and left."""
+        try:
+            await self._take_waiting(acceptor, MAX_BACKLOG)
+        except OSError as error:
+            self._log.backlog_discarded(error)
+
+    async def _take_waiting(self, acceptor: Acceptor, limit: int) -> None:
+        for _ in range(limit):
+            if (accepted := await acceptor.accept_waiting()) is None:
+                return
+            await self._take(*accepted)
+
+    async def _take(self, stream: trio.abc.Stream, peer: object) -> None:
+        if not self.is_stopping or (self._starts_actors and not self._has_handshake(stream)):
+            self.attach(stream, peer)
+            return
+        self._count_unread_input(stream)
+        if isinstance(transport := transport_of(stream), trio.SocketStream):
+            transport.socket.close()  # During a checkpoint, more clients could join the backlog.
+        else:
+            await trio.aclose_forcefully(stream)
+
+    def attach(self, stream: trio.abc.Stream, peer: object) -> None:
         """Serve `stream` in a task that the server waits for when it stops."""
-        self.context.start_service(self._serve, stream, name="client")
+        admission = trio.CancelScope()
+        self.context.start_service(self._serve, stream, peer, admission, name="client")
+        self._admissions[admission] = stream
 
     # -- one client
 
-    async def _serve(self, stream: trio.abc.Stream) -> None:
+    async def _serve(self, stream: trio.abc.Stream, peer: object, admission: trio.CancelScope) -> None:
         clear_trace_context()  # Each request begins a trace, also if `attach` was called inside one.
         transport = transport_of(stream)  # A TLS stream forgets it when it is unwrapped.
         try:
             try:
-                peer = peer_address(stream)
-                if await self._admit(stream, peer):
-                    await self._start_client(stream, peer).serve()
+                if (client := await self._admit(stream, peer, admission)) is not None:
+                    await client.serve()
+                elif self.is_stopping:
+                    self._count_unread_input(stream)
             finally:
                 await trio.aclose_forcefully(transport)
         except Exception as error:  # A fault in a stream of the application's own must not end the other clients.
@@ -119,35 +188,47 @@ class ServerActor(Actor[Never]):
             server.system.count_crash(server, error, "could not serve a client")
             server.system.failed_unseen(server, Exit("failed", error))
 
-    async def _admit(self, stream: trio.abc.Stream, peer: object) -> bool:
-        """Return whether the client gets an actor. The caller must start that before its next checkpoint."""
-        if len(self._handshakes) + len(self.clients) - len(self._overdue) >= self._limits.max_connections:
-            self._log.too_many_clients(peer)
-            return False
-        tls = as_tls(stream)
-        if tls is None or self.is_stopping:
-            return not self.is_stopping
-        with trio.CancelScope() as handshake:
-            self._handshakes[handshake] = None
-            try:
-                is_complete = await complete_handshake(tls, peer, self._limits.handshake_timeout, self._log)
-            finally:
-                del self._handshakes[handshake]
-            return is_complete and not self.is_stopping
-        return False
+    async def _admit(self, stream: trio.abc.Stream, peer: object, admission: trio.CancelScope) -> Client | None:
+        """Start the client's actor, or return None if the client gets none."""
+        slot = client = None
+        try:
+            with admission:
+                if (slot := await self._acquire_slot()) is None:
+                    self._log.too_many_clients(peer)
+                elif (factory := await self._complete_handshakes(stream, peer, slot)) and self._starts_actors:
+                    client = self._start_client(factory, stream, peer, slot)
+            return client
+        finally:
+            del self._admissions[admission]
+            if slot is not None and client is None:
+                slot.release()
 
-    def _start_client(self, stream: trio.abc.Stream, peer: object) -> Client:
+    async def _acquire_slot(self) -> Slot | None:
+        return await self._capacity.try_acquire()
+
+    async def _complete_handshakes(self, stream: trio.abc.Stream, peer: object, slot: Slot) -> ClientFactory | None:
+        tls = as_tls(stream)
+        if tls is not None and not await complete_handshake(tls, peer, self._limits.handshake_timeout, self._log):
+            return None
+        return Client if self._handshake is None else await self._handshake(stream, peer, slot, self._parts)
+
+    def _has_handshake(self, stream: trio.abc.Stream) -> bool:
+        """Return whether the client must wait for the server before it can send input."""
+        return self._handshake is not None or as_tls(stream) is not None
+
+    def _count_unread_input(self, stream: trio.abc.Stream) -> None:
+        if not self._has_handshake(stream) and (size := unread_bytes(stream)):
+            self._log.count_discarded_by_stop(size)
+
+    def _start_client(self, factory: ClientFactory, stream: trio.abc.Stream, peer: object, slot: Slot) -> Client:
         mailbox = mailbox_for_client(self._client_mailbox)
         child = Child[Never](self._connection, *self._args, restart="temporary", mailbox=mailbox)
         actor = self._supervision.start_soon_(child)
         links_of(actor).exit_callbacks.append(_report_failed_start)
-        client = Client(stream, peer, actor, self._limits, self._log, self._overdue.add, self._forget)
-        self.clients[actor] = client
+        client = self.clients[actor] = factory(stream, peer, slot, actor, self._parts)
+        if self.is_stopping:
+            client.note_server_stopping()
         return client
-
-    def _forget(self, actor: Cell) -> None:
-        del self.clients[actor]
-        self._overdue.discard(actor)
 
     # -- shutdown
 

@@ -5,10 +5,15 @@ from __future__ import annotations
 import select
 import socket
 import sys
-from contextlib import suppress
-from typing import Any, Final, TypeAlias, cast
+from contextlib import contextmanager, suppress
+from typing import TYPE_CHECKING, Any, Final, TypeAlias, cast, final
 
 import trio
+
+from lifecycle._util._direct_socket import is_system_socket
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Generator
 
 if sys.platform == "linux":
     import fcntl
@@ -17,11 +22,16 @@ if sys.platform == "linux":
     def _send_queue_size(descriptor: int) -> int:
         return int.from_bytes(fcntl.ioctl(descriptor, termios.TIOCOUTQ, bytes(4)), sys.byteorder)
 
+    def _receive_queue_size(descriptor: int) -> int:
+        return int.from_bytes(fcntl.ioctl(descriptor, termios.FIONREAD, bytes(4)), sys.byteorder)
+
 else:
 
     def _send_queue_size(descriptor: int) -> int:
         del descriptor
         return 0
+
+    _receive_queue_size = _send_queue_size
 
 
 TlsStream: TypeAlias = "trio.SSLStream[trio.abc.Stream]"
@@ -38,7 +48,54 @@ def as_tls(stream: trio.abc.Stream) -> TlsStream | None:
 def transport_of(stream: trio.abc.Stream) -> trio.abc.Stream:
     """Return the stream below TLS, or `stream` itself if it uses none."""
     tls = as_tls(stream)
-    return stream if tls is None else tls.transport_stream
+    transport = stream if tls is None else tls.transport_stream
+    return transport.stream if isinstance(transport, _SendErrorCatcher) else transport
+
+
+@contextmanager
+def catch_tls_send_errors(stream: trio.abc.Stream, on_error: Callable[[], None]) -> Generator[None]:
+    """Make a TLS stream call `on_error` when a send fails. An exception would make its input unreadable too."""
+    if (tls := as_tls(stream)) is None:
+        yield
+        return
+    transport = tls.transport_stream
+    tls.transport_stream = _SendErrorCatcher(transport, on_error)
+    try:
+        yield
+    finally:
+        tls.transport_stream = transport
+
+
+@final
+class _SendErrorCatcher(trio.abc.Stream):
+    def __init__(self, stream: trio.abc.Stream, on_error: Callable[[], None]) -> None:
+        self.stream = stream
+        self._on_error = on_error
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self.stream, name)  # A program that has attached the TLS stream may still look for its socket.
+
+    async def send_all(self, data: bytes | bytearray | memoryview) -> None:
+        try:
+            await self.stream.send_all(data)
+        except STREAM_ERRORS:
+            self._on_error()
+
+    async def wait_send_all_might_not_block(self) -> None:
+        await self.stream.wait_send_all_might_not_block()
+
+    async def receive_some(self, max_bytes: int | None = None) -> bytes | bytearray:
+        return await self.stream.receive_some(max_bytes)
+
+    async def aclose(self) -> None:
+        await self.stream.aclose()
+
+
+async def send_eof(stream: trio.abc.Stream) -> None:
+    """End the output but not the input, if possible. TLS gets no close_notify, after which it could not be read."""
+    if isinstance(transport := transport_of(stream), trio.abc.HalfCloseableStream):
+        with suppress(*STREAM_ERRORS):
+            await transport.send_eof()
 
 
 def peer_address(stream: trio.abc.Stream) -> Any:
@@ -62,6 +119,15 @@ def undelivered_bytes(stream: trio.abc.Stream) -> int:
         with suppress(OSError, ValueError):  # The socket is closed.
             if transport.socket.family in (socket.AF_INET, socket.AF_INET6):
                 return _send_queue_size(transport.socket.fileno())
+    return 0
+
+
+def unread_bytes(stream: trio.abc.Stream) -> int:
+    """Return the size of the kernel's receive queue. It is 0 without a socket, and on systems other than Linux."""
+    transport = transport_of(stream)
+    if isinstance(transport, trio.SocketStream) and is_system_socket(transport.socket):
+        with suppress(OSError, ValueError):  # The socket is closed.
+            return _receive_queue_size(transport.socket.fileno())
     return 0
 
 

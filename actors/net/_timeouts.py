@@ -70,15 +70,19 @@ class Timeouts:
         """Look at the limits without waiting for the next check."""
         self._check_by(self._now())
 
-    def cancel(self) -> None:
-        """Remove the timer."""
+    def close(self) -> None:
+        """Remove the timer, and the callbacks, whose reference cycle would keep the client's buffers in memory."""
+        self._cancel()
+        self._on_idle = self._on_long_request = self._on_write_timeout = lambda: None
+
+    def _cancel(self) -> None:
         if self._timer is not None:
             self._timers.cancel(self._timer)
             self._timer = None
 
     def _check_by(self, due: float) -> None:
         if due < (inf if self._timer is None else self._timer.due):
-            self.cancel()
+            self._cancel()
             self._timer = self._timers.add(due, self._check)
 
     def _check(self) -> None:

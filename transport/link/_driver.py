@@ -27,12 +27,12 @@ Rejected:
 
 from __future__ import annotations
 
-import os
 import re
 from typing import TYPE_CHECKING, Final, final
 
 import trio
 
+from lifecycle._util._direct_socket import DirectSocket
 from lifecycle._util._error_observers import report_caught
 from lifecycle._util._logs import get_logger
 from lifecycle._util._tls import tls_reason
@@ -68,8 +68,6 @@ _TLS_HANDSHAKE_RECORD: Final = b"\x16\x03"
 
 _OVERSIZED_REASON: Final = re.compile(r"bulk frame (?:exceeds|of more than) ([1-9][0-9]*) bytes")
 """The close reason after an oversized frame. It is the only way in which older nodes reveal their limit."""
-
-DEFAULT_RECEIVE_BYTES: Final = 1 << 16
 
 
 @final
@@ -475,48 +473,3 @@ class LinkDriver:
     def _send_handshake(self, message: bytes) -> None:
         self._websocket.unsent.append(self._websocket.message_bytes(message))
         self.wake()
-
-
-@final
-class DirectSocket:
-    """Fast paths for a stream's socket, which the stream still owns."""
-
-    __slots__ = ("_fileno",)
-
-    def __init__(self, stream: trio.SocketStream) -> None:
-        self._fileno = stream.socket.fileno  # Not the number itself, which can be reused once the socket is closed.
-
-    @classmethod
-    def of(cls, stream: trio.abc.Stream) -> DirectSocket | None:
-        """Return the fast paths of `stream`, or None if it is not a plain socket of the operating system."""
-        # A custom `SocketFactory`, as in the simulation, must see all traffic.
-        if isinstance(stream, trio.SocketStream) and type(stream.socket).__module__.startswith("trio."):
-            return cls(stream)
-        return None
-
-    def send_nowait(self, data: bytes) -> int:
-        """Write what fits in the send buffer, and return the number of bytes.
-
-        An error counts as 0 bytes. The caller passes the rest to `Stream.send_all`, which waits or raises.
-        """
-        try:
-            return os.write(self._fileno(), data)
-        except OSError:
-            return 0
-
-    async def receive_some(self, max_bytes: int | None = None) -> bytes:
-        """See `Stream.receive_some`."""
-        while True:
-            try:
-                await trio.lowlevel.wait_readable(self._descriptor())
-                return os.read(self._descriptor(), max_bytes or DEFAULT_RECEIVE_BYTES)
-            except BlockingIOError:
-                continue
-            except OSError as exc:
-                raise trio.BrokenResourceError(f"Cannot read from the socket: {exc}") from exc
-
-    def _descriptor(self) -> int:
-        descriptor = self._fileno()
-        if descriptor < 0:
-            raise trio.ClosedResourceError("The socket is closed")
-        return descriptor

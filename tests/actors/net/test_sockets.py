@@ -125,7 +125,9 @@ async def test_sigterm_answers_every_accepted_request_without_a_reset():
             for stream in [await trio.open_tcp_stream("127.0.0.1", port) for _ in range(100)]:
                 nursery.start_soon(pipeline, stream)
         status, issued, errors = server.finish()
-    assert (status, errors) == (0, "")
+    (warning,) = errors.splitlines()
+    assert status == 0
+    assert "bytes of input from 100 clients" in warning
     assert sorted(tickets) == list(range(1, int(issued) + 1))
 
 
