@@ -72,6 +72,22 @@ class Hub(Actor[Call["Hub"] | Terminated]):
         self.connections[recipient].tell(line)
 
 
+async def run_command(hub: Ref[Call[Hub]], connection: AnyRef, line: bytes) -> bytes | None:
+    """Pass one line of a client to the hub. Return an error message if it is a bad request."""
+    command, _, argument = line.strip().partition(b" ")
+    try:
+        if command == b"/name":
+            await hub.ask(Hub.set_name(connection, argument))
+        elif command == b"/tell":
+            name, _, text = argument.partition(b" ")
+            await hub.ask(Hub.send_to(name, text))
+        else:
+            await hub.ask(Hub.broadcast(line))
+    except BadRequestError as error:
+        return f"* error: {error}".encode()
+    return None
+
+
 class Client(Connection[bytes]):
     """Passes the lines of one client to the hub, and writes the lines in its mailbox to that client."""
 
@@ -82,17 +98,8 @@ class Client(Connection[bytes]):
         await self.hub.ask(Hub.join(self.context.ref))
 
     async def received(self, line: bytes) -> None:
-        command, _, argument = line.strip().partition(b" ")
-        try:
-            if command == b"/name":
-                await self.hub.ask(Hub.set_name(self.context.ref, argument))
-            elif command == b"/tell":
-                name, _, text = argument.partition(b" ")
-                await self.hub.ask(Hub.send_to(name, text))
-            else:
-                await self.hub.ask(Hub.broadcast(line))
-        except BadRequestError as error:
-            await self.push(f"* error: {error}".encode())
+        if error := await run_command(self.hub, self.context.ref, line):
+            await self.push(error)
 
     @handles(bytes)
     async def push(self, line: bytes) -> None:

@@ -1,96 +1,78 @@
-"""The gateway of `examples.gateway`, for WebSocket clients. Each message has one or more lines.
+"""The gateway of `examples.gateway` for WebSocket clients, with a chat page. Each message has one or more lines.
 
-    python -m examples.websocket_gateway --port 7000    then connect to ws://127.0.0.1:7000/
+    python -m examples.websocket_gateway --port 7000    then open the chat page that it prints, in two tabs
 
-`trio-websocket` speaks the protocol, and `Server.attach` takes each connection as a stream of lines. The gateway's
-actors, limits and shutdown therefore apply unchanged.
+Other clients connect to ws://127.0.0.1:7000/. Pages of other sites are refused.
 """
 
 from __future__ import annotations
 
-import logging
 import sys
-from functools import partial
-from typing import TYPE_CHECKING
+from pathlib import Path
+from typing import TYPE_CHECKING, Never
 
 import trio
-from trio_websocket import ConnectionClosed, WebSocketConnection, wrap_server_stream
 
-from actors import open_system
-from actors.net import Server, listen
-from examples.gateway import MAX_LINE, Client, main, start_hub
+from actors import handles, open_system
+from actors.net import Connection, WebSocketConnection, listen
+from examples.gateway import MAX_LINE, Hub, main, run_command, start_hub
 
 if TYPE_CHECKING:
+    from actors import Call, Ref
     from lifecycle import ServiceContext
 
-HANDSHAKE_TIMEOUT = 10
-"""Seconds."""
 MAX_MESSAGE = 65536
-"""Bytes. A message is in memory before `max_frame` can apply to it."""
+"""Bytes."""
 
-log = logging.getLogger(__name__)
-
-
-class WebSocketLines(trio.abc.HalfCloseableStream):
-    """Presents the messages of a WebSocket as lines."""
-
-    def __init__(self, websocket: WebSocketConnection) -> None:
-        self.websocket = websocket
-        self.incomplete_line = b""
-        self.closed = trio.Event()
-
-    async def receive_some(self, max_bytes: int | None = None) -> bytes:
-        try:
-            message = await self.websocket.get_message()
-        except ConnectionClosed:
-            return b""
-        return (message.encode() if isinstance(message, str) else message) + b"\n"
-
-    async def send_all(self, data: bytes | bytearray | memoryview) -> None:
-        """Send all complete lines in one message. One message for each line could not keep up with many senders."""
-        lines, line_feed, self.incomplete_line = (self.incomplete_line + data).rpartition(b"\n")
-        try:
-            if line_feed:
-                await self.websocket.send_message(lines.decode(errors="replace"))
-        except ConnectionClosed as error:
-            raise trio.BrokenResourceError from error
-
-    async def wait_send_all_might_not_block(self) -> None:
-        await trio.lowlevel.checkpoint()
-
-    async def send_eof(self) -> None:
-        await self.websocket.aclose()  # This discards the input until the client has closed too.
-
-    async def aclose(self) -> None:
-        self.closed.set()
+PAGE = Path(__file__).with_suffix(".html").read_bytes()
 
 
-async def serve_client(server: Server, stream: trio.SocketStream) -> None:
-    try:
-        async with stream, trio.open_nursery() as nursery:
-            with trio.fail_after(HANDSHAKE_TIMEOUT):
-                request = await wrap_server_stream(nursery, stream, max_message_size=MAX_MESSAGE)
-                lines = WebSocketLines(await request.accept())
-            server.attach(lines)
-            await lines.closed.wait()
-            nursery.cancel_scope.cancel()
-    except Exception as error:  # Otherwise one client's exception would close every socket.
-        log.info("A WebSocket client has failed: %r", error)
+class Client(WebSocketConnection[bytes]):
+    """Passes the lines of one client to the hub, and sends each line in its mailbox as a text message."""
+
+    def __init__(self, hub: Ref[Call[Hub]]) -> None:
+        self.hub = hub
+
+    async def started(self) -> None:
+        await self.hub.ask(Hub.join(self.context.ref))
+
+    async def received(self, message: str | bytes) -> None:
+        for line in (message.encode() if isinstance(message, str) else message).split(b"\n"):
+            if len(line) >= MAX_LINE:
+                self.close(1009, f"a line must be shorter than {MAX_LINE} bytes")
+                return
+            if error := await run_command(self.hub, self.context.ref, line.removesuffix(b"\r")):
+                self.context.ref.tell(error)  # This keeps it behind the echoes of the earlier lines.
+
+    @handles(bytes)
+    async def push(self, line: bytes) -> None:
+        await self.write(line.decode(errors="replace"))
+
+
+class Page(Connection[Never]):
+    """Answers any HTTP request with one page. In production, your web server does this."""
+
+    def __init__(self, page: bytes) -> None:
+        self.page = page
+
+    async def received(self, line: bytes) -> None:
+        if not line:  # the end of the headers
+            await self.write(b"HTTP/1.0 200 OK\r\nContent-Type: text/html; charset=utf-8\r\n\r\n" + self.page)
+            self.context.stop()
 
 
 async def serve(context: ServiceContext, port: int) -> None:
-    async with open_system(context, name="gateway") as system, trio.open_nursery() as clients:
+    async with open_system(context, name="gateway") as system:
         hub = await start_hub(system)
-        server = await listen(system, [], Client, hub, name="server", needs=[hub], max_frame=MAX_LINE)
-        listeners = await trio.open_tcp_listeners(port, host="127.0.0.1")
-        print("listening on {}:{}".format(*listeners[0].socket.getsockname()), flush=True)
-        accept = partial(trio.serve_listeners, partial(serve_client, server), listeners, handler_nursery=clients)
-        async with trio.open_nursery() as accepting:
-            accepting.start_soon(accept)
-            await system.stopping.wait()
-            accepting.cancel_scope.cancel()
-        await system.wait_stopped()  # The sockets stay open until the actors have written their last lines.
-        clients.cancel_scope.cancel()
+        page_listeners = await trio.open_tcp_listeners(0, host="127.0.0.1")
+        origins = [f"http://{host}:{page_listeners[0].socket.getsockname()[1]}" for host in ("127.0.0.1", "localhost")]
+        server = await listen(
+            system, port, Client, hub, name="server", needs=[hub], max_frame=MAX_MESSAGE, origins=origins
+        )
+        address = "{}:{}".format(*server.addresses[0])
+        await listen(system, page_listeners, Page, PAGE.replace(b"GATEWAY_ADDRESS", address.encode()), name="page")
+        print(f"listening on {address}\nchat page: {origins[0]}/", flush=True)
+        await system.wait_stopped()
 
 
 if __name__ == "__main__":

@@ -5,6 +5,7 @@ temporary child for each. That child (`_connection`) runs all of the application
 belongs to a task of the server (`_client`), which passes requests to the child (`_input`), sends what the child writes
 (`_output`), enforces the timeouts (`_timeouts`), and closes without a reset (`_closing`). A client that leaves
 during a request is detected by `_read_ahead`, and `_orphans` limits its actor. `_preload` imports lazy modules early.
+`_one_way` and `_websocket` extend these parts.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from ._connection import Connection as Connection
     from ._listen import Server as Server, listen as listen
+    from ._websocket._connection import WebSocketConnection as WebSocketConnection
 else:
     from lifecycle._util._lazy import export_lazily
 

@@ -22,6 +22,8 @@ if TYPE_CHECKING:
 
     from actors._mailbox._settings import Mailbox
 
+    from ._server_actor import Handshake
+
 DEFAULT_HOST: Final = "127.0.0.1"
 MAX_PORT: Final = 65535
 
@@ -95,6 +97,14 @@ def check_connection(connection: Any, args: tuple[object, ...]) -> None:
             f"listen() cannot create {name_of(connection)}: {error}. Pass its arguments by position after it, or use"
             " functools.partial."
         ) from None
+
+
+def declared_handshake(connection: object, origins: object) -> Handshake | None:
+    """Return the handshake of a `Connection` class. A factory has none. Raises `InvalidSetting` for bad `origins`."""
+    target = call_target(connection)
+    if inspect.isclass(target) and issubclass(target, Connection):
+        return target.handshake_(origins)
+    return Connection.handshake_(origins)
 
 
 def declared_mailbox(connection: object) -> Mailbox:

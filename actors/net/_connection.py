@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
 
 from actors._core._actor import Actor
 from actors._core._handlers import handles
+from actors._errors import InvalidSetting
 from actors._mailbox._settings import Mailbox
 from lifecycle import ContractViolation
 from lifecycle._util._callables import is_async, wraps_async
@@ -16,10 +17,11 @@ from ._server_actor import client_of
 
 if TYPE_CHECKING:
     from ._client import Client
+    from ._server_actor import Handshake
 
 M_contra = TypeVar("M_contra", contravariant=True)
 
-_BYTES_LIKE = (bytes, bytearray, memoryview)
+BYTES_LIKE = (bytes, bytearray, memoryview)
 
 
 class _PeerCertificate:
@@ -122,7 +124,7 @@ class Connection(Actor[M_contra], ABC):
         with `one_way`, after the client's input. Raises `TypeError` for a `str`. This is a checkpoint only if it has to
         wait or the client is gone. If it is cancelled, nothing was written.
         """
-        if not isinstance(data, _BYTES_LIKE):  # pyright: ignore[reportUnnecessaryIsInstance]
+        if not isinstance(data, BYTES_LIKE):  # pyright: ignore[reportUnnecessaryIsInstance]
             raise _not_bytes_error(data)
         client = self.client_ or find_client(self)
         if not client.output.append(data):  # The usual case saves a coroutine.
@@ -132,6 +134,15 @@ class Connection(Actor[M_contra], ABC):
     def peer(self) -> Any:
         """The client's address, as from `socket.getpeername`, or None without a socket. Use it from `started` on."""
         return find_client(self).peer
+
+    @classmethod
+    def handshake_(cls, origins: object) -> Handshake | None:
+        """Return what a client must complete before it gets an actor. Raises `InvalidSetting`."""
+        if origins:
+            raise InvalidSetting(
+                f"origins applies only to a WebSocketConnection class, or a functools.partial of one (got {origins!r})"
+            )
+        return None
 
     @handles(ClientInput)
     async def on_client_input_(self, msg: ClientInput) -> None:

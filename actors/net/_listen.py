@@ -9,7 +9,14 @@ import trio
 
 from lifecycle._util._durations import to_seconds
 
-from ._arguments import check_connection, check_host, check_system, declared_mailbox, given_listeners
+from ._arguments import (
+    check_connection,
+    check_host,
+    check_system,
+    declared_handshake,
+    declared_mailbox,
+    given_listeners,
+)
 from ._limits import Limits
 from ._one_way import OneWayServerActor
 from ._preload import preload
@@ -35,6 +42,7 @@ async def listen(
     *args: *Ts, host: str | None = "127.0.0.1", name: str | None = None, needs: Iterable[AnyRef] = (),
     max_connections: int = 1000, max_frame: int = 65536, handshake_timeout: float | timedelta = 10,
     idle_timeout: float | timedelta | None = 300, write_timeout: float | timedelta = 10, one_way: bool = False,
+    origins: Iterable[str] = (),
 ) -> Server:  # fmt: skip
     """Accept clients, and start the actor `connection(*args)` for each. Return when the server is listening.
 
@@ -45,20 +53,23 @@ async def listen(
 
     `connection` is a `Connection` class, a `functools.partial` of one, or another factory. Another factory, such as a
     `lambda`, gets the default `Connection.mailbox` and not that of its class, because the mailbox is created first.
+    It cannot return a `WebSocketConnection`.
 
     - `host`: the interface for a port, or None for all interfaces.
     - `name`: the name of the server's actor.
     - `needs`: every actor that the connections send to. A shutdown stops those only after the last request.
     - `max_connections`: the number of clients. A further one is closed at once, unless a connection is already closing.
       It waits up to a second for that.
-    - `max_frame`: the bytes of one frame, including its delimiter or header.
-    - `handshake_timeout`: seconds for a TLS handshake.
+    - `max_frame`: the bytes of one frame, including its delimiter or header, or of one WebSocket message.
+    - `handshake_timeout`: seconds for a TLS handshake, and again for the HTTP request of a WebSocket.
     - `idle_timeout`: seconds without a complete frame and without output, or None for no limit. A pending request
       suspends it, unless the client's input has ended. See `Connection.received`. None enables TCP keepalive.
     - `write_timeout`: seconds in which a client must take 64 KiB of output.
     - `one_way`: for clients that never resend, as in syslog. By default, a lost connection or a stopping server
       discards the remaining input, with a warning. With `one_way=True`, those events end only the output. A stopping
       server then reads until the client closes or is silent for a second, for at most a third of the shutdown timeout.
+    - `origins`: the sites whose pages may connect to a `WebSocketConnection`, such as `["https://example.com"]`, or
+      `["*"]` for all. Any other page gets status 403. A client that sends no `Origin` header is always admitted.
 
     A client that exceeds a limit is disconnected, with a warning that names the limit. If the process runs out of file
     descriptors, new clients wait until some are free.
@@ -88,6 +99,7 @@ async def listen(
         check_host(host, on)
         check_connection(connection, args)
         mailbox = declared_mailbox(connection)
+        handshake = declared_handshake(connection, origins)
         idle_seconds = inf if idle_timeout is None else to_seconds(idle_timeout)
         limits = Limits(
             max_connections, max_frame, to_seconds(handshake_timeout), idle_seconds, to_seconds(write_timeout), one_way
@@ -96,7 +108,7 @@ async def listen(
             listeners += await trio.open_tcp_listeners(on, host=host)
         addresses = tuple(map(bound_address, listeners))
         server_class = OneWayServerActor if one_way else ServerActor
-        actor = server_class(listeners, connection, args, mailbox, limits, None)
+        actor = server_class(listeners, connection, args, mailbox, limits, handshake)
         return Server(await system.spawn(actor, name=name, needs=needs), actor, addresses)
     except BaseException:
         for listener in listeners:

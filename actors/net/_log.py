@@ -76,6 +76,22 @@ class ServerLog:
         reason = f"it reads too slowly for a shutdown with shutdown_within={shutdown_within:g} s"
         self._disconnected("shutdown_within", peer, reason)
 
+    # -- WebSocket
+
+    def bad_request(self, peer: object, reason: str) -> None:
+        self._warn("request", f"refused {_describe(peer)}: {reason}")
+
+    def origin_refused(self, peer: object, origin: str, remedy: str) -> None:
+        self._warn("origins", f"refused {_describe(peer)}: its Origin {origin[:200]!a} is not allowed. {remedy}")
+
+    def malformed_frame(self, peer: object, violation: str) -> None:
+        self._disconnected("frame", peer, f"it sent a malformed WebSocket frame ({violation})")
+
+    def no_pong(self, peer: object) -> None:
+        self._disconnected(
+            "idle_timeout", peer, f"it answered no ping for idle_timeout={self._limits.idle_timeout:g} s"
+        )
+
     # -- input that is not handled
 
     def lost_with_input(self, peer: object, size: int) -> None:

@@ -1,6 +1,6 @@
-"""`python -m benchmarks.connections [--quick] [--json FILE]`: requests and broadcasts of a TCP server, on loopback.
+"""`python -m benchmarks.connections [--quick] [--only KEY]`: requests and broadcasts of TCP and WebSocket servers.
 
-Against `trio.serve_tcp` and `asyncio.start_server`, by the CPU time of the server's process. See `README.md`.
+Against plain Trio and asyncio servers on loopback, by the CPU time of the server's process. See `README.md`.
 """
 
 from __future__ import annotations
@@ -20,6 +20,11 @@ FIGURES: Final = (
     Figure(
         "broadcasts_vs_asyncio", "broadcasts / asyncio.start_server", "tenure.broadcasts", "asyncio.broadcasts", None
     ),
+    *(
+        Figure(f"ws_{case}_vs_{key}", f"WebSocket {case} / {library}", f"tenure.ws_{case}", f"{key}.ws_{case}", None)
+        for case in ("echo", "broadcasts")
+        for key, library in (("trio", "trio-websocket"), ("websockets", "websockets"))
+    ),
     Figure(
         "request_5000_vs_500", "time of a request among 5,000 clients / among 500", "tenure.among_5000",
         "tenure.among_500", None, "cost",
@@ -33,8 +38,10 @@ FIGURES: Final = (
 
 def main(argv: Sequence[str] | None = None) -> int:
     """Run the benchmark and report the results. Returns 0 even if a target is missed."""
-    options = _command.parser("connections", "Measure TCP servers.").parse_args(argv)
-    return _command.measure(options, _cases.cases(), FIGURES)
+    parser = _command.parser("connections", "Measure TCP and WebSocket servers.")
+    options, figures = _command.parse_figures(parser, argv, FIGURES)
+    wanted = {name for figure in figures for name in (figure.ours, figure.theirs)}
+    return _command.measure(options, [case for case in _cases.cases() if case.name in wanted], figures)
 
 
 if __name__ == "__main__":

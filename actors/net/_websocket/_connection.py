@@ -1,0 +1,154 @@
+"""`WebSocketConnection`: a `Connection` whose frames are WebSocket messages."""
+
+from __future__ import annotations
+
+from abc import abstractmethod
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final, TypeVar, final
+
+from actors.net._connection import BYTES_LIKE, Connection, find_client
+from lifecycle import ContractViolation
+from lifecycle._util._validation import is_integer
+
+from ._client import WebSocketClient
+from ._frames import BINARY, TEXT, encode
+from ._handshake import begin_handshake
+from ._origins import allowed_origins
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from actors.net._server_actor import Handshake
+
+M_contra = TypeVar("M_contra", contravariant=True)
+
+CLOSE_CODES: Final = ((1000, 1003), (1007, 1013), (3000, 4999))
+"""The first and last code of each range that may be sent."""
+
+
+class WebSocketConnection(Connection[M_contra]):
+    """Base class for the actor that serves one WebSocket client. Pass the class, or a partial of it, to `listen`.
+
+    `started` runs before the upgrade, so it can check `path` and `headers`, and `refuse` the client. The upgrade
+    happens when it returns or writes. If it raises, the client gets status 500. A browser gets an actor only if its
+    page is in the `origins` of `listen`.
+
+    The close code is 1000 when the actor stops, 1001 when the server stops, 1002 or 1007 for a malformed frame, 1009
+    for a message above `max_frame` bytes, and 1011 after a crash. A stalled or dead client gets no close frame. The
+    messages before a client's close frame are still handled, but their answers are sent for only 0.25 s.
+
+    The server pings every 20 s, or at half of `idle_timeout` if that is sooner. It disconnects a client that has sent
+    no complete frame, not even a pong, for `idle_timeout`. The HTTP request may have 16 KiB. There is no compression.
+
+    Example::
+
+        from typing import Never
+        from trio_websocket import open_websocket
+
+        class Echo(WebSocketConnection[Never]):
+            async def received(self, message: str | bytes) -> None:
+                await self.write(message)
+
+        server = await listen(system, 0, Echo)
+        async with open_websocket(*server.addresses[0], "/", use_ssl=False) as client:
+            await client.send_message("hello")
+            assert await client.get_message() == "hello"
+    """
+
+    subprotocol: str | None = None
+    """The subprotocol to confirm if the client proposes it. A client that does not is served without one.
+
+    To choose among several, read `headers["sec-websocket-protocol"]` in `started`, and set this before the upgrade.
+    """
+
+    def __init_subclass__(cls, **kwargs: object) -> None:
+        super().__init_subclass__(**kwargs)
+        if cls.take_frame is not WebSocketConnection.take_frame:  # pyright: ignore[reportUnknownMemberType]
+            raise TypeError(f"{cls.__qualname__} cannot override take_frame, because received() gets whole messages")
+        declared: object = vars(cls).get("subprotocol")
+        if isinstance(declared, list | tuple | set | bytes):
+            raise TypeError(f"{cls.__qualname__}.subprotocol must be one str, or None (got {declared!r})")
+
+    @abstractmethod
+    async def received(self, message: str | bytes, /) -> None:
+        """Handle one whole message, which is a `str` if it was sent as text. Otherwise like `Connection.received`."""
+
+    async def write(self, message: str | bytes | bytearray | memoryview, /) -> None:
+        """Queue one message: as text if it is a `str`, and otherwise as binary data. Raises `TypeError`.
+
+        A lone surrogate, which `json.loads` can return, is sent as `?`, so that one client's text cannot crash its
+        recipients. Waiting and cancellation are as for `Connection.write`.
+        """
+        if isinstance(message, str):
+            frame = encode(TEXT, message.encode("utf-8", "replace"))
+        elif isinstance(message, BYTES_LIKE):  # pyright: ignore[reportUnnecessaryIsInstance]
+            frame = encode(BINARY, bytes(message))
+        else:
+            raise TypeError(
+                f"WebSocketConnection.write() requires a str or bytes (got {type(message).__qualname__}). Serialize it"
+                " first, as in write(json.dumps(value))."
+            )
+        client = _client_of(self)
+        if not (client.is_upgraded and client.output.append(frame)):  # The usual case saves a coroutine.
+            await client.write(frame)
+
+    @property
+    def path(self) -> str:
+        """The path of the request with its query, not decoded: `/chat?room=a%20b`. Use it from `started` on."""
+        return _client_of(self).request.path
+
+    @property
+    def headers(self) -> Mapping[str, str]:
+        """The headers of the client's request. Use them from `started` on.
+
+        A lookup ignores letter case, and the keys are in lower case. Values are decoded as Latin-1. Those of a repeated
+        header are joined with commas, or with semicolons for `Cookie`.
+        """
+        return _client_of(self).request.headers
+
+    def refuse(self, status: int = 403) -> None:
+        """Answer with this HTTP status instead of the upgrade, and stop the actor. Returns immediately.
+
+        The client gets nothing that is written afterward, but `stopping` still runs. After the upgrade, this closes
+        with code 1008. Raises `ValueError` unless `status` is from 400 to 599.
+        """
+        if not is_integer(status, 400, 599):
+            raise ValueError(f"refuse() requires an HTTP status from 400 to 599 (got {status!r})")
+        self.context.stop()
+        _client_of(self).refuse(status)
+
+    def close(self, code: int = 1000, reason: str = "") -> None:
+        """Like `context.stop()`, but choose the close frame, which follows the actor's last output.
+
+        In `started`, this upgrades first. A page can read a close code, but not the status of `refuse`. `reason` is cut
+        to 123 bytes. Raises `ValueError` for a code that cannot be sent; those from 4000 to 4999 are for applications.
+        """
+        if not any(is_integer(code, first, last) for first, last in CLOSE_CODES):
+            raise ValueError(f"Close code {code!r} cannot be sent. Use 1000, or your own code from 4000 to 4999.")
+        if not isinstance(reason, str):  # pyright: ignore[reportUnnecessaryIsInstance]
+            raise TypeError(f"The reason of close() must be a str (got {type(reason).__qualname__})")
+        self.context.stop()
+        _client_of(self).choose_close(code, reason)
+
+    @final
+    def take_frame(self, buffer: bytearray, /) -> bytes | None:
+        """Not used, because WebSocket has its own framing. Overriding it raises `TypeError`."""
+        raise _not_websocket_error(self)
+
+    @classmethod
+    def handshake_(cls, origins: object) -> Handshake:
+        return partial(begin_handshake, allowed_origins(origins))
+
+
+def _client_of(connection: WebSocketConnection[Any]) -> WebSocketClient:
+    client = connection.client_ or find_client(connection)
+    if type(client) is not WebSocketClient:
+        raise _not_websocket_error(connection)
+    return client
+
+
+def _not_websocket_error(connection: WebSocketConnection[Any]) -> ContractViolation:
+    return ContractViolation(
+        f"The server of {type(connection).__qualname__} does not speak WebSocket, because listen() cannot know what a"
+        " factory returns. Pass the class itself, or a functools.partial of it."
+    )

@@ -1,0 +1,63 @@
+"""Read the request of a WebSocket client, and refuse it if it must not get an actor."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from functools import partial
+from http import HTTPStatus
+from typing import TYPE_CHECKING
+
+import trio
+
+from actors.net._closing import MAX_SILENCE, linger
+from actors.net._streams import STREAM_ERRORS
+
+from ._client import WebSocketClient
+from ._origins import ANY_ORIGIN, how_to_admit, normalize
+from ._request import BadRequestError, RequestParser, refusal
+
+if TYPE_CHECKING:
+    from actors.net._capacity import Slot
+    from actors.net._client import ServerParts
+    from actors.net._server_actor import ClientFactory
+
+    from ._request import UpgradeRequest
+
+
+async def begin_handshake(
+    origins: frozenset[str], stream: trio.abc.Stream, peer: object, slot: Slot, server: ServerParts
+) -> ClientFactory | None:
+    """Return what creates the client if its request is acceptable. That client then sends the response."""
+    try:
+        request = await _read_request(stream, peer, server)
+    except BadRequestError as error:
+        server.log.bad_request(peer, str(error))
+        await _refuse(stream, slot, refusal(error.status, str(error)))
+        return None
+    if request is None:
+        return None
+    origin = request.headers.get("origin")
+    if origin is None or ANY_ORIGIN in origins or normalize(origin) in origins:
+        return partial(WebSocketClient, request)
+    server.log.origin_refused(peer, origin, how_to_admit(origin))
+    await _refuse(stream, slot, refusal(HTTPStatus.FORBIDDEN, "the origin is not allowed"))
+    return None
+
+
+async def _read_request(stream: trio.abc.Stream, peer: object, server: ServerParts) -> UpgradeRequest | None:
+    parser = RequestParser()
+    with trio.move_on_after(server.limits.handshake_timeout):
+        with suppress(*STREAM_ERRORS):
+            while data := await stream.receive_some():
+                if (request := parser.feed(bytes(data))) is not None:
+                    return request
+        return None  # The client has left, as a health check does.
+    server.log.handshake_timed_out(peer, "WebSocket")
+    return None
+
+
+async def _refuse(stream: trio.abc.Stream, slot: Slot, response: bytes) -> None:
+    slot.mark_closing()
+    with trio.move_on_after(MAX_SILENCE), suppress(*STREAM_ERRORS):
+        await stream.send_all(response)
+        await linger(stream, MAX_SILENCE, lambda _: None)
