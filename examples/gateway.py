@@ -56,6 +56,11 @@ class Hub(Actor[Call["Hub"] | Terminated]):
         for connection in self.connections.values():
             connection.tell(line)
 
+    @method
+    def answer(self, connection: AnyRef, line: bytes) -> None:
+        """Send a line to one client, in order with the broadcasts."""
+        self.connections[connection].tell(line)
+
     @method(raises=BadRequestError)
     def set_name(self, connection: AnyRef, name: bytes) -> None:
         if not name or b" " in name:
@@ -72,8 +77,8 @@ class Hub(Actor[Call["Hub"] | Terminated]):
         self.connections[recipient].tell(line)
 
 
-async def run_command(hub: Ref[Call[Hub]], connection: AnyRef, line: bytes) -> bytes | None:
-    """Pass one line of a client to the hub. Return an error message if it is a bad request."""
+async def run_command(hub: Ref[Call[Hub]], connection: AnyRef, line: bytes) -> None:
+    """Pass one line of a client to the hub."""
     command, _, argument = line.strip().partition(b" ")
     try:
         if command == b"/name":
@@ -84,8 +89,7 @@ async def run_command(hub: Ref[Call[Hub]], connection: AnyRef, line: bytes) -> b
         else:
             await hub.ask(Hub.broadcast(line))
     except BadRequestError as error:
-        return f"* error: {error}".encode()
-    return None
+        await hub.ask(Hub.answer(connection, f"* error: {error}".encode()))
 
 
 class Client(Connection[bytes]):
@@ -98,8 +102,7 @@ class Client(Connection[bytes]):
         await self.hub.ask(Hub.join(self.context.ref))
 
     async def received(self, line: bytes) -> None:
-        if error := await run_command(self.hub, self.context.ref, line):
-            await self.push(error)
+        await run_command(self.hub, self.context.ref, line)
 
     @handles(bytes)
     async def push(self, line: bytes) -> None:

@@ -13,9 +13,10 @@ from typing import TYPE_CHECKING, Never
 
 import trio
 
-from actors import handles, open_system
+from actors import Mailbox, handles, open_system
 from actors.net import Connection, WebSocketConnection, listen
 from examples.gateway import MAX_LINE, Hub, main, run_command, start_hub
+from lifecycle import Budget
 
 if TYPE_CHECKING:
     from actors import Call, Ref
@@ -30,6 +31,9 @@ PAGE = Path(__file__).with_suffix(".html").read_bytes()
 class Client(WebSocketConnection[bytes]):
     """Passes the lines of one client to the hub, and sends each line in its mailbox as a text message."""
 
+    # The echoes of all the lines in a message wait here until `received` has returned.
+    mailbox = Mailbox(limit=100_000, budget=Budget.root("lines", bytes=40_000_000), size=len)
+
     def __init__(self, hub: Ref[Call[Hub]]) -> None:
         self.hub = hub
 
@@ -41,8 +45,7 @@ class Client(WebSocketConnection[bytes]):
             if len(line) >= MAX_LINE:
                 self.close(1009, f"a line must be shorter than {MAX_LINE} bytes")
                 return
-            if error := await run_command(self.hub, self.context.ref, line.removesuffix(b"\r")):
-                self.context.ref.tell(error)  # This keeps it behind the echoes of the earlier lines.
+            await run_command(self.hub, self.context.ref, line.removesuffix(b"\r"))
 
     @handles(bytes)
     async def push(self, line: bytes) -> None:
@@ -64,14 +67,14 @@ class Page(Connection[Never]):
 async def serve(context: ServiceContext, port: int) -> None:
     async with open_system(context, name="gateway") as system:
         hub = await start_hub(system)
+        listeners = await trio.open_tcp_listeners(port, host="127.0.0.1")
         page_listeners = await trio.open_tcp_listeners(0, host="127.0.0.1")
-        origins = [f"http://{host}:{page_listeners[0].socket.getsockname()[1]}" for host in ("127.0.0.1", "localhost")]
-        server = await listen(
-            system, port, Client, hub, name="server", needs=[hub], max_frame=MAX_MESSAGE, origins=origins
-        )
-        address = "{}:{}".format(*server.addresses[0])
-        await listen(system, page_listeners, Page, PAGE.replace(b"GATEWAY_ADDRESS", address.encode()), name="page")
-        print(f"listening on {address}\nchat page: {origins[0]}/", flush=True)
+        port, page_port = listeners[0].socket.getsockname()[1], page_listeners[0].socket.getsockname()[1]
+        # Some client libraries send the server's own address as their origin.
+        origins = [f"http://{host}:{each}" for host in ("127.0.0.1", "localhost") for each in (page_port, port)]
+        await listen(system, listeners, Client, hub, name="server", needs=[hub], max_frame=MAX_MESSAGE, origins=origins)
+        await listen(system, page_listeners, Page, PAGE.replace(b"GATEWAY_PORT", b"%d" % port), name="page")
+        print(f"listening on 127.0.0.1:{port}\nchat page: http://127.0.0.1:{page_port}/", flush=True)
         await system.wait_stopped()
 
 

@@ -1,4 +1,4 @@
-"""Take new clients from a listener, and complete their TLS handshakes.
+"""Take new clients from a listener.
 
 Design: `Listener.accept` yields for each client, so a busy server would accept only one in each pass of the scheduler.
 It also drops the client's address, which the socket no longer reports after a reset. So for Trio's own listeners,
@@ -16,11 +16,10 @@ import trio
 from lifecycle._util._accept import AcceptPolicy
 from lifecycle._util._direct_socket import is_system_socket
 
-from ._streams import STREAM_ERRORS, peer_address
+from ._streams import peer_address
 
 if TYPE_CHECKING:
     from ._log import ServerLog
-    from ._streams import TlsStream
 
 Accepted: TypeAlias = tuple[trio.abc.Stream, object]
 """A client's stream and address."""
@@ -36,6 +35,11 @@ class Acceptor:
         self._tls = cast("trio.SSLListener[trio.abc.Stream]", listener) if type(listener) is trio.SSLListener else None
         transport: object = self._listener if self._tls is None else self._tls.transport_listener
         self._socket = transport.socket if isinstance(transport, trio.SocketListener) else None
+
+    @property
+    def uses_tls(self) -> bool:
+        """Whether the listener is a `trio.SSLListener`."""
+        return self._tls is not None
 
     async def accept(self) -> Accepted:
         """Wait for the next client. Retry the errors that can pass, such as running out of file descriptors."""
@@ -95,16 +99,3 @@ class _AcceptedListener(trio.abc.Listener[trio.abc.Stream]):
 
     async def aclose(self) -> None:
         pass
-
-
-async def complete_handshake(tls: TlsStream, peer: object, within: float, log: ServerLog) -> bool:
-    """Return whether the client completes its handshake in `within` seconds."""
-    with trio.move_on_after(within):
-        try:
-            await tls.do_handshake()
-        except STREAM_ERRORS as error:
-            log.handshake_failed(peer, error)
-            return False
-        return True
-    log.handshake_timed_out(peer, "TLS")
-    return False

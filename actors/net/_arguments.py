@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
     from actors._mailbox._settings import Mailbox
 
-    from ._server_actor import Handshake
+    from ._admission import Handshake
 
 DEFAULT_HOST: Final = "127.0.0.1"
 MAX_PORT: Final = 65535

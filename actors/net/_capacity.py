@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Final, final
+from typing import Final, Literal, final
 
 import trio
 
@@ -19,47 +19,62 @@ class Capacity:
 
     def __init__(self, limit: int) -> None:
         self.free: int = limit
+        self.unclaimed: int = limit
+        """The free slots, less those that clients have yet to acquire. It is negative while clients have to wait."""
         self.closing: set[Slot] = set()
         self.waiters: trio.lowlevel.ParkingLot = trio.lowlevel.ParkingLot()
-
-    async def try_acquire(self) -> Slot | None:
-        """Return a slot, or None if none is about to become free. This is a checkpoint only if the server is full."""
-        for _ in range(NOTICE_TURNS):
-            if self.free:
-                return Slot(self)
-            await trio.lowlevel.checkpoint()
-        with trio.move_on_after(CLOSING_TIMEOUT):
-            while not self.free and len(self.waiters) < len(self.closing):
-                await self.waiters.park()
-        return Slot(self) if self.free else None
-
-    async def acquire(self) -> Slot:
-        """Wait for a slot. This is a checkpoint only if the server is full."""
-        while not self.free:
-            await self.waiters.park()
-        return Slot(self)
+        self.observers: trio.lowlevel.ParkingLot = trio.lowlevel.ParkingLot()
+        """The tasks to wake whenever `unclaimed` grows."""
 
 
 @final
 class Slot:
-    """Makes one client count toward `max_connections`, until it is released."""
+    """One client's claim to a slot. Release it whether or not it was acquired."""
 
-    __slots__ = ("_capacity", "_is_released")
+    __slots__ = ("_capacity", "_state")
 
     def __init__(self, capacity: Capacity) -> None:
         self._capacity = capacity
-        self._is_released = False
-        capacity.free -= 1
+        self._state: Literal["claimed", "acquired", "released"] = "claimed"
+        capacity.unclaimed -= 1
+
+    async def try_acquire(self) -> bool:
+        """Return False if no slot is about to become free. This is a checkpoint only if the server is full."""
+        capacity = self._capacity
+        for _ in range(NOTICE_TURNS):
+            if self._acquire_nowait():
+                return True
+            await trio.lowlevel.checkpoint()
+        with trio.move_on_after(CLOSING_TIMEOUT):
+            while not capacity.free and len(capacity.waiters) < len(capacity.closing):
+                await capacity.waiters.park()
+        return self._acquire_nowait()
+
+    async def acquire(self) -> None:
+        """Wait until a slot is free. This is a checkpoint only if the server is full."""
+        while not self._acquire_nowait():
+            await self._capacity.waiters.park()
+
+    def _acquire_nowait(self) -> bool:
+        if not self._capacity.free:
+            return False
+        self._capacity.free -= 1
+        self._state = "acquired"
+        return True
 
     def mark_closing(self) -> None:
         """Let a new client wait for this slot."""
-        if not self._is_released:
+        if self._state == "acquired":
             self._capacity.closing.add(self)
 
     def release(self) -> None:
-        """Free the slot. Idempotent."""
-        if not self._is_released:
-            self._is_released = True
-            self._capacity.closing.discard(self)
-            self._capacity.free += 1
-            self._capacity.waiters.unpark()
+        """Give up the claim. Idempotent."""
+        capacity = self._capacity
+        if self._state == "acquired":
+            capacity.closing.discard(self)
+            capacity.free += 1
+            capacity.waiters.unpark()
+        if self._state != "released":
+            self._state = "released"
+            capacity.unclaimed += 1
+            capacity.observers.unpark_all()

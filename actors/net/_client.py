@@ -24,7 +24,7 @@ import trio
 from actors._core._links import links_of
 
 from ._byte_input import ByteInput
-from ._closing import MAX_SILENCE, linger
+from ._closing import linger
 from ._orphans import Orphan
 from ._output import Output
 from ._streams import (
@@ -53,11 +53,15 @@ if TYPE_CHECKING:
 
 DROPPED_WRITES_PER_TURN: Final = 64
 
+COUNTING_TIMEOUT: Final = 0.05
+"""Seconds for decrypting and decoding the input that has arrived, only to log its size."""
+
 
 @attrs.frozen
 class ServerParts:
-    """What the clients of one server share."""
+    """The objects that the clients of one server share."""
 
+    actor: Cell
     limits: Limits
     log: ServerLog
     flusher: Flusher
@@ -81,7 +85,7 @@ class Client:
         self._slot = slot
         self._actor = actor
         self._actor_ended = trio.Event()
-        self._on_ended = server.on_ended
+        self._server = server
         self._timeouts = Timeouts(
             actor.system, self.limits, self._on_idle, self._on_long_request, self._on_write_timeout
         )
@@ -119,7 +123,8 @@ class Client:
             if is_out_of_time and (not self.output.is_empty or has_undelivered_output(self._transport)):
                 self._disconnect_for_shutdown()
             if self._is_lost and self._is_disconnected and self._has_protocol_bytes:
-                await self._count_input_of_lost_client()
+                self._actor.end("stop", explicit=False)
+                await self._count_undecoded_input()
         finally:
             self.output.discard()  # After a kill of the server, a hook would otherwise wait in `write`.
             self._is_serving = False
@@ -171,6 +176,8 @@ class Client:
     async def _linger(self) -> None:
         has_lingered = self.limits.one_way and self._is_ended_by_server
         if has_lingered and not has_undelivered_output(self._transport):
+            if self._has_protocol_bytes:
+                await self._count_undecoded_input()
             return  # If the client is still sending, only a reset can tell it that nothing reads.
         if not await linger(self._stream, self.limits.write_timeout, self._on_late_input):
             self.log.write_timed_out(self.peer)
@@ -197,9 +204,8 @@ class Client:
 
     # -- input that is not handled
 
-    async def _count_input_of_lost_client(self) -> None:
-        self._actor.end("stop", explicit=False)
-        with trio.move_on_after(MAX_SILENCE), suppress(*STREAM_ERRORS):
+    async def _count_undecoded_input(self) -> None:
+        with trio.move_on_after(COUNTING_TIMEOUT), suppress(*STREAM_ERRORS):
             await self.input.discard_rest()
 
     def _on_late_input(self, size: int) -> None:
@@ -210,12 +216,16 @@ class Client:
         size = self.input.unhandled_bytes
         if size or not self._has_protocol_bytes:
             size += unread_bytes(self._transport)
-        if not size:
+        actor = self._actor
+        has_stopped_itself = (
+            actor.ending == "stop" and self._server.actor.ending != "stop" and not self._is_disconnected
+        )
+        if not size or has_stopped_itself:
             return
         if self._is_ended_by_server:
             self.log.count_discarded_by_stop(size)
         elif self.limits.one_way:
-            if self._actor.ending != "stop":
+            if actor.ending != "stop":
                 self.log.ended_with_input(self.peer, size, is_incomplete=self.input.waiting_since < inf)
         elif self._is_lost:
             self.log.lost_with_input(self.peer, size)
@@ -252,6 +262,8 @@ class Client:
             self._orphan.cancel()
             self._orphan = None
         if self._is_serving:
+            if self._server.actor.ending is not None:  # The server's own call may come a turn later.
+                self.note_server_stopping()
             self._slot.mark_closing()
             self._end_output()
             self._limit_wait()
@@ -260,7 +272,7 @@ class Client:
 
     def _finish(self) -> None:
         self._slot.release()
-        self._on_ended(self._actor)
+        self._server.on_ended(self._actor)
 
     def _on_message_dropped(self) -> None:
         if not self._scope.cancel_called:

@@ -16,8 +16,8 @@ from ._input import ClientInput
 from ._server_actor import client_of
 
 if TYPE_CHECKING:
+    from ._admission import Handshake
     from ._client import Client
-    from ._server_actor import Handshake
 
 M_contra = TypeVar("M_contra", contravariant=True)
 

@@ -56,7 +56,7 @@ class Input(ABC):
         self._timeouts = timeouts
         self._now = actor.system.clock_
         self._taking_frames = trio.CancelScope()
-        self._discarded = 0
+        self._discarded: int = 0
         self._last_frame_size = 0
         self.outlasts_stop: bool = limits.one_way
         """Whether frames are still passed while the server is stopping."""

@@ -59,7 +59,7 @@ async def listen(
     - `name`: the name of the server's actor.
     - `needs`: every actor that the connections send to. A shutdown stops those only after the last request.
     - `max_connections`: the number of clients. A further one is closed at once, unless a connection is already closing.
-      It waits up to a second for that.
+      It waits up to a second for that. With `one_way`, further clients wait in the backlog of the listener instead.
     - `max_frame`: the bytes of one frame, including its delimiter or header, or of one WebSocket message.
     - `handshake_timeout`: seconds for a TLS handshake, and again for the HTTP request of a WebSocket.
     - `idle_timeout`: seconds without a complete frame and without output, or None for no limit. A pending request
@@ -68,6 +68,7 @@ async def listen(
     - `one_way`: for clients that never resend, as in syslog. By default, a lost connection or a stopping server
       discards the remaining input, with a warning. With `one_way=True`, those events end only the output. A stopping
       server then reads until the client closes or is silent for a second, for at most a third of the shutdown timeout.
+      That applies to a graceful shutdown and to `drain`, and not to `stop` or `kill`. TLS gets no close_notify then.
     - `origins`: the sites whose pages may connect to a `WebSocketConnection`, such as `["https://example.com"]`, or
       `["*"]` for all. Any other page gets status 403. A client that sends no `Origin` header is always admitted.
 
@@ -108,7 +109,9 @@ async def listen(
             listeners += await trio.open_tcp_listeners(on, host=host)
         addresses = tuple(map(bound_address, listeners))
         server_class = OneWayServerActor if one_way else ServerActor
-        actor = server_class(listeners, connection, args, mailbox, limits, handshake)
+        actor = server_class(
+            listeners, connection, args, mailbox, limits, handshake, has_own_sockets=isinstance(on, int)
+        )
         return Server(await system.spawn(actor, name=name, needs=needs), actor, addresses)
     except BaseException:
         for listener in listeners:

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 _log = get_logger("tenure.actors")
 
-_USE_ONE_WAY: Final = "If the clients never resend their input, pass one_way=True to listen()"
+_USE_ONE_WAY: Final = "If the clients need no answers and never resend, pass one_way=True to listen()"
 
 
 @final
@@ -27,6 +27,7 @@ class ServerLog:
         self._path = path
         self._limits = limits
         self._warnings = RateLimitedLog(_log, actor=path)
+        self._lost_bytes = 0
         self._discarded_bytes = 0
         self._discarded_clients = 0
 
@@ -40,6 +41,9 @@ class ServerLog:
     def too_many_clients(self, peer: object) -> None:
         limit = self._limits.max_connections
         self._warn("max_connections", f"refused {_describe(peer)}: the server has reached max_connections={limit}")
+
+    def clients_wait(self) -> None:
+        self._warn("full", f"has reached max_connections={self._limits.max_connections}, so new clients have to wait")
 
     def handshake_failed(self, peer: object, error: Exception) -> None:
         self._disconnected("handshake", peer, f"its TLS handshake failed with {error.__cause__ or error!r}")
@@ -95,11 +99,18 @@ class ServerLog:
     # -- input that is not handled
 
     def lost_with_input(self, peer: object, size: int) -> None:
-        self._warn("input", f"lost {_describe(peer)}, and discarded about {_bytes(size)} of its input. {_USE_ONE_WAY}")
+        event = f"lost {_describe(peer)}, and discarded about {_bytes(size)} of its input{self._add_to_total(size)}"
+        self._warn("input", f"{event}. {_USE_ONE_WAY}")
 
     def ended_with_input(self, peer: object, size: int, *, is_incomplete: bool) -> None:
         reason = "it ended with an incomplete frame" if is_incomplete else "the connection ended early"
-        self._warn(reason, f"discarded about {_bytes(size)} of the input of {_describe(peer)}: {reason}")
+        event = f"discarded about {_bytes(size)} of the input of {_describe(peer)}{self._add_to_total(size)}"
+        self._warn(reason, f"{event}: {reason}")
+
+    def _add_to_total(self, size: int) -> str:
+        """Return the total as a remark, because the rate limit hides most of the single sizes."""
+        self._lost_bytes += size
+        return f" ({_bytes(self._lost_bytes)} from all clients so far)" if self._lost_bytes > size else ""
 
     def input_cut_off(self, peer: object) -> None:
         reason = "its input was not finished after a third of the shutdown timeout, which is the limit for one_way=True"

@@ -9,7 +9,7 @@ and the hooks of the connections would not reach them.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, Never, final
+from typing import TYPE_CHECKING, ClassVar, Final, Never, final
 
 import trio
 
@@ -21,7 +21,7 @@ from ._server_actor import ServerActor
 if TYPE_CHECKING:
     from actors._core._inbox import Inbox
 
-    from ._capacity import Slot
+    from ._accepting import Acceptor
 
 INPUT_SHARE: Final = 1 / 3
 """The part of the shutdown timeout in which input is still handled."""
@@ -34,6 +34,8 @@ CHECK_INTERVAL: Final = 1 / 16
 class OneWayServerActor(ServerActor):
     """When it is drained, it handles the input of every client that has connected, accepted or not."""
 
+    is_internal_: ClassVar[bool] = True
+
     _is_listening = True
     _is_reading = True
 
@@ -45,9 +47,7 @@ class OneWayServerActor(ServerActor):
         finally:
             self._is_reading = False
             self._cancel_admissions()
-
-    def may_stay_open_(self) -> bool:
-        return False
+            self._capacity.observers.unpark_all()
 
     @property
     def _starts_actors(self) -> bool:
@@ -55,13 +55,22 @@ class OneWayServerActor(ServerActor):
 
     def _on_listeners_closed(self) -> None:
         self._is_listening = False
-        for admission, stream in self._admissions.items():
-            if self._has_handshake(stream):  # A TLS client can send input before the server has finished that.
-                admission.deadline = trio.current_time() + MAX_SILENCE
+        for admission in self._admissions:
+            if self._has_handshake(admission.stream):  # A TLS client can send before the server has finished that.
+                admission.scope.deadline = trio.current_time() + MAX_SILENCE
 
-    async def _acquire_slot(self) -> Slot | None:
-        # The whole backlog of the listeners arrives at once, and every connection is closing.
-        return await (self._capacity.acquire() if self.is_stopping else super()._acquire_slot())
+    async def _pause_if_full(self) -> None:
+        """Leave further clients in the backlog, because a refusal would lose their input."""
+        while self._capacity.unclaimed < 0 and self._starts_actors:
+            await self._capacity.observers.park()
+
+    async def _empty_backlog(self, acceptor: Acceptor) -> None:
+        while self._starts_actors:
+            if (accepted := await acceptor.accept_waiting()) is None:
+                return
+            await self._take(*accepted)
+            await self._pause_if_full()
+        await super()._empty_backlog(acceptor)
 
     async def _finish_input(self) -> None:
         cell, deadline = self.context.cell_, self.context.system.deadline
@@ -78,7 +87,7 @@ class OneWayServerActor(ServerActor):
                 if (since := trio.current_time() - MAX_SILENCE) >= began:
                     self._end_silent_clients(since)
             return
-        self._end_silent_clients(began)  # A short timeout may not have left them a whole second.
+        self._end_silent_clients((began + trio.current_time()) / 2)  # A short timeout may not leave a whole second.
         for client in self.clients.values():
             if client.is_active:
                 self._log.input_cut_off(client.peer)

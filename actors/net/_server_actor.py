@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import logging
 from contextlib import asynccontextmanager, suppress
-from typing import TYPE_CHECKING, Any, ClassVar, Final, Never, TypeAlias
+from typing import TYPE_CHECKING, Any, ClassVar, Final, Never
 
 import trio
 
@@ -24,8 +24,9 @@ from actors._supervision._policy import one_for_one
 from actors._telemetry._tracing import clear_trace_context
 from lifecycle import scope_until
 
-from ._accepting import Acceptor, complete_handshake
-from ._capacity import Capacity
+from ._accepting import Acceptor
+from ._admission import Admission
+from ._capacity import Capacity, Slot
 from ._client import Client, ServerParts
 from ._log import ServerLog
 from ._mailbox import mailbox_for_client
@@ -33,25 +34,23 @@ from ._output import Flusher
 from ._streams import as_tls, transport_of, unread_bytes
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
+    from collections.abc import AsyncGenerator, Callable, Sequence
 
     from actors._core._cell import Cell
     from actors._mailbox._settings import Mailbox
 
-    from ._capacity import Slot
+    from ._admission import ClientFactory, Handshake
     from ._limits import Limits
 
 
 MAX_ACCEPT_BATCH: Final = 64
-"""How many waiting clients are accepted in one pass of the scheduler."""
+"""The most waiting clients that are accepted in one pass of the scheduler."""
 
 MAX_BACKLOG: Final = 65535
 """The most clients that Trio lets wait at a listener."""
 
-ClientFactory: TypeAlias = "Callable[[trio.abc.Stream, object, Slot, Cell, ServerParts], Client]"
-
-Handshake: TypeAlias = "Callable[[trio.abc.Stream, object, Slot, ServerParts], Awaitable[ClientFactory | None]]"
-"""The opening of a protocol, which precedes the actor. It returns None if it has refused the client."""
+PASS_DURATION: Final = 0.001
+"""Roughly the seconds of a pass in which a client is accepted and started."""
 
 
 class ServerActor(Actor[Never]):
@@ -61,9 +60,11 @@ class ServerActor(Actor[Never]):
 
     def __init__(
         self, listeners: Sequence[trio.abc.Listener[Any]], connection: Callable[..., Actor[Never]],
-        args: tuple[object, ...], mailbox: Mailbox, limits: Limits, handshake: Handshake | None,
+        args: tuple[object, ...], mailbox: Mailbox, limits: Limits, handshake: Handshake | None, *,
+        has_own_sockets: bool,
     ) -> None:  # fmt: skip
         self._listeners = listeners
+        self._has_own_sockets = has_own_sockets
         self._connection = connection
         self._args = args
         self._client_mailbox = mailbox
@@ -71,8 +72,8 @@ class ServerActor(Actor[Never]):
         self._handshake = handshake
         self._capacity = Capacity(limits.max_connections)
         self._accepting = trio.CancelScope()
-        self._admissions: dict[trio.CancelScope, trio.abc.Stream] = {}
-        """The streams that have no actor yet, by the scope of their wait for a slot and of their handshakes."""
+        self._admissions: dict[Admission, None] = {}
+        self._saved_passes = 0
         self.clients: dict[Cell, Client] = {}
         """Each client by its actor, until both its stream and its actor have ended."""
 
@@ -80,7 +81,7 @@ class ServerActor(Actor[Never]):
         self._log = ServerLog(self.context.path, self._limits)
         self._supervision = await self.context.supervise(one_for_one())
         nursery = await self.context.enter(self._open_nursery())  # Unlike `start_soon`, this outlasts the clients.
-        self._parts = ServerParts(self._limits, self._log, Flusher(nursery), self.clients.pop)
+        self._parts = ServerParts(self.context.cell_, self._limits, self._log, Flusher(nursery), self.clients.pop)
         nursery.start_soon(self._limit_shutdown)
         self.context.start_soon(self._accept_until_stopped, name="accept")
 
@@ -91,6 +92,9 @@ class ServerActor(Actor[Never]):
                 yield nursery
                 nursery.cancel_scope.cancel()
         finally:
+            with trio.CancelScope(shield=True):
+                for admission in list(self._admissions):  # A kill has cancelled their tasks before they began.
+                    await self._discard(admission.stream)
             self._log.stopped()
 
     @property
@@ -126,7 +130,7 @@ class ServerActor(Actor[Never]):
 
     def _cancel_admissions(self) -> None:
         for admission in self._admissions:
-            admission.cancel()
+            admission.scope.cancel()
 
     async def _accept_from(self, listener: trio.abc.Listener[Any]) -> None:
         acceptor = Acceptor(listener, self._log)
@@ -134,53 +138,73 @@ class ServerActor(Actor[Never]):
             try:
                 while not self.is_stopping:
                     await self._take(*await acceptor.accept())
-                    # A larger share of the free slots would make a burst of brief clients exceed `max_connections`.
                     with suppress(OSError):  # `accept` reports an error that lasts.
-                        await self._take_waiting(acceptor, min(MAX_ACCEPT_BATCH, self._capacity.free // 4))
+                        await self._accept_batch(acceptor)
+                    await self._pause_if_full()
             finally:
-                with trio.CancelScope(shield=True):
-                    await self._take_last_clients(acceptor)
+                backlog_may_have_input = self._handshake is None and not acceptor.uses_tls
+                if backlog_may_have_input:
+                    with trio.CancelScope(shield=True):
+                        try:
+                            await self._empty_backlog(acceptor)
+                        except OSError as error:
+                            self._log.backlog_discarded(error)
 
-    async def _take_last_clients(self, acceptor: Acceptor) -> None:
-        """Empty the listener's backlog, whose clients may have sent their input and left."""
-        try:
-            await self._take_waiting(acceptor, MAX_BACKLOG)
-        except OSError as error:
-            self._log.backlog_discarded(error)
+    async def _pause_if_full(self) -> None:
+        """Wait for as many passes as the batches have saved.
 
-    async def _take_waiting(self, acceptor: Acceptor, limit: int) -> None:
-        for _ in range(limit):
+        Otherwise a batch could fill the server with brief clients that would have come and gone one by one, and the
+        rest of their burst would be refused.
+        """
+        while self._saved_passes and self._capacity.unclaimed <= 0:
+            self._saved_passes -= 1
+            with trio.move_on_after(PASS_DURATION):
+                await self._capacity.observers.park()
+
+    async def _empty_backlog(self, acceptor: Acceptor) -> None:
+        """Count the input of the waiting clients, unless another process may share the socket and serve them."""
+        for _ in range(MAX_BACKLOG if self._has_own_sockets else 0):
             if (accepted := await acceptor.accept_waiting()) is None:
                 return
+            await self._discard(accepted[0])
+
+    async def _accept_batch(self, acceptor: Acceptor) -> None:
+        for _ in range(min(MAX_ACCEPT_BATCH, self._capacity.unclaimed)):
+            if self.is_stopping or (accepted := await acceptor.accept_waiting()) is None:
+                return
+            self._saved_passes = min(self._saved_passes + 1, self._limits.max_connections)
             await self._take(*accepted)
 
     async def _take(self, stream: trio.abc.Stream, peer: object) -> None:
         if not self.is_stopping or (self._starts_actors and not self._has_handshake(stream)):
-            self.attach(stream, peer)
-            return
+            self.attach(stream, peer, waits_if_full=self._limits.one_way)
+        else:
+            await self._discard(stream)
+
+    async def _discard(self, stream: trio.abc.Stream) -> None:
         self._count_unread_input(stream)
         if isinstance(transport := transport_of(stream), trio.SocketStream):
             transport.socket.close()  # During a checkpoint, more clients could join the backlog.
         else:
-            await trio.aclose_forcefully(stream)
+            await trio.aclose_forcefully(transport)
 
-    def attach(self, stream: trio.abc.Stream, peer: object) -> None:
+    def attach(self, stream: trio.abc.Stream, peer: object, *, waits_if_full: bool = False) -> None:
         """Serve `stream` in a task that the server waits for when it stops."""
-        admission = trio.CancelScope()
-        self.context.start_service(self._serve, stream, peer, admission, name="client")
-        self._admissions[admission] = stream
+        admission = Admission(stream, peer, Slot(self._capacity), waits_if_full)
+        self._admissions[admission] = None
+        self.context.start_service(self._serve, admission, name="client")
 
     # -- one client
 
-    async def _serve(self, stream: trio.abc.Stream, peer: object, admission: trio.CancelScope) -> None:
+    async def _serve(self, admission: Admission) -> None:
         clear_trace_context()  # Each request begins a trace, also if `attach` was called inside one.
-        transport = transport_of(stream)  # A TLS stream forgets it when it is unwrapped.
+        transport = transport_of(admission.stream)  # A TLS stream forgets it when it is unwrapped.
         try:
             try:
-                if (client := await self._admit(stream, peer, admission)) is not None:
+                if (client := await self._admit(admission)) is not None:
                     await client.serve()
                 elif self.is_stopping:
-                    self._count_unread_input(stream)
+                    self._count_unread_input(admission.stream)
             finally:
                 await trio.aclose_forcefully(transport)
         except Exception as error:  # A fault in a stream of the application's own must not end the other clients.
@@ -188,29 +212,17 @@ class ServerActor(Actor[Never]):
             server.system.count_crash(server, error, "could not serve a client")
             server.system.failed_unseen(server, Exit("failed", error))
 
-    async def _admit(self, stream: trio.abc.Stream, peer: object, admission: trio.CancelScope) -> Client | None:
+    async def _admit(self, admission: Admission) -> Client | None:
         """Start the client's actor, or return None if the client gets none."""
-        slot = client = None
+        client = None
         try:
-            with admission:
-                if (slot := await self._acquire_slot()) is None:
-                    self._log.too_many_clients(peer)
-                elif (factory := await self._complete_handshakes(stream, peer, slot)) and self._starts_actors:
-                    client = self._start_client(factory, stream, peer, slot)
+            if (factory := await admission.complete(self._parts, self._handshake)) and self._starts_actors:
+                client = self._start_client(factory, admission)
             return client
         finally:
             del self._admissions[admission]
-            if slot is not None and client is None:
-                slot.release()
-
-    async def _acquire_slot(self) -> Slot | None:
-        return await self._capacity.try_acquire()
-
-    async def _complete_handshakes(self, stream: trio.abc.Stream, peer: object, slot: Slot) -> ClientFactory | None:
-        tls = as_tls(stream)
-        if tls is not None and not await complete_handshake(tls, peer, self._limits.handshake_timeout, self._log):
-            return None
-        return Client if self._handshake is None else await self._handshake(stream, peer, slot, self._parts)
+            if client is None:
+                admission.slot.release()
 
     def _has_handshake(self, stream: trio.abc.Stream) -> bool:
         """Return whether the client must wait for the server before it can send input."""
@@ -220,12 +232,12 @@ class ServerActor(Actor[Never]):
         if not self._has_handshake(stream) and (size := unread_bytes(stream)):
             self._log.count_discarded_by_stop(size)
 
-    def _start_client(self, factory: ClientFactory, stream: trio.abc.Stream, peer: object, slot: Slot) -> Client:
+    def _start_client(self, factory: ClientFactory, admission: Admission) -> Client:
         mailbox = mailbox_for_client(self._client_mailbox)
         child = Child[Never](self._connection, *self._args, restart="temporary", mailbox=mailbox)
         actor = self._supervision.start_soon_(child)
         links_of(actor).exit_callbacks.append(_report_failed_start)
-        client = self.clients[actor] = factory(stream, peer, slot, actor, self._parts)
+        client = self.clients[actor] = factory(admission.stream, admission.peer, admission.slot, actor, self._parts)
         if self.is_stopping:
             client.note_server_stopping()
         return client

@@ -19,6 +19,7 @@ from examples import gateway as example
 from examples.gateway import MAX_LINE, Hub, start_hub
 from tests import _subprocess
 from tests._subprocess import ROOT, TIMEOUT
+from tests.actors.net.test_guide import running
 from tests.examples.programs import until
 from tests.project.tutorial_runner import marked_blocks
 
@@ -146,7 +147,8 @@ def test_shutdown_under_load_gives_every_client_the_same_lines_without_a_gap(gat
     first_lines = [client.lines.readline() for client in clients]
     gateway.signal(signal.SIGTERM)
     (received,) = {first + client.lines.read() for first, client in zip(first_lines, clients, strict=True)}
-    assert (gateway.finish()[0], gateway.errors) == (0, [])
+    assert gateway.finish()[0] == 0
+    assert all("stopped, and discarded" in line for line in gateway.errors)
     lines = [tuple(map(int, line.split())) for line in received.splitlines()]
     assert len(lines) < 50_000, "the signal came after the last line"
     for number in range(10):
@@ -179,7 +181,7 @@ def test_stalled_reader_does_not_make_the_shutdown_unhealthy(gateway):
 
 
 def test_excerpts_in_the_guide_are_from_the_examples():
-    source = "".join((ROOT / "examples" / name).read_text() for name in ("gateway.py", "websocket_gateway.py"))
+    source = (ROOT / "examples/gateway.py").read_text()
     for excerpt in marked_blocks("test_excerpts_in_the_guide_are_from_the_examples"):
         assert any(textwrap.indent(excerpt, " " * depth) in source for depth in range(0, 20, 4)), excerpt
 
@@ -187,12 +189,9 @@ def test_excerpts_in_the_guide_are_from_the_examples():
 @pytest.mark.system
 def test_server_in_the_guide_shuts_down_at_sigterm(tmp_path):
     [source] = marked_blocks("test_server_in_the_guide_shuts_down_at_sigterm")
-    source = source.replace("await listen(system, 7000,", "server = await listen(system, 0,")
-    source = source.replace("await system.wait", "print(server.addresses[0][1], flush=True)\n    await system.wait")
-    (tmp_path / "tickets.py").write_text(source)
     with (
-        _subprocess.Child("-m", "actors.cli", "run", "tickets:serve", cwd=tmp_path) as server,
-        socket.create_connection(("127.0.0.1", int(server.read_line())), timeout=TIMEOUT) as client,
+        running(source, tmp_path) as (server, port),
+        socket.create_connection(("127.0.0.1", port), timeout=TIMEOUT) as client,
         client.makefile("rb") as lines,
     ):
         client.sendall(b"\n" * 5000)

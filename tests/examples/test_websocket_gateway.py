@@ -10,10 +10,12 @@ import pytest
 import trio
 from trio_websocket import ConnectionClosed, wrap_client_stream
 
+from benchmarks.page._browser import open_tab
 from examples.gateway import MAX_LINE
 from examples.websocket_gateway import MAX_MESSAGE
 from tests import _subprocess
 from tests._polling import until
+from tests.actors.page.test_browser import chromium  # noqa: F401 (a fixture)
 
 pytestmark = pytest.mark.system
 
@@ -83,7 +85,7 @@ async def test_bad_clients_do_not_affect_the_others(gateway, nursery):
     await malformed.receive_some()
     await malformed.send_all(b"\xff" * 100)
     await read_to_end(malformed)
-    for size, code in [(MAX_LINE, 1000), (MAX_MESSAGE + 1, 1009)]:
+    for size, code in [(MAX_LINE, 1009), (MAX_MESSAGE + 1, 1009)]:
         verbose = await connect(nursery, gateway)
         await verbose.send_message("x" * size)
         assert await lines_until_close(verbose) == ([], code)
@@ -104,8 +106,11 @@ async def test_bad_clients_do_not_affect_the_others(gateway, nursery):
     await other.send_message(b"still here \xff")
     assert {await client.get_message() for client in clients} == {"still here \ufffd"}
     gateway.signal(signal.SIGTERM)
-    assert [await lines_until_close(client) for client in clients] == [([], 1000)] * 3
-    assert len((await finish(gateway)).splitlines()) == 2  # max_frame and write_timeout
+    assert [await lines_until_close(client) for client in clients] == [([], 1001)] * 3
+    warnings = (await finish(gateway)).splitlines()
+    causes = ["not valid HTTP", "malformed", "max_frame", "write_timeout", "handshake_timeout"]
+    assert sorted(cause for cause in causes for warning in warnings if cause in warning) == sorted(causes)
+    assert len(warnings) == len(causes)
 
 
 async def test_accepted_clients_are_served_while_descriptors_run_out(gateway, nursery):
@@ -119,7 +124,7 @@ async def test_accepted_clients_are_served_while_descriptors_run_out(gateway, nu
         await stream.aclose()
     late = await connect(nursery, gateway)
     gateway.signal(signal.SIGTERM)
-    assert [await lines_until_close(client) for client in (early, late)] == [([], 1000)] * 2
+    assert [await lines_until_close(client) for client in (early, late)] == [([], 1001)] * 2
     await finish(gateway)
 
 
@@ -140,7 +145,7 @@ async def test_sigterm_gives_pipelining_clients_the_same_lines_without_a_gap(gat
     async def ping_until_closed(stream):
         with suppress(trio.BrokenResourceError, trio.ClosedResourceError):
             while True:
-                await stream.send_all(MASKED_PING)  # After the server's close frame, `trio-websocket` raises for this.
+                await stream.send_all(MASKED_PING)
                 await trio.sleep(0.05)
 
     clients, results = [await connect(nursery, gateway) for _ in range(10)], set()
@@ -153,10 +158,43 @@ async def test_sigterm_gives_pipelining_clients_the_same_lines_without_a_gap(gat
         for number, client in enumerate(clients):
             tasks.start_soon(pipeline, number, client)
             tasks.start_soon(read, client)
-    assert await finish(gateway) == ""
+    assert all("stopped, and discarded" in line for line in (await finish(gateway)).splitlines())
     ((received, code),) = results
-    assert code == 1000
+    assert code == 1001
     lines = [tuple(map(int, line.split())) for line in received]
     for number in range(10):
         counts = [count for sender, count in lines if sender == number]
         assert counts == list(range(len(counts)))
+
+
+async def test_message_may_have_several_lines(gateway, nursery):
+    client = await connect(nursery, gateway)
+    await client.send_message("/name a\r\n/tell a one\n/name\ntwo\r\n")
+    assert await read_lines(client, 4) == ["one", "* error: a name must be one word", "two", ""]
+
+
+async def test_two_tabs_chat_through_the_page(gateway, chromium):  # noqa: F811
+    async def say(tab, text):
+        await tab.call("Page.bringToFront")
+        await tab.click("input")
+        await tab.type(text)
+        await tab.click("button")
+
+    async def shown(tab, count):
+        return await tab.until(f"lines.children.length >= {count} && [...lines.children].map(line => line.textContent)")
+
+    url = gateway.read_line().removeprefix("chat page: ").strip()
+    async with open_tab(chromium) as first, open_tab(chromium) as second:
+        for tab in (first, second):
+            await tab.go(url)
+            await tab.until("document.querySelector('#lines')?.children.length")
+        await say(first, "/name a")
+        await say(first, "<b>héllo</b>")
+        assert await shown(second, 2) == ["* connected", "<b>héllo</b>"]
+        await say(second, "/tell a private")
+        assert await shown(first, 3) == ["* connected", "<b>héllo</b>", "private"]
+        gateway.signal(signal.SIGTERM)
+        for tab in (first, second):
+            await tab.until("state.textContent === 'The gateway has stopped.'")
+            assert tab.problems == []
+    assert await finish(gateway) == ""

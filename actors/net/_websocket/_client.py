@@ -3,7 +3,7 @@
 Invariants:
 
 - The output begins with the response. A refusal or a close frame is its last part.
-- The messages before a client's close frame are handled, even if their answers cannot be sent.
+- Once a client's close frame is decoded, the messages before it are handled, even if their answers cannot be sent.
 """
 
 from __future__ import annotations
@@ -54,6 +54,7 @@ class WebSocketClient(Client):
         self.is_upgraded: bool = False
         self._has_client_closed = False
         self._close_frame = b""
+        self._handled_at_failed_write = -1
         self._ping_timer: TimerEntry[Callable[[], None]] | None = None
 
     def _create_input(self) -> MessageInput:
@@ -67,6 +68,7 @@ class WebSocketClient(Client):
         actor = self._actor
         while not actor.is_ready and actor.exit is None:
             await actor.wait_change()
+        self._handled_at_failed_write = -1  # `started` does not count as a handled message.
         if self.is_active or self._is_ended_by_server:
             self._upgrade()
         if self.is_upgraded:
@@ -91,9 +93,14 @@ class WebSocketClient(Client):
     async def write(self, data: bytes | bytearray | memoryview) -> None:
         """Queue an encoded frame, after the upgrade."""
         self._upgrade()
-        if self.output.is_closed and self._messages.is_exhausted and not self.limits.one_way:
-            self._actor.end("drain", explicit=False)  # A streaming handler must learn that its client has left.
+        if self.output.is_closed and self._messages.ended.is_set() and not self.limits.one_way:
+            self._handled_at_failed_write = self._actor.handled
         await super().write(data)
+
+    @property
+    def has_write_failed(self) -> bool:
+        """Whether the current handler has written after the client's close. A stop would lose the queued messages."""
+        return self._handled_at_failed_write == self._actor.handled
 
     async def _read(self) -> None:
         self._schedule_ping()
@@ -151,12 +158,13 @@ class WebSocketClient(Client):
 
     def _end_output(self) -> None:
         if self._actor.exit is not None and self._actor.exit.failed:
-            status, code = HTTPStatus.INTERNAL_SERVER_ERROR, CloseReason.INTERNAL_ERROR
-        elif self._is_ended_by_server:
-            status, code = HTTPStatus.SERVICE_UNAVAILABLE, CloseReason.GOING_AWAY
+            status, frame = HTTPStatus.INTERNAL_SERVER_ERROR, encode_close(CloseReason.INTERNAL_ERROR)
         else:
-            status, code = HTTPStatus.FORBIDDEN, CloseReason.NORMAL_CLOSURE
-        self._end_output_with((self._close_frame or encode_close(code)) if self.is_upgraded else refusal(status))
+            has_refused = not (self._is_ended_by_server or self._has_been_idle)
+            status = HTTPStatus.FORBIDDEN if has_refused else HTTPStatus.SERVICE_UNAVAILABLE
+            code = CloseReason.GOING_AWAY if self._is_ended_by_server else CloseReason.NORMAL_CLOSURE
+            frame = self._close_frame or encode_close(code)
+        self._end_output_with(frame if self.is_upgraded else refusal(status))
 
     def _end_output_with(self, data: bytes) -> None:
         self.output.append(data, even_if_full=True)

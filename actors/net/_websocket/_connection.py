@@ -7,6 +7,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final, TypeVar, final
 
 from actors.net._connection import BYTES_LIKE, Connection, find_client
+from actors.net._server_actor import client_of
 from lifecycle import ContractViolation
 from lifecycle._util._validation import is_integer
 
@@ -18,7 +19,7 @@ from ._origins import allowed_origins
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from actors.net._server_actor import Handshake
+    from actors.net._admission import Handshake
 
 M_contra = TypeVar("M_contra", contravariant=True)
 
@@ -30,12 +31,15 @@ class WebSocketConnection(Connection[M_contra]):
     """Base class for the actor that serves one WebSocket client. Pass the class, or a partial of it, to `listen`.
 
     `started` runs before the upgrade, so it can check `path` and `headers`, and `refuse` the client. The upgrade
-    happens when it returns or writes. If it raises, the client gets status 500. A browser gets an actor only if its
-    page is in the `origins` of `listen`.
+    happens when it returns or writes. The client gets status 500 if it raises, and 503 if it outlasts `idle_timeout`.
+    A browser gets an actor only if its page is in the `origins` of `listen`.
 
     The close code is 1000 when the actor stops, 1001 when the server stops, 1002 or 1007 for a malformed frame, 1009
-    for a message above `max_frame` bytes, and 1011 after a crash. A stalled or dead client gets no close frame. The
-    messages before a client's close frame are still handled, but their answers are sent for only 0.25 s.
+    for a message above `max_frame` bytes, and 1011 after a crash. A stalled or dead client gets no close frame.
+
+    The messages before a client's close frame are still handled, but their answers are sent for only 0.25 s. After
+    that, a write makes `context.stopping` true for its handler. The server reads only 1,024 messages or 64 KiB ahead,
+    so a client that disconnects before its close frame has been read counts as lost.
 
     The server pings every 20 s, or at half of `idle_timeout` if that is sooner. It disconnects a client that has sent
     no complete frame, not even a pong, for `idle_timeout`. The HTTP request may have 16 KiB. There is no compression.
@@ -88,14 +92,14 @@ class WebSocketConnection(Connection[M_contra]):
                 f"WebSocketConnection.write() requires a str or bytes (got {type(message).__qualname__}). Serialize it"
                 " first, as in write(json.dumps(value))."
             )
-        client = _client_of(self)
+        client = _websocket_of(self)
         if not (client.is_upgraded and client.output.append(frame)):  # The usual case saves a coroutine.
             await client.write(frame)
 
     @property
     def path(self) -> str:
         """The path of the request with its query, not decoded: `/chat?room=a%20b`. Use it from `started` on."""
-        return _client_of(self).request.path
+        return _websocket_of(self).request.path
 
     @property
     def headers(self) -> Mapping[str, str]:
@@ -104,7 +108,7 @@ class WebSocketConnection(Connection[M_contra]):
         A lookup ignores letter case, and the keys are in lower case. Values are decoded as Latin-1. Those of a repeated
         header are joined with commas, or with semicolons for `Cookie`.
         """
-        return _client_of(self).request.headers
+        return _websocket_of(self).request.headers
 
     def refuse(self, status: int = 403) -> None:
         """Answer with this HTTP status instead of the upgrade, and stop the actor. Returns immediately.
@@ -115,7 +119,7 @@ class WebSocketConnection(Connection[M_contra]):
         if not is_integer(status, 400, 599):
             raise ValueError(f"refuse() requires an HTTP status from 400 to 599 (got {status!r})")
         self.context.stop()
-        _client_of(self).refuse(status)
+        _websocket_of(self).refuse(status)
 
     def close(self, code: int = 1000, reason: str = "") -> None:
         """Like `context.stop()`, but choose the close frame, which follows the actor's last output.
@@ -128,19 +132,23 @@ class WebSocketConnection(Connection[M_contra]):
         if not isinstance(reason, str):  # pyright: ignore[reportUnnecessaryIsInstance]
             raise TypeError(f"The reason of close() must be a str (got {type(reason).__qualname__})")
         self.context.stop()
-        _client_of(self).choose_close(code, reason)
+        _websocket_of(self).choose_close(code, reason)
 
     @final
     def take_frame(self, buffer: bytearray, /) -> bytes | None:
         """Not used, because WebSocket has its own framing. Overriding it raises `TypeError`."""
         raise _not_websocket_error(self)
 
+    def must_end_handler_(self) -> bool:
+        client = self.client_ or client_of(self.context.cell_)
+        return isinstance(client, WebSocketClient) and client.has_write_failed
+
     @classmethod
     def handshake_(cls, origins: object) -> Handshake:
         return partial(begin_handshake, allowed_origins(origins))
 
 
-def _client_of(connection: WebSocketConnection[Any]) -> WebSocketClient:
+def _websocket_of(connection: WebSocketConnection[Any]) -> WebSocketClient:
     client = connection.client_ or find_client(connection)
     if type(client) is not WebSocketClient:
         raise _not_websocket_error(connection)

@@ -17,9 +17,9 @@ from ._origins import ANY_ORIGIN, how_to_admit, normalize
 from ._request import BadRequestError, RequestParser, refusal
 
 if TYPE_CHECKING:
+    from actors.net._admission import ClientFactory
     from actors.net._capacity import Slot
     from actors.net._client import ServerParts
-    from actors.net._server_actor import ClientFactory
 
     from ._request import UpgradeRequest
 

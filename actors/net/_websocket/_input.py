@@ -59,11 +59,6 @@ class MessageInput(Input):
     def unhandled_bytes(self) -> int:
         return self._discarded + self._queued_bytes + (self._decoder.incomplete_bytes if self._limits.one_way else 0)
 
-    @property
-    def is_exhausted(self) -> bool:
-        """Whether the actor has taken the last message."""
-        return self.ended.is_set() and not self._queue
-
     def has_ended(self, nursery: trio.Nursery) -> bool:
         return self.ended.is_set()
 
@@ -128,7 +123,7 @@ class MessageInput(Input):
 
     async def _pass_frames(self) -> bool:
         ref, stopping, timeouts = self._actor.ref, self._actor.system.stopping, self._timeouts
-        while not self.is_exhausted:
+        while self._queue or not self.ended.is_set():
             if not self._queue:
                 timeouts.is_awaiting_actor = False
                 self.waiting_since = self._now()

@@ -14,7 +14,7 @@ from actors.net._arguments import MAX_PORT
 
 ANY_ORIGIN: Final = "*"
 OPAQUE_ORIGINS: Final = ("null", "file://")
-"""What browsers send for a page without a site, such as a local file."""
+"""The origins of a page without a site, such as a local file."""
 
 _DEFAULT_PORTS: Final = {"http": 80, "https": 443}
 _ORIGIN: Final = re.compile(r"([a-z][a-z0-9+.-]{0,63})://([\w.-]{1,253}|\[[0-9a-f:.]{2,45}\])(?::([0-9]{1,5}))?/?")

@@ -20,6 +20,7 @@ MAX_REQUEST: Final = 16384
 VERSION: Final = "13"
 
 _KEY: Final = re.compile(r"[A-Za-z0-9+/]{22}==")
+_SCHEME_AND_HOST: Final = re.compile(r"^[A-Za-z]+://[^/?]*/?")
 _PHRASES: Final = {status.value: status.phrase for status in HTTPStatus}
 
 
@@ -62,7 +63,7 @@ class UpgradeRequest:
     path: str
     headers: Headers
     trailing_data: bytes
-    """What the client has sent after the request, without waiting for the response."""
+    """The bytes that the client has sent after the request, without waiting for the response."""
 
     def acceptance(self, subprotocol: str | None) -> bytes:
         """Return the response that upgrades. It confirms `subprotocol` only if the client has proposed that."""
@@ -96,7 +97,8 @@ class RequestParser:
             return None
         headers = Headers(event.headers)
         _check_upgrade(event, headers)
-        return UpgradeRequest(event.target.decode("latin-1"), headers, self._http.trailing_data[0] + rest)
+        path = _SCHEME_AND_HOST.sub("/", event.target.decode("latin-1"))  # A proxy may send a whole URL.
+        return UpgradeRequest(path, headers, self._http.trailing_data[0] + rest)
 
 
 def _check_upgrade(request: h11.Request, headers: Headers) -> None:

@@ -26,6 +26,20 @@ class Echo(Connection[bytes]):
         await self.write(data)
 
 
+class Recorder(Echo):
+    """Takes `seconds` for each line, adds it to `lines`, and answers it."""
+
+    def __init__(self, lines, seconds=0, refs=None):
+        super().__init__(refs)
+        self.lines = lines
+        self.seconds = seconds
+
+    async def received(self, line):
+        await trio.sleep(self.seconds)
+        self.lines.append(line)
+        await super().received(line)
+
+
 def connect(server):
     """Return a client whose buffers are unlimited."""
     client, accepted = trio.testing.memory_stream_pair()

@@ -102,3 +102,9 @@ def test_server_leaves_no_import_for_later():
     # Only some Pythons have the first. The others are imported when metrics are set up, and by the test kit.
     allowed = {"annotationlib", "prometheus_client", "time_machine"}
     assert {name for name in output.split() if name.partition(".")[0] not in allowed} == set()
+
+
+def test_tcp_server_imports_no_websocket_library():
+    with Child("-c", "import sys; from actors.net import Connection, listen; print(*sys.modules)", fork=False) as scan:
+        modules = set(scan.finish()[1].split())
+    assert modules & {"trio", "wsproto", "trio_websocket", "h11"} == {"trio"}

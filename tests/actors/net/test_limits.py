@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import re
 from datetime import timedelta
 
 import pytest
@@ -149,6 +150,22 @@ async def test_push_that_exceeds_the_whole_budget_disconnects_an_idle_client(sys
     refs[0].tell(b"x" * 100_001)
     assert await read_all(client) == b""
     assert trio.current_time() == 0
+
+
+@pytest.mark.parametrize(
+    ("size", "problem"), [(lambda push: push.size, "raised AttributeError"), (str, "returned str")]
+)
+async def test_size_function_that_fails_is_logged_once_for_all_connections(system, caplog, size, problem):
+    class Unsized(Echo):
+        mailbox = Mailbox(budget=Budget.root("pushes", bytes=100), size=size)
+
+    server = await listen(system, [], Unsized, refs := [])
+    for _ in range(3):
+        await assert_served(client := connect(server))
+        refs[-1].tell(b"push")
+        await expect(client, b"push")
+    (warning,) = warnings_of(caplog)
+    assert re.search(f"size function of its mailbox {problem}.* of type bytes", warning)
 
 
 async def test_client_beyond_max_connections_is_closed_until_another_leaves(system, caplog):

@@ -192,3 +192,16 @@ async def test_ended_connection_keeps_neither_its_stream_nor_its_instance(system
     gc.collect()
     assert [weak() for weak in kept] == [None, None]
     assert not refs[0].alive
+
+
+@pytest.mark.parametrize(("max_frame", "sizes"), [(65536, [65536, 65536, 18928]), (1_000_000, [150_000])])
+async def test_large_write_to_a_memory_stream_arrives_in_pieces_that_fit_max_frame(system, max_frame, sizes):
+    class Upload(Echo):
+        def take_frame(self, buffer):
+            size = len(buffer)
+            buffer.clear()
+            return b"%d" % size
+
+    client = connect(await listen(system, [], Upload, max_frame=max_frame))
+    await send_in_pieces(client, bytes(150_000), 150_000)
+    assert list(map(int, (await read_all(client)).split())) == sizes

@@ -61,6 +61,19 @@ async def test_one_server_listens_on_a_unix_socket_and_on_tls():
                 await assert_served(client)
 
 
+async def test_small_and_large_writes_keep_their_order_when_the_socket_fills():
+    pushes = [bytes([number]) * size for number, size in enumerate([1, 0, 1_000_000, 10, 65536, 3] * 5)]
+    async with open_test_system() as system:
+        server = await listen(system, 0, Echo, refs := [])
+        async with await trio.open_tcp_stream(*server.addresses[0]) as client:
+            await assert_served(client)
+            for data in pushes:
+                refs[0].tell(data)
+            await trio.testing.wait_all_tasks_blocked()
+            await expect(client, b"".join(pushes))
+            await assert_served(client)
+
+
 TICKETS = """
 import resource, sys
 import trio

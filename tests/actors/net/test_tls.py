@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ssl
+from dataclasses import dataclass
 
 import pytest
 import trio
@@ -11,7 +12,7 @@ import trustme
 
 from actors.net import listen
 from actors.testing import open_test_system, simulated
-from tests.actors.net._clients import Echo, assert_served, read_all, warnings_of
+from tests.actors.net._clients import Echo, assert_served, connect, read_all, warnings_of
 
 AUTHORITY = trustme.CA()
 
@@ -97,3 +98,38 @@ async def test_client_that_sends_a_close_notify_first_gets_its_answers(system):
     await assert_served(client)
     transport, _ = await client.unwrap()  # This returns only after the server's close_notify.
     assert (await read_all(transport), refs[0].alive, trio.current_time()) == (b"", False, 0)
+
+
+class Identified(Echo):
+    async def started(self):
+        self.refs.append(self.peer_certificate)
+
+
+async def test_peer_certificate_says_who_has_connected(system):
+    server, theirs = await listen(system, [], Identified, seen := []), client_context(AUTHORITY.issue_cert("a.example"))
+    await assert_served(connect_tls(server, server_context(ssl.CERT_REQUIRED), theirs))
+    await assert_served(connect_tls(server, server_context(ssl.CERT_OPTIONAL)))
+    await assert_served(connect(server))
+    assert (seen[0]["subjectAltName"], *seen[1:]) == ((("DNS", "a.example"),), None, None)
+
+
+async def test_subclass_keeps_its_own_peer_certificate(system):
+    class Assigned(Identified):
+        def __init__(self, peer_certificate, refs):
+            self.peer_certificate, self.refs = peer_certificate, refs
+
+    @dataclass
+    class Field(Identified):
+        peer_certificate: str
+        refs: list
+
+    class Mixin:
+        peer_certificate = property(lambda self: "mixin")
+
+    class Inherited(Identified, Mixin):
+        pass
+
+    seen = []
+    for arguments in [(Assigned, "assigned"), (Field, "field"), (Inherited,)]:
+        await assert_served(connect(await listen(system, [], *arguments, seen)))
+    assert seen == ["assigned", "field", "mixin"]

@@ -1,0 +1,91 @@
+"""The budget, the log collector and the WebSocket chat of the guide, at real size."""
+
+from __future__ import annotations
+
+import re
+import signal
+import socket
+from contextlib import contextmanager
+
+import pytest
+from websockets.exceptions import InvalidStatus
+from websockets.sync.client import connect as connect_websocket
+
+from actors import Group, Mailbox
+from actors.net import listen
+from lifecycle import Budget
+from tests._nginx import nginx
+from tests._subprocess import TIMEOUT, Child
+from tests.actors.net._clients import (
+    connect,
+    connect_unbuffered,
+    expect,
+    warnings_of,
+)
+from tests.project._recipes import import_program, program_with
+from tests.project.tutorial_runner import marked_blocks
+
+
+@contextmanager
+def running(source, folder):
+    """Start `source` with `tenure run` on a free port, and yield the process and the port."""
+    source = re.sub(r"await listen\(system, \d+,", "server = await listen(system, 0,", source)
+    source = source.replace("await system.wait", "print(server.addresses[0][1], flush=True)\n    await system.wait")
+    (folder / "program.py").write_text(source)
+    with Child("-m", "actors.cli", "run", "program:serve", cwd=folder) as server:
+        yield server, int(server.read_line())
+
+
+async def test_budget_in_the_guide_limits_the_bytes_of_the_chat(system, caplog, monkeypatch):
+    chat = import_program(program_with("class Chat(Connection"), monkeypatch).Chat
+    names = {"Mailbox": Mailbox, "Budget": Budget}
+    exec(*marked_blocks("test_budget_in_the_guide_limits_the_bytes_of_the_chat"), names)
+    chat.mailbox = names["mailbox"]
+    server = await listen(system, [], chat, Group("room"))
+    connect_unbuffered(server)
+    sender, line = connect(server), b"x" * 65535 + b"\n"
+    for _ in range(160):
+        await sender.send_all(line)
+        await expect(sender, b"> " + line)
+    (warning,) = warnings_of(caplog)
+    assert "budget bytes=10000000" in warning
+
+
+@pytest.mark.system
+def test_collector_in_the_guide_stores_every_line_at_sigterm(tmp_path):
+    [source] = marked_blocks("test_collector_in_the_guide_stores_every_line_at_sigterm")
+    lines = [b"%090d\n" % number for number in range(300_000)]
+    with running(source, tmp_path) as (server, port), socket.create_connection(("127.0.0.1", port)):
+        for start in range(300):
+            with socket.create_connection(("127.0.0.1", port), TIMEOUT) as client:
+                client.sendall(b"".join(lines[start::300]))
+        server.signal(signal.SIGTERM)
+        status, _, errors = server.finish()
+    assert (status, "discarded" in errors) == (0, False), errors
+    assert sorted((tmp_path / "collected.log").read_bytes().splitlines(keepends=True)) == lines
+
+
+@pytest.mark.system
+def test_chat_in_the_guide_works_behind_nginx(tmp_path):
+    def visit(path, origin="http://localhost:3000"):
+        return connect_websocket(f"ws://127.0.0.1:{proxy_port}{path}", proxy=None, origin=origin)
+
+    source, location = marked_blocks("test_chat_in_the_guide_works_behind_nginx")
+    location += "location /plain/ { proxy_pass http://127.0.0.1:8000/; }"
+    with (
+        running(source, tmp_path) as (server, port),
+        nginx(tmp_path, location.replace("8000", str(port))) as proxy_port,
+        visit("/chat/?name=%C3%A9") as sender,
+        visit("/chat/?name=b") as other,
+    ):
+        for *request, status in [("/chat/", 400), ("/chat/?name=a", "http://a.test", 403), ("/plain/?name=a", 400)]:
+            with pytest.raises(InvalidStatus, match=str(status)), visit(*request):
+                pass
+        sender.send(["in ", "fragments"])
+        assert other.recv(TIMEOUT) == "é: in fragments"
+        assert other.ping().wait(TIMEOUT)
+        server.signal(signal.SIGTERM)
+        assert (list(other), other.close_code) == ([], 1001)
+        status, _, errors = server.finish()
+    assert status == 0
+    assert "A proxy must forward the Upgrade" in errors
