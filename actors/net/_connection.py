@@ -30,9 +30,10 @@ class _PeerCertificate:
     def __get__(self, connection: Connection[Any] | None, owner: type[Connection[Any]]) -> object:
         later_bases: Any = super(Connection, owner if connection is None else connection)
         if connection is None:
-            # A dataclass would take this object as the default value of its own field.
-            has_field = owner is not Connection and "peer_certificate" in getattr(owner, "__annotations__", ())
-            return later_bases.peer_certificate if has_field else getattr(later_bases, "peer_certificate", self)
+            # While it looks for its fields, `dataclass` would take this object as the default value of one.
+            if "__dataclass_params__" in vars(owner) and "__dataclass_fields__" not in vars(owner):
+                return later_bases.peer_certificate
+            return getattr(later_bases, "peer_certificate", self)
         try:
             return later_bases.peer_certificate
         except AttributeError:
