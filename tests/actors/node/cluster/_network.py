@@ -8,6 +8,7 @@ import secrets
 import shutil
 import subprocess
 import tempfile
+import threading
 import time
 from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING
@@ -16,6 +17,7 @@ import pytest
 import trio
 
 from tests._missing import skip_or_fail
+from tests._subprocess import TIMEOUT
 
 if TYPE_CHECKING:
     from collections.abc import Generator
@@ -73,13 +75,20 @@ class Network:
 
     @contextmanager
     def inside(self, host: str) -> Generator[None]:
-        """Move this thread, and the threads and processes that it starts, to a host."""
+        """Move this thread, and the threads and processes that it starts, to a host. Wait for those threads on exit.
+
+        Trio keeps an idle worker thread for 10 s. A later test that got one could not reach its own servers.
+        """
+        earlier = set(threading.enumerate())
         with open("/proc/thread-self/ns/net") as home, open(f"/run/netns/{self.space(host)}") as space:
             _enter_namespace(space.fileno())
             try:
                 yield
             finally:
                 _enter_namespace(home.fileno())
+                for thread in set(threading.enumerate()) - earlier:
+                    thread.join(TIMEOUT)
+                    assert not thread.is_alive(), f"{thread.name} is still in the network namespace of {host}"
 
     async def spoil(self, host: str, *, comes: str = "accept", leaves: str = "accept") -> None:
         """Replace a host's nftables rules for incoming and outgoing packets."""
