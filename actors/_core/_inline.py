@@ -88,6 +88,8 @@ def run_inline(
         cell.handled += item[1] is not INLINE  # `DeferredMessages` counts the others.
         return PENDING  # Holding a `DeferredReply` would prevent its collection.
     cell.current = None
+    if cell.load_indexes is not None:
+        cell.note_lower_load()
     cell.handled += 1
     return value
 
@@ -142,7 +144,7 @@ def _crashed(cell: Cell, item: MessageEnvelope, exc: BaseException, scope: objec
     Then fail the message, unless the handler had already stashed or deferred it.
     """
     stashed = cell.current is not item
-    cell.current = None
+    cell.clear_current()
     try:
         if scope is not None:
             close_inline_scopes(cell, scope, item[0])

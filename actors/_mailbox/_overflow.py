@@ -120,6 +120,7 @@ class ArrivalTimes:
 def displace_oldest(box: MessageQueue, reason: DeadReason) -> None:
     """Drop the first message of the data queue."""
     item = box.data.popleft()
+    box.cell.note_lower_load()
     if box.held is not None:
         box.held.popped(item)
     displace(box, item, reason)

@@ -32,7 +32,7 @@ def discard_current(cell: Cell, cause: Exception | None = None) -> None:
     item = cell.current
     if item is None:
         return
-    cell.current = None
+    cell.clear_current()
     message, sender, ask = item
     if sender is not INLINE:
         if cause is not None and ask is not None:

@@ -72,7 +72,7 @@ async def run_incarnation(cell: Cell, fresh: bool) -> Exit:
             fresh = False
             if cell.current is not None:
                 cell.skip(cell.current)
-                cell.current = None
+                cell.clear_current()
     except Exception as exc:
         return crashed(cell, exc)
     except trio.Cancelled:
@@ -136,7 +136,7 @@ def _skip_failed_report(cell: Cell, raised: BaseException) -> bool:
     if item is None or not cell.system.open_actors_.absorb_report_error(cell, raised):
         return False
     uncharge(item)
-    cell.current = None
+    cell.clear_current()
     cell.handled += 1
     return True
 
@@ -175,7 +175,7 @@ def _exit_after_return(cell: Cell) -> Exit:
     """Return the exit of a body that returned, or was cancelled without an error."""
     item = cell.current
     if item is not None:  # A function actor has left its loop in the middle of a message.
-        cell.current = None
+        cell.clear_current()
         cell.handled += 1
         uncharge(item)
         message, _, ask = item

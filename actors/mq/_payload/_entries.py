@@ -15,7 +15,7 @@ from actors.mq._errors import PayloadRefused
 from ._arrays import CorruptPayload, Layout, UnsupportedValue, flatten, restore
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Iterable, Mapping
 
     from _typeshed import ReadableBuffer as Buffer
 
@@ -31,6 +31,9 @@ Buffers: TypeAlias = list[bytes | memoryview]
 
 MAX_DEPTH: Final = 64
 """The nesting limit. It is far below the recursion limit, so that a consumer can decode whatever was accepted."""
+
+_MIN_INT: Final = -(1 << 63)
+_MAX_INT: Final = (1 << 64) - 1
 
 
 class BytesEntry(msgspec.Struct, array_like=True, tag=0, forbid_unknown_fields=True):
@@ -64,7 +67,7 @@ def write(value: object, buffers: Buffers) -> Entry:
     if type(value) is bool or type(value) is float:
         return value
     if type(value) is int:
-        if not -(1 << 63) <= value < 1 << 64:
+        if not _MIN_INT <= value <= _MAX_INT:
             raise UnsupportedValue("the integer exceeds 64 bits; use a string")
         return value
     if type(value) is bytes:
@@ -151,6 +154,9 @@ class DictEntry(msgspec.Struct, array_like=True, tag=4, forbid_unknown_fields=Tr
 NestedEntry: TypeAlias = Entry | SequenceEntry | DictEntry | None
 _Path: TypeAlias = tuple[str | int, ...]
 
+_OWN_VALUES: Final = frozenset({bool, int, float, str, type(None)})
+"""The types of the entries that need no decoding."""
+
 
 def write_nested(value: Any, buffers: Buffers, path: _Path = ()) -> NestedEntry:
     """Encode a value, appending large data to `buffers`. Raises PayloadRefused with the path of an invalid value."""
@@ -158,8 +164,9 @@ def write_nested(value: Any, buffers: Buffers, path: _Path = ()) -> NestedEntry:
         raise PayloadRefused(_format_path(path[:3]), f"it contains itself or is nested over {MAX_DEPTH} levels deep")
     cls = value.__class__  # exact types only: a subclass, such as a named tuple, would not round-trip
     if cls is list or cls is tuple:
-        items = [write_nested(item, buffers, (*path, index)) for index, item in enumerate(value)]
-        return SequenceEntry(items, is_tuple=cls is tuple)
+        items = list(value)
+        _replace_with_entries(items, enumerate(items), buffers, path)
+        return SequenceEntry(items, cls is tuple)
     if cls is dict:
         return write_mapping(value, buffers, path)
     try:
@@ -171,22 +178,46 @@ def write_nested(value: Any, buffers: Buffers, path: _Path = ()) -> NestedEntry:
 def write_mapping(values: Mapping[str, object], buffers: Buffers, path: _Path = ()) -> DictEntry:
     """Encode a mapping; see `write_nested`."""
     for key in values:
+        if type(key) is str and key.isascii():
+            continue
         try:
             check_key(key)
         except UnsupportedValue as error:
             raise PayloadRefused(f"{_format_path(path)}[{key!r}]" if path else key, error.problem) from error
-    return DictEntry({key: write_nested(value, buffers, (*path, key)) for key, value in values.items()})
+    items: dict[str, Any] = values.copy() if type(values) is dict else dict(values.items())
+    _replace_with_entries(items, items.items(), buffers, path)
+    return DictEntry(items)
+
+
+def _replace_with_entries(container: Any, items: Iterable[tuple[Any, Any]], buffers: Buffers, path: _Path) -> None:
+    """Encode the `items` of a list or dict in place. Most are their own entries, and a call would double their cost."""
+    is_too_deep = len(path) >= MAX_DEPTH
+    for step, item in items:
+        cls = type(item)
+        if cls is str:
+            is_own_entry = len(item) < OUT_OF_BAND and item.isascii()
+        elif cls is int:
+            is_own_entry = _MIN_INT <= item <= _MAX_INT
+        else:
+            is_own_entry = cls is float or cls is bool or item is None
+        if is_too_deep or not is_own_entry:
+            container[step] = write_nested(item, buffers, (*path, step))
 
 
 def read_nested(entry: NestedEntry, buffers: Buffers, depth: int = 0) -> object:
-    """Decode an entry, popping large data from `buffers`. Raises CorruptPayload."""
+    """Decode an entry, reusing its dicts and popping large data from `buffers`. Raises CorruptPayload."""
     if depth > MAX_DEPTH:
         raise CorruptPayload(f"it is nested over {MAX_DEPTH} levels deep")
-    if isinstance(entry, SequenceEntry):
-        items = [read_nested(item, buffers, depth + 1) for item in entry.items]
-        return tuple(items) if entry.is_tuple else items
+    decoded = _OWN_VALUES if depth < MAX_DEPTH else ()  # At the limit, any item must raise the error above.
     if isinstance(entry, DictEntry):
-        return {key: read_nested(item, buffers, depth + 1) for key, item in entry.items.items()}
+        values: dict[str, Any] = entry.items
+        for key, item in values.items():
+            if type(item) not in decoded:
+                values[key] = read_nested(item, buffers, depth + 1)
+        return values
+    if isinstance(entry, SequenceEntry):
+        items = [item if type(item) in decoded else read_nested(item, buffers, depth + 1) for item in entry.items]
+        return tuple(items) if entry.is_tuple else items
     return None if entry is None else read(entry, buffers)
 
 
