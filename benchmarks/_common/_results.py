@@ -110,6 +110,8 @@ FIGURES: Final = (
         4,
         "cost",
     ),
+    Figure("pool_300_vs_30", "send to a busy pool of 300 / of 30", "tenure.pool_300", "tenure.pool_30", 0.6),
+    Figure("hub_1000_vs_100", "ask a hub that awaits 1,000 replies / 100", "tenure.hub_1000", "tenure.hub_100", 0.6),
     Figure("ask_inline_vs_beam", "ask an idle actor / gen_server:call", "tenure.ask_inline", "beam.call", 1),
     Figure(
         "ask_timeout_vs_beam", "ask with a timeout, def handler / gen_server:call", "tenure.ask_timeout", "beam.call", 1

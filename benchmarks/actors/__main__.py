@@ -13,7 +13,7 @@ from benchmarks._common import _command, _idle, _trio_baseline
 from benchmarks._common._harness import Case, CaseFailed, interleave
 from benchmarks._common._results import document, table
 from benchmarks._environments import PEERS
-from benchmarks.actors import _aio, _beam, _cases
+from benchmarks.actors import _aio, _beam, _cases, _fan_out
 from benchmarks.actors._peer_cases import benches
 
 _PARTS = ("raw", "tenure", "peers", "beam", "aio")
@@ -36,7 +36,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         if "raw" in parts:
             cases += _trio_baseline.cases()
         if "tenure" in parts:
-            cases += _cases.cases()
+            cases += _cases.cases() + _fan_out.cases()
         if parts >= {"raw", "tenure"}:
             cases += _idle.cases(_command.idle_count(options))
         if "aio" in parts:

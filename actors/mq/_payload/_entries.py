@@ -184,22 +184,21 @@ def write_mapping(values: Mapping[str, object], buffers: Buffers, path: _Path = 
             check_key(key)
         except UnsupportedValue as error:
             raise PayloadRefused(f"{_format_path(path)}[{key!r}]" if path else key, error.problem) from error
-    items: dict[str, Any] = values.copy() if type(values) is dict else dict(values.items())
+    items: dict[str, Any] = dict(values)
     _replace_with_entries(items, items.items(), buffers, path)
     return DictEntry(items)
 
 
-def _replace_with_entries(container: Any, items: Iterable[tuple[Any, Any]], buffers: Buffers, path: _Path) -> None:
+def _replace_with_entries(container: Any, items: Iterable[tuple[Any, object]], buffers: Buffers, path: _Path) -> None:
     """Encode the `items` of a list or dict in place. Most are their own entries, and a call would double their cost."""
     is_too_deep = len(path) >= MAX_DEPTH
     for step, item in items:
-        cls = type(item)
-        if cls is str:
+        if type(item) is str:
             is_own_entry = len(item) < OUT_OF_BAND and item.isascii()
-        elif cls is int:
+        elif type(item) is int:
             is_own_entry = _MIN_INT <= item <= _MAX_INT
         else:
-            is_own_entry = cls is float or cls is bool or item is None
+            is_own_entry = type(item) is float or type(item) is bool or item is None
         if is_too_deep or not is_own_entry:
             container[step] = write_nested(item, buffers, (*path, step))
 

@@ -1,4 +1,4 @@
-"""Stopping and unwatching take linear time. The tests count executed lines, so they do not depend on the machine."""
+"""Costs do not grow faster than the work. The tests count executed lines, so they do not depend on the machine."""
 
 from __future__ import annotations
 
@@ -151,3 +151,54 @@ async def test_send_loop_lets_other_tasks_run(system, policy, is_actor):
         nursery.start_soon(observe)
         await ((await system.spawn(Doer)).ask(Do(flood)) if is_actor else flood(None))
     assert max(after - before for before, after in zip([0, *turns], [*turns, 2000], strict=True)) < 200
+
+
+async def work(_):
+    await trio.sleep(1)
+
+
+async def assert_constant(scenario):
+    counts = []
+    for size in SIZE // 2, 3 * SIZE:
+        async with open_system() as system:
+            await scenario(system, size, counting_lines(counts))
+    assert counts[1] / counts[0] < 1.2
+
+
+async def test_a_send_to_a_busy_pool_takes_constant_time(autojump_clock):
+    async def scenario(system, size, counting):
+        pool = await system.pool(Doer, size=size)
+        for _ in range(3 * size):
+            pool.tell(Do(work))
+        await trio.sleep(1.5)  # Each member has finished a message.
+        pool.tell(Do(work))
+        with counting:
+            for _ in range(100):
+                await pool.send(Do(work))
+                await trio.lowlevel.checkpoint()
+        await pool.kill()
+
+    await assert_constant(scenario)
+
+
+@pytest.mark.parametrize("callers", [1, 3])
+async def test_an_ask_to_a_hub_that_gathers_replies_takes_constant_time(autojump_clock, callers):
+    async def scenario(system, size, counting):
+        hub, *refs = [await system.spawn(Doer) for _ in range(1 + callers + size)]
+
+        async def gather(_):
+            async with trio.open_nursery() as nursery:
+                for ref in refs[callers:]:
+                    nursery.start_soon(ref.ask, Do(work))
+
+        async def ask_through(chain):
+            await chain[0].ask(Do(lambda _: ask_through(chain[1:])) if chain[1:] else DoNow(id))
+
+        hub.tell(Do(gather))
+        await wait_all_tasks_blocked()
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(ask_through, [*refs[:callers], hub])
+            with counting:
+                await wait_all_tasks_blocked()
+
+    await assert_constant(scenario)
