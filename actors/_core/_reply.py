@@ -98,6 +98,11 @@ class Ask:
         self.done = True
         self.value = value
 
+    @property
+    def wants_value(self) -> bool:
+        """Whether anyone reads the value of the reply."""
+        return True
+
     def count_if_late(self) -> None:
         """Count the reply that is being given, if the caller has stopped waiting."""
         if self.abandoned:

@@ -78,7 +78,7 @@ def alternatives(kind: object) -> tuple[Any, ...]:
     return get_args(kind) if get_origin(kind) in (Union, types.UnionType) else (kind,)
 
 
-def union_members(kind: object) -> list[Any]:
+def union_members(kind: object, expand: typing.Callable[[Any], Any] = expand) -> list[Any]:
     """Return the expanded members of a union, or a one-item list. An alias that cannot be evaluated becomes `Any`."""
     found: list[Any] = []
     pending: list[Any] = [kind]

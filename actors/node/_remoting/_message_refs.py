@@ -73,6 +73,7 @@ class MessageRefs:
             local.message_types.learn(cell.body.factory, cell.body.implementation)
         taken = local.message_types.taken_by(kind)
         if cell.exit is None:
+            local.message_types.warn_if_unchecked(kind, cell.path, session.node)
             session.announced.add(address)
             session.granted[address] = session.granted.get(address, frozenset()) | taken
         else:

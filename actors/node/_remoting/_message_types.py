@@ -5,6 +5,7 @@ from __future__ import annotations
 import inspect
 import typing
 from contextlib import suppress
+from types import GenericAlias
 from typing import TYPE_CHECKING, Any, final
 
 from actors._core._actor import Actor, is_actor
@@ -14,8 +15,15 @@ from actors._core._message import Request
 from actors._core._methods._message_class import Call, is_call
 from actors.node._errors import NotSerializable
 from lifecycle._util import _annotations
-from lifecycle._util._annotations import base_arguments, evaluate_if_possible, runtime_class, union_members
+from lifecycle._util._annotations import (
+    alternatives,
+    base_arguments,
+    evaluate_if_possible,
+    runtime_class,
+    union_members,
+)
 from lifecycle._util._callables import call_target, layers
+from lifecycle._util._logs import get_logger
 from transport.wire import ClassNotAdded, ClassUnfit
 from transport.wire._custom import REGISTERED
 from transport.wire._type_check import is_typed_dict
@@ -29,6 +37,7 @@ if TYPE_CHECKING:
 
     from ._process_codec import ProcessCodec
 
+_log = get_logger("tenure.actors.node")
 
 _NOT_EVALUATED = "the annotation cannot be evaluated at run time ({})"
 
@@ -49,6 +58,7 @@ class MessageTypeRegistry:
         self._custom_types = len(REGISTERED)
         self._ref_types: dict[int, tuple[object, frozenset[type[object]]]] = {}
         """The results of `taken_by`. The key is an `id`, because an annotation need not be hashable."""
+        self._sent_ref_types: dict[int, object] = {}
 
     def learn(self, *specimens: object) -> None:
         """Register the messages accepted by actor classes, instances or functions."""
@@ -60,7 +70,7 @@ class MessageTypeRegistry:
             self._custom_types, skipped, self._unsupported = len(REGISTERED), self._unsupported, {}
             self.messages.rebuild_()
             self.add(skipped)
-        kinds = message_annotations(*kinds)
+        kinds = message_annotations(*(one for kind in kinds for one in union_members(kind, _expand)))
         for kind in kinds:
             cls = runtime_class(kind) or kind
             # Type arguments that nothing depends on stay off the wire, as in earlier releases.
@@ -79,13 +89,27 @@ class MessageTypeRegistry:
         """Register the `M` of `Ref[M]`, and return its classes. `object` stands for an `M` that names no class."""
         if id(ref_type) not in self._ref_types:
             (protocol,) = typing.get_args(ref_type) or (object,)
-            kinds = [one for one in union_members(protocol) if one not in (typing.Never, typing.NoReturn)]
+            kinds = [one for one in union_members(protocol, _expand) if one not in (typing.Never, typing.NoReturn)]
             self.add(kinds)
-            classes = (runtime_class(one) or object for one in kinds)
-            # A message need not inherit from a `Protocol` that it implements.
-            taken = frozenset(object if getattr(cls, "_is_protocol", False) else cls for cls in classes)
+            taken = frozenset(cls for one in kinds for cls in _classes_of(one))
             self._ref_types[id(ref_type)] = ref_type, taken
         return self._ref_types[id(ref_type)][1]
+
+    def warn_if_unchecked(self, ref_type: object, path: str, node: str) -> None:
+        """Log that a `Ref[M]` admits every message although `M` does not say so, once for each such type."""
+        is_own_process = self.codec is not self.messages
+        if is_own_process or id(ref_type) in self._sent_ref_types:
+            return
+        self._sent_ref_types[id(ref_type)] = ref_type
+        (protocol,) = typing.get_args(ref_type) or (object,)
+        is_explicit = any(one in (Any, object) for one in alternatives(protocol))
+        if object in self.taken_by(ref_type) and not is_explicit:
+            _log.warning(
+                "Node %r can send any message to actor %s, because it got the actor's ref as a Ref[%s], and that type"
+                " cannot be checked at run time. To restrict it, name the message classes, as in Ref[Line] or"
+                " Ref[Call[Reader]]. To allow any message, write Ref[Any]. (Logged once for the type.)",
+                node, path, getattr(protocol, "__qualname__", protocol) if isinstance(protocol, type) else protocol,
+            )  # fmt: skip
 
     def _add(self, kind: Any) -> None:
         if kind in self._unsupported:
@@ -109,6 +133,27 @@ class MessageTypeRegistry:
                 is_late = self._custom_types != len(REGISTERED)
                 return f"{error}{', before the actor is exported or found' if is_late else ''}"
         return "the message class is not registered; call node.messages.add() on both nodes"
+
+
+def _expand(kind: Any) -> Any:
+    """Like `_annotations.expand`, but also split `Call[A | B]` into `Call[A] | Call[B]`.
+
+    Within a process that type stands for any message. Splitting it there would refuse messages that programs send.
+    """
+    if typing.get_origin(kind) is Call and (owners := union_members(*typing.get_args(kind))) != [
+        *typing.get_args(kind)
+    ]:
+        return typing.Union[tuple(GenericAlias(Call, owner) for owner in owners)]  # noqa: UP007
+    return _annotations.expand(kind)
+
+
+def _classes_of(kind: Any) -> list[type[object]]:
+    """Return the classes whose instances a type allows. They are `[object]` if that cannot be told."""
+    if typing.get_origin(kind) is typing.Literal:
+        return [value.__class__ for value in typing.get_args(kind)]
+    cls = runtime_class(kind) or object
+    # A message need not inherit from a `Protocol` that it implements.
+    return [object if getattr(cls, "_is_protocol", False) else cls]
 
 
 def messages_of(specimen: Any) -> list[Any]:

@@ -260,7 +260,8 @@ class FrameSender:
             self.send_reply(Frame(_REPLY, ask.request_id, 0, 0, inf, meta, body), priority)
         except (WireError, FrameTooLarge) as error:
             if value is not None and not isinstance(ask.message, Request):
-                self.answer(ask, None)  # A proxy forwards a tell as a request, and ignores the handler's result.
+                self._session.local.warn_dropped_reply(ask, error)
+                self.answer(ask, None)  # It may be a tell that a proxy has forwarded, which an error would lose.
                 return
             self._session.local.log_invalid_reply(ask, error)
             self.refuse(ask.request_id, error)

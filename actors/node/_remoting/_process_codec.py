@@ -29,6 +29,7 @@ from uuid import UUID
 
 import attrs
 
+from actors._core._message import Request
 from actors._errors import NotABody
 from lifecycle._util._text import encodable
 from transport.wire import ClassNotAdded, ClassUnknown, MessageRefused, MessageUnfit
@@ -99,7 +100,7 @@ class ProcessCodec:
 
     def write_answer(self, message: type[object], answer: object, refs: References) -> tuple[bytes, bytes]:
         """Serialize the reply to a message of this class."""
-        if message in self._messages:
+        if self._has_typed_reply(message, is_none=answer is None):
             return self._messages.write_answer(message, answer, refs)
         try:
             pickled = _dump(answer, refs)
@@ -109,11 +110,15 @@ class ProcessCodec:
 
     def read_answer(self, message: type[object], meta: bytes, body: Buffer, refs: References) -> object:
         """Deserialize the reply to a message of this class."""
-        if message in self._messages:
+        if self._has_typed_reply(message, is_none=not body):  # A pickle is never empty.
             return self._messages.read_answer(message, meta, body, refs)
         if body[:1] == _UNSENDABLE:
             raise MessageRefused(message.__qualname__, f"its reply cannot be serialized ({bytes(body[1:]).decode()})")
         return _load(body, refs)
+
+    def _has_typed_reply(self, message: type[object], *, is_none: bool) -> bool:
+        """Return whether the codec of a message class fits its reply. Only a `Request` declares a type but None."""
+        return message in self._messages and (is_none or issubclass(message, Request))
 
 
 def is_plain_value(message: object) -> bool:
