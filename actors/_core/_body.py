@@ -29,7 +29,6 @@ from ._dispatch import bind
 from ._handlers import NUMERIC_PROMOTIONS
 from ._inbox import Inbox
 from ._loop import serve
-from ._message import is_shielded
 from ._open_scopes import ScopeGuard
 
 if TYPE_CHECKING:
@@ -233,7 +232,7 @@ class ClassBody(Body):
             # A synchronous handler cannot be cancelled, and cancellation would also end a custom `__call__` loop.
             and type(message) in cell.async_handlers
             and (made is None or "__call__" not in made.hooks_)
-            and not is_shielded(message)
+            and not target.handlers_.shields(type(message))
         )
 
     def can_resume(self, cell: Cell) -> bool:

@@ -14,6 +14,7 @@ from actors._errors import HandlerDoubled, HandlerMissing
 from lifecycle._util._annotations import runtime_class, union_members
 from lifecycle._util._callables import call_target, is_async, is_lambda, layers, resolved, wraps_async
 
+from ._message import is_shielded
 from ._methods._decorator import Method
 from ._methods._handlers import check_has_methods, method_handlers
 from ._methods._ref_errors import HANDLES_MARK
@@ -143,6 +144,8 @@ class HandlerTable:
     explains_calls: bool = False
     """Whether the refs of such an actor must explain a call of one of its methods. See `_methods._ref_errors`."""
     methods_with_raises: list[str] = attrs.field(factory=list[str])
+    shielded: set[type[object]] = attrs.field(factory=set[type[object]])
+    """The messages of the methods that have `shield=True`, or override one that has it."""
     adopted: set[type[object]] = attrs.field(factory=set[type[object]])
     """The classes that are in the tables only as a cache of `adopt`."""
     is_context_checked: bool = False
@@ -155,6 +158,10 @@ class HandlerTable:
     def takes_synchronously(self, message_type: type[object]) -> bool:
         """Return whether the handler that `message_type` has, or inherits, is a plain `def`."""
         return self.adopt(message_type) and message_type in self.sync_handlers
+
+    def shields(self, message_type: type[object]) -> bool:
+        """Return whether the handler of `message_type` continues when its ask is cancelled."""
+        return message_type in self.shielded or is_shielded(message_type)
 
     def adopt(self, message_type: type[object]) -> bool:
         """Cache the nearest base class's handler under `message_type`. Return False if there is none."""
@@ -178,7 +185,7 @@ def supertypes(cls: type[object]) -> tuple[type[object], ...]:
     return (*cls.__mro__, *(wider for base in cls.__mro__ for wider in NUMERIC_PROMOTIONS.get(base, ())))
 
 
-def compile_handlers(cls: type[object]) -> HandlerTable:
+def compile_handlers(cls: type[object], *, is_entity: bool = False) -> HandlerTable:
     """Collect the `@method` and `@handles` methods of `cls` and its bases. Raise `HandlerDoubled` for duplicates."""
     found: dict[type[object], tuple[str, Any, ErrorClasses]] = {}
     methods, table = _methods(cls), HandlerTable({}, {})
@@ -186,7 +193,12 @@ def compile_handlers(cls: type[object]) -> HandlerTable:
     for message_type, one in derived.items():
         if isinstance(getattr(one.implementation, HANDLES_MARK, None), _Mark):
             raise _both_decorators(f"{cls.__qualname__}.{one.name}")
-        found[message_type] = (one.name, one.implementation, one.raises)
+        raises = one.raises
+        if one.is_abstract and not is_entity:  # Only the request fails. In an entity, that holds for every exception.
+            declare(message_type, raises := (NotImplementedError,))
+        found[message_type] = (one.name, one.implementation, raises)
+        if one.is_shielded:
+            table.shielded.add(message_type)
         methods.pop(one.name, None)
         table.declared.append(one.annotation)
     # A mark below a decorator that hides it comes last, because a helper may also refer to a handler.
@@ -285,7 +297,7 @@ def _returns_awaitable(method: object) -> bool:
     """Return whether a plain `def` is annotated as returning a coroutine. Compares text, which needs no imports."""
     try:
         annotation = getattr(call_target(method), "__annotations__", {}).get("return")
-    except NameError:  # Python 3.14 evaluates annotations here.
+    except Exception:  # Python 3.14 evaluates annotations here, and in the class a method may hide a type, as `list`.
         return False
     return str(annotation).strip("'\"").partition("[")[0].rpartition(".")[2] in ("Awaitable", "Coroutine")
 

@@ -140,9 +140,9 @@ def is_control(message_type: type[object]) -> bool:
     return getattr(message_type, "control", False) is True
 
 
-def is_shielded(message: object) -> bool:
-    """Return whether the handler of `message` continues when its ask is cancelled."""
-    return getattr(type(message), "shield", False) is True
+def is_shielded(message_type: type[object]) -> bool:
+    """Return whether this class asks that its handlers continue when their ask is cancelled."""
+    return getattr(message_type, "shield", False) is True
 
 
 class ControlTypes(dict[type[object], bool]):

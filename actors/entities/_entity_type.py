@@ -53,6 +53,7 @@ class MessageType:
     """The name in logs and errors, which differs only for a `@method`, such as `Cart.add`."""
     handler: Callable[[Any, Any], Any]
     is_async: bool
+    is_shielded: bool
     codec: ValueCodec
     reply_codec: ValueCodec
     decode: Callable[[bytes], object]
@@ -224,7 +225,7 @@ def _check_constructor(cls: type[object], factory: Callable[[], object]) -> None
 
 
 def _message_types(cls: type[object], protocol: object) -> dict[type[object], MessageType]:
-    table = compile_handlers(cls)
+    table = compile_handlers(cls, is_entity=True)
     check_complete(cls, protocol, table)
     if table.methods_with_raises:
         raise InvalidSetting(
@@ -250,6 +251,7 @@ def _message_types(cls: type[object], protocol: object) -> dict[type[object], Me
             title,
             (table.async_handlers if awaits else table.sync_handlers)[message],
             awaits,
+            table.shields(message),
             codec := _codec(f"the message {title}", kind),
             _codec(f"the reply to {title}", reply),
             codec.decode,

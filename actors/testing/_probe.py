@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import deque
 from datetime import timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Any, Generic, Never, TypeVar, cast, final, overload
+from typing import TYPE_CHECKING, Any, Generic, Never, Protocol, TypeVar, cast, final, overload
 
 import attrs
 import trio
@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from actors import ActorContext, AnyRef, Asked, DeferredReply, Exit, Inbox, Mailbox, Ref, System
+    from actors._core._methods._decorator import MethodCall
 
 A = TypeVar("A")
 B = TypeVar("B")
@@ -31,6 +32,17 @@ D = TypeVar("D")
 M = TypeVar("M")
 R = TypeVar("R")
 T = TypeVar("T")
+M_co = TypeVar("M_co", covariant=True)
+R_co = TypeVar("R_co", covariant=True)
+
+if TYPE_CHECKING:
+
+    class _AskedCall(Asked[M_co, R_co], Protocol):
+        """The message of a `@method`. The type `Call[X]` of its probe would not tell the type of its reply."""
+
+        @staticmethod
+        def __tenure_reply__(message_type: object) -> object: ...
+
 
 DEFAULT_TIMEOUT = 1.0
 """The default timeout of a probe's expectations, in seconds."""
@@ -89,6 +101,10 @@ class Probe(Generic[M]):
 
     @overload
     async def expect(self, what: type[T], /, *, within: float | timedelta = DEFAULT_TIMEOUT) -> T: ...
+    @overload
+    async def expect(
+        self, what: _AskedCall[M, R], /, *, within: float | timedelta = DEFAULT_TIMEOUT
+    ) -> MethodCall[Any, ..., R]: ...
     @overload
     async def expect(self, what: M, /, *, within: float | timedelta = DEFAULT_TIMEOUT) -> M: ...
     async def expect(self, what: Any, /, *, within: float | timedelta = DEFAULT_TIMEOUT) -> Any:

@@ -68,6 +68,9 @@ async def use(system: System, entities: Entities, lines: Topic[Call[Listener]]) 
     lines.publish(Counter.add(1))  # BAD: not every listener has it
     probe = await open_probe(system, Call[Counter])
     probe.reply(await probe.expect(Counter.add), "1")  # BAD: the reply is an int
+    probe.reply(await probe.expect(Counter.add(1)), 1)
+    probe.reply(await probe.expect(Counter.add(1)), "1")  # BAD: the reply is an int
+    await probe.expect(Cart.clear())  # BAD: the method of another class
     counter.tell(Counter.add("5"))  # BAD: the argument's type
     counter.tell(Counter.add())  # BAD: a missing argument
     counter.tell(Counter.defer)  # BAD: no parentheses

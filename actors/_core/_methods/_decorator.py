@@ -6,6 +6,7 @@ import inspect
 from copy import copy
 from functools import partial
 from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, Protocol, TypeVar, final, overload
+from weakref import WeakKeyDictionary
 
 import trio
 
@@ -34,7 +35,9 @@ if TYPE_CHECKING:
     _Async: TypeAlias = Coroutine[Any, Any, R]
     _Reply: TypeAlias = R | DeferredReply[R]
 
-    class _Message(Call[A_contra], Request[R], Generic[A_contra, P, R]):
+    class MethodCall(Call[A_contra], Request[R], Generic[A_contra, P, R]):
+        """The message of a method, as type checkers see it."""
+
         def __init__(self, *args: P.args, **kwargs: P.kwargs) -> None: ...
 
     class _Decorator(Protocol):
@@ -55,13 +58,16 @@ class Method(Generic[P, T_co]):
         """The name in errors, such as `Counter.add`."""
         self._signature = read_signature(fn)
         self.fields: list[inspect.Parameter] = fields_of(self.title, self._signature, options)
-        self._raises = raises
+        self.declared_raises: ErrorClasses | None = raises
+        """The argument `raises` of this method, or else of the one whose message it shares."""
         self.options: dict[str, object] = options
         """The class attributes of the message."""
         self.name: str = ""
         """The attribute's name. It is empty until Python has created the class, as `message` is None."""
         self.message: Any = None
+        self._message_in: WeakKeyDictionary[Any, type[object]] | None = None
         self.__doc__ = fn.__doc__
+        self.__module__ = fn.__module__  # doctest skips what belongs to another module.
         # To add slots, attrs creates the class again. It finds the cell that `super()` reads through this attribute.
         self.__closure__: object = getattr(fn, "__closure__", None)
         if inspect.isfunction(fn):
@@ -71,7 +77,7 @@ class Method(Generic[P, T_co]):
     @property
     def raises(self) -> ErrorClasses:
         """The exceptions that fail only the request."""
-        return self._raises or ()
+        return self.declared_raises or ()
 
     def __set_name__(self, owner: type[object], name: str) -> None:
         if self.message is not None:  # An alias, or a class that `slots=True` creates twice.
@@ -83,15 +89,29 @@ class Method(Generic[P, T_co]):
             self.message = derive(owner, name, self.fields, self._signature.return_annotation, attributes)
         else:  # An override shares the message, so that a caller need not know which class its actor has.
             self.message = base.message
-            self._raises = base.raises if self._raises is None else self._raises
+            if self.declared_raises is None:
+                self.declared_raises = base.declared_raises
         if self.raises:
             declare(self.message, self.raises)
+        if hasattr(self.fn.__class__, "__set_name__"):  # Python calls it only for the outermost decorator.
+            self.fn.__set_name__(owner, name)
+            if (replacement := vars(owner).get(name, self)) is not self:  # as a decorator that only registers does
+                self.fn = replacement
+                setattr(owner, name, self)
 
     def overridden_by(self, fn: Any) -> Method[Any, Any]:
         """Return the method for an override that has no `@method` of its own."""
         override = copy(self)
         override.fn, override.__closure__ = trio.lowlevel.disable_ki_protection(fn), fn.__closure__
+        override.__doc__, override.__module__ = fn.__doc__, fn.__module__
+        vars(override).pop("__isabstractmethod__", None)  # from an `@abstractmethod` above `@method`
         return override
+
+    def use_message_in(self, cls: type[object], message: type[object]) -> None:
+        """Make this method of a mixin stand for `message` when it is read from `cls`."""
+        if self._message_in is None:
+            self._message_in = WeakKeyDictionary()
+        self._message_in[cls] = message
 
     def annotation_in(self, kind: object) -> object:
         """Return the message class with the type arguments that `kind` gives to the class that defined the method."""
@@ -105,13 +125,15 @@ class Method(Generic[P, T_co]):
 
     # The class comes from `owner`. As a type parameter of `Method`, it would make pyright reject every override.
     @overload
-    def __get__(self: Method[P, _Async[DeferredReply[R]]], actor: None, owner: type[A]) -> type[_Message[A, P, R]]: ...
+    def __get__(
+        self: Method[P, _Async[DeferredReply[R]]], actor: None, owner: type[A]
+    ) -> type[MethodCall[A, P, R]]: ...
     @overload
-    def __get__(self: Method[P, _Async[_Reply[R]]], actor: None, owner: type[A]) -> type[_Message[A, P, R]]: ...
+    def __get__(self: Method[P, _Async[_Reply[R]]], actor: None, owner: type[A]) -> type[MethodCall[A, P, R]]: ...
     @overload
-    def __get__(self: Method[P, DeferredReply[R]], actor: None, owner: type[A]) -> type[_Message[A, P, R]]: ...
+    def __get__(self: Method[P, DeferredReply[R]], actor: None, owner: type[A]) -> type[MethodCall[A, P, R]]: ...
     @overload
-    def __get__(self: Method[P, _Reply[R]], actor: None, owner: type[A]) -> type[_Message[A, P, R]]: ...
+    def __get__(self: Method[P, _Reply[R]], actor: None, owner: type[A]) -> type[MethodCall[A, P, R]]: ...
     @overload
     def __get__(self, actor: object, owner: object) -> Callable[P, T_co]: ...
     def __get__(self, actor: object, owner: object = None) -> Any:
@@ -119,7 +141,7 @@ class Method(Generic[P, T_co]):
             return self.fn.__get__(actor, owner)
         if self.message is None:
             raise TypeError(f"{self.title} was added to a finished class. Use @method in the body of the class.")
-        return self.message
+        return self.message if self._message_in is None else self._message_in.get(owner, self.message)
 
     def misplaced(self) -> TypeError:
         """Return the error for a method that another decorator has hidden from its class."""
@@ -188,7 +210,12 @@ def method(
     an ordinary call.
 
     The method can be a `def` or an `async def`, and is cancelled like any handler; see `handles`. Put `@method` above
-    its other decorators. An override shares the message of its base, so it needs the same parameters and defaults.
+    its other decorators, which get every argument, by position unless its parameter is keyword-only. They cannot supply
+    an argument. A message ignores a mock or another attribute of the instance.
+
+    An override shares the message of its base, so it needs the same parameters and defaults. It keeps the base's
+    options, even if it comes from a mixin, and must call the base with `super()`. If an `abc.ABC` has not overridden an
+    `abc.abstractmethod`, a request for it fails with `NotImplementedError`, as if `raises` had that class.
 
     Other nodes know the message by the names of its module, class and method, and an entity's store by the method's
     name. Both know each argument by its parameter's name, so only add parameters, and give them defaults.

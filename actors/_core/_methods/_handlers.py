@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ast
 import inspect
+from abc import ABCMeta
 from functools import partial, update_wrapper
 from types import FunctionType
 from typing import TYPE_CHECKING, Any, ForwardRef, cast, get_args, get_origin
@@ -11,6 +12,8 @@ from typing import TYPE_CHECKING, Any, ForwardRef, cast, get_args, get_origin
 import attrs
 import trio
 
+from actors._core._message import is_control, is_shielded
+from actors._core._raises import declare
 from lifecycle._util._annotations import alternatives
 from lifecycle._util._callables import layers
 
@@ -35,12 +38,17 @@ class MethodHandler:
     """The decorated function, or its override."""
     handler: Callable[[Any, Any], Any]
     raises: ErrorClasses
+    is_shielded: bool
+    """Whether this method, or one that it overrides, has `shield=True`."""
+    is_abstract: bool
+    """Whether `handler` only raises `NotImplementedError`."""
 
 
 def method_handlers(cls: type[object]) -> list[MethodHandler]:
     """Return the handlers for the `@method`s of `cls` and its bases. Raises `TypeError` for a mistake in one."""
     _check_none_is_hidden(cls)
     handlers: list[MethodHandler] = []
+    defined = defined_in(cls.__mro__)
     for one in methods_of(cls):
         found: Any = inspect.getattr_static(cls, one.name)
         fn: Any = found.fn if type(found) is Method else found
@@ -51,9 +59,54 @@ def method_handlers(cls: type[object]) -> list[MethodHandler]:
             _check_override(cls, fn, original)
         if type(vars(cls).get(one.name)) is FunctionType:  # Otherwise `cls.name(5)` would run it with `self=5`.
             setattr(cls, one.name, one.overridden_by(fn))
-        handler = _passing_fields(fn, original.fields)
-        handlers.append(MethodHandler(one.name, one.message, one.annotation_in(cls), fn, handler, one.raises))
+        # A mixin does not know the method that it will override, so each of the two has a message of its own.
+        overrides = [each for each in defined if each.name == one.name]
+        _keep_control(cls, overrides)
+        is_abstract = _is_abstract(cls, one.name, fn)
+        handlers.append(
+            MethodHandler(
+                name=one.name,
+                message_type=one.message,
+                annotation=one.annotation_in(cls),
+                implementation=fn,
+                handler=_unimplemented(cls, one) if is_abstract else _passing_fields(fn, original.fields),
+                raises=_raises_of(one, overrides),
+                is_shielded=any(is_shielded(each.message) for each in overrides),
+                is_abstract=is_abstract,
+            )
+        )
     return handlers
+
+
+def _raises_of(one: Method[Any, Any], overrides: Sequence[Method[Any, Any]]) -> ErrorClasses:
+    """Return the exceptions that `one` expects, and those of the nearest of `overrides` that has `raises=`."""
+    nearest = next((each.raises for each in overrides if each.declared_raises is not None), ())
+    if raises := tuple(dict.fromkeys((*one.raises, *nearest))):
+        declare(one.message, raises)
+    return raises
+
+
+def _keep_control(cls: type[object], overrides: Sequence[Method[Any, Any]]) -> None:
+    """Make `cls.name` a control message if an overridden method is one. The message's class alone decides its queue."""
+    nearest = overrides[0]
+    control = next((each for each in overrides if is_control(each.message)), nearest)
+    if control is not nearest:
+        nearest.use_message_in(cls, control.message)
+
+
+def _is_abstract(cls: type[object], name: str, fn: object) -> bool:
+    """Return whether `ABCMeta` would refuse to create an instance, if it saw the method instead of its message."""
+    is_marked = any(getattr(one, "__isabstractmethod__", 0) is True for one in (inspect.getattr_static(cls, name), fn))
+    return is_marked and isinstance(cls, ABCMeta)
+
+
+def _unimplemented(cls: type[object], one: Method[Any, Any]) -> Callable[[Any, Any], Any]:
+    problem = f"{cls.__qualname__} does not implement the abstract method {one.title}. Override {one.name}() in it."
+
+    def handler(_actor: object, _message: object) -> None:
+        raise NotImplementedError(problem)
+
+    return handler
 
 
 def _first_definition(cls: type[object], one: Method[Any, Any]) -> Method[Any, Any]:

@@ -44,7 +44,6 @@ import trio
 from actors._core._actor import Actor
 from actors._core._deadlock import PubliclyNamed
 from actors._core._handlers import PLAIN_HANDLER, handles
-from actors._core._message import is_shielded
 from actors._core._recovery import record_crash
 from actors._errors import MessageRefused
 from actors.entities._errors import InvalidState, TurnFailed, owners_lost, path_of, rejected_by_store
@@ -513,7 +512,7 @@ class Activation:
         scope, tracer = trio.CancelScope(), context.system.tracer
         if call.stored is not None:
             scope.deadline = trio.current_time() + context.settings.timeout
-        elif is_shielded(message):
+        elif message_type.is_shielded:
             scope.deadline = max(call.deadline, trio.current_time() + context.settings.timeout)
         else:
             scope.deadline, call.interrupt = call.deadline, partial(context.system.interrupts.cancel, scope)

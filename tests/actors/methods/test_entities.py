@@ -9,6 +9,7 @@ import shutil
 import sqlite3
 import sys
 import tempfile
+from abc import ABC, abstractmethod
 from contextlib import closing
 from dataclasses import dataclass
 from datetime import date
@@ -130,6 +131,24 @@ async def test_turns_of_a_class_that_is_defined_in_a_function(system, autojump_c
         assert [await alarm.ask(Alarm.divide(1), request_id=name) for name in "aab"] == [1, 1, 2]
         with pytest.raises(MessageRefused, match=r"Changed\.list"):
             await alarm.ask(Changed.list())
+
+
+async def test_an_abstract_method_without_an_override_fails_its_request(system, autojump_clock):
+    class Archive(Entity[Call["Archive"], int], ABC):
+        @method
+        @abstractmethod
+        def save(self) -> None: ...
+
+        @method
+        def size(self) -> int:
+            return self.state
+
+    class Forgetful(Archive): ...
+
+    async with open_entities(system, Forgetful, store="embedded:") as entities:
+        with pytest.raises(ActorCrashed, match="Forgetful does not implement the abstract method"):
+            await entities.ref(Forgetful, "a").ask(Archive.save())
+        assert await entities.ref(Forgetful, "a").ask(Archive.size()) == 0
 
 
 class Backlog(Shelf[Item], Entity[Call["Backlog"], list[Call[Listener]]]):

@@ -2,9 +2,23 @@
 
 from __future__ import annotations
 
-import pytest
+from abc import ABC, abstractmethod
 
-from actors import Actor, ActorCrashed, Call, Child, HandlerMissing, MessageRefused, handles, method, one_for_one
+import pytest
+import trio
+
+from actors import (
+    Actor,
+    ActorCrashed,
+    Call,
+    Child,
+    HandlerMissing,
+    MessageRefused,
+    handles,
+    method,
+    one_for_one,
+    open_system,
+)
 
 
 class Bank(Actor[Call["Bank"]]):
@@ -129,3 +143,115 @@ def test_an_override_can_repeat_a_default_that_compares_like_an_array():
 
     base = type("Base", (Actor,), {"scale": method(lambda self, weights=Array(): 1)})  # noqa: B008
     assert type("Sub", (base,), {"scale": method(lambda self, weights=Array(): 2)}).scale is base.scale  # noqa: B008
+
+
+class Till(Actor):
+    def __init__(self, steps):
+        self.steps = steps
+
+    @method(shield=True, raises=KeyError)
+    async def pay(self, card: str) -> None:
+        self.steps.append({"visa": "charged"}[card])
+        await trio.sleep(2)
+        self.steps.append("recorded")
+
+    @method(control=True)
+    def count(self) -> int:
+        return len(self.steps)
+
+
+class Auditing:
+    @method
+    async def pay(self, card: str) -> None:
+        await super().pay(card)
+
+    @method
+    def count(self) -> int:
+        return -super().count()
+
+
+class AuditedTill(Auditing, Till): ...
+
+
+@pytest.mark.parametrize("read_from", [AuditedTill, Auditing, Till])
+async def test_an_override_in_a_mixin_keeps_shield_and_raises(system, autojump_clock, read_from):
+    till = await system.spawn(AuditedTill, steps := [])
+    with pytest.raises(KeyError):
+        await till.ask(read_from.pay("amex"))
+    with pytest.raises(trio.TooSlowError):
+        await till.ask(read_from.pay("visa"), timeout=1)
+    await till.drain()
+    assert steps == ["charged", "recorded"]
+
+
+async def test_an_override_in_a_mixin_keeps_control(system, autojump_clock):
+    till = await system.spawn(AuditedTill, ["opened"])
+    till.tell(AuditedTill.pay("visa"))
+    assert await till.ask(AuditedTill.count()) == -1
+    await till.drain()
+
+
+async def test_a_mixin_gets_no_options_from_its_use_in_another_class(system, autojump_clock):
+    class Kiosk(Actor):
+        @method
+        async def pay(self, card: str) -> None:
+            await trio.sleep(2)
+            raise AssertionError("the handler was not cancelled")
+
+    class AuditedKiosk(Auditing, Kiosk): ...
+
+    assert (AuditedKiosk.pay, AuditedKiosk.count, AuditedTill.pay) == (Auditing.pay, Auditing.count, Auditing.pay)
+    kiosk = await system.spawn(AuditedKiosk)
+    with pytest.raises(trio.TooSlowError):
+        await kiosk.ask(AuditedKiosk.pay("visa"), timeout=1)
+    assert (await kiosk.drain()).kind == "drained"
+
+
+class Storing(ABC):
+    @method
+    @abstractmethod
+    async def save(self, row: str) -> None: ...
+
+    @abstractmethod
+    @method
+    def load(self) -> str:
+        return "default"
+
+
+class Forgetful(Storing, Actor[Call[Storing]]): ...
+
+
+@pytest.mark.parametrize("msg", [Storing.save("row"), Storing.load()], ids=["below", "above"])
+async def test_an_abstract_method_without_an_override_fails_only_its_request(caplog, msg):
+    async with open_system() as system:
+        store = await system.spawn(Forgetful)
+        store.tell(msg)
+        with pytest.raises(NotImplementedError, match=r"Forgetful does not implement the abstract method Storing\."):
+            await store.ask(msg)
+        assert store.alive
+    assert "no caller received it" in caplog.text
+
+
+async def test_an_abstract_method_is_implemented_by_a_subclass_or_a_mixin(system):
+    class Saving:
+        @method
+        async def save(self, row: str) -> None:
+            self.row = row
+
+    class Complete(Saving, Forgetful):
+        def load(self):
+            return f"{super().load()} {self.row}"
+
+    store = await system.spawn(Complete)
+    await store.ask(Storing.save("row"))
+    assert await store.ask(Complete.load()) == "default row"
+
+
+async def test_abstractmethod_has_no_effect_without_abc_as_in_python(system):
+    class Plain(Actor):
+        @method
+        @abstractmethod
+        def load(self) -> str:
+            return "default"
+
+    assert await (await system.spawn(Plain)).ask(Plain.load()) == "default"
