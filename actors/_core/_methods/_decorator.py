@@ -6,7 +6,6 @@ import inspect
 from copy import copy
 from functools import partial
 from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, Protocol, TypeVar, final, overload
-from weakref import WeakKeyDictionary
 
 import trio
 
@@ -65,7 +64,6 @@ class Method(Generic[P, T_co]):
         self.name: str = ""
         """The attribute's name. It is empty until Python has created the class, as `message` is None."""
         self.message: Any = None
-        self._message_in: WeakKeyDictionary[Any, type[object]] | None = None
         self.__doc__ = fn.__doc__
         self.__module__ = fn.__module__  # doctest skips what belongs to another module.
         # To add slots, attrs creates the class again. It finds the cell that `super()` reads through this attribute.
@@ -107,12 +105,6 @@ class Method(Generic[P, T_co]):
         vars(override).pop("__isabstractmethod__", None)  # from an `@abstractmethod` above `@method`
         return override
 
-    def use_message_in(self, cls: type[object], message: type[object]) -> None:
-        """Make this method of a mixin stand for `message` when it is read from `cls`."""
-        if self._message_in is None:
-            self._message_in = WeakKeyDictionary()
-        self._message_in[cls] = message
-
     def annotation_in(self, kind: object) -> object:
         """Return the message class with the type arguments that `kind` gives to the class that defined the method."""
         if not self.message.__parameters__:
@@ -141,7 +133,7 @@ class Method(Generic[P, T_co]):
             return self.fn.__get__(actor, owner)
         if self.message is None:
             raise TypeError(f"{self.title} was added to a finished class. Use @method in the body of the class.")
-        return self.message if self._message_in is None else self._message_in.get(owner, self.message)
+        return self.message
 
     def misplaced(self) -> TypeError:
         """Return the error for a method that another decorator has hidden from its class."""
@@ -214,8 +206,11 @@ def method(
     an argument. A message ignores a mock or another attribute of the instance.
 
     An override shares the message of its base, so it needs the same parameters and defaults. It keeps the base's
-    options, even if it comes from a mixin, and must call the base with `super()`. If an `abc.ABC` has not overridden an
-    `abc.abstractmethod`, a request for it fails with `NotImplementedError`, as if `raises` had that class.
+    options, and must call the base with `super()`. An override in a mixin has a message of its own. It keeps `shield`
+    and `raises`, but must repeat `control`, and in an entity it needs a `stored_name` that differs from the base's.
+
+    If an `abc.ABC` has not overridden an `abc.abstractmethod`, a request for it fails with `NotImplementedError`, as if
+    `raises` had that class.
 
     Other nodes know the message by the names of its module, class and method, and an entity's store by the method's
     name. Both know each argument by its parameter's name, so only add parameters, and give them defaults.

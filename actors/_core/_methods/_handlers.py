@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, ForwardRef, cast, get_args, get_origin
 import attrs
 import trio
 
-from actors._core._message import is_control, is_shielded
+from actors._core._message import is_shielded
 from actors._core._raises import declare
 from lifecycle._util._annotations import alternatives
 from lifecycle._util._callables import layers
@@ -61,7 +61,6 @@ def method_handlers(cls: type[object]) -> list[MethodHandler]:
             setattr(cls, one.name, one.overridden_by(fn))
         # A mixin does not know the method that it will override, so each of the two has a message of its own.
         overrides = [each for each in defined if each.name == one.name]
-        _keep_control(cls, overrides)
         is_abstract = _is_abstract(cls, one.name, fn)
         handlers.append(
             MethodHandler(
@@ -84,14 +83,6 @@ def _raises_of(one: Method[Any, Any], overrides: Sequence[Method[Any, Any]]) -> 
     if raises := tuple(dict.fromkeys((*one.raises, *nearest))):
         declare(one.message, raises)
     return raises
-
-
-def _keep_control(cls: type[object], overrides: Sequence[Method[Any, Any]]) -> None:
-    """Make `cls.name` a control message if an overridden method is one. The message's class alone decides its queue."""
-    nearest = overrides[0]
-    control = next((each for each in overrides if is_control(each.message)), nearest)
-    if control is not nearest:
-        nearest.use_message_in(cls, control.message)
 
 
 def _is_abstract(cls: type[object], name: str, fn: object) -> bool:

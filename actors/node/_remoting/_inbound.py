@@ -368,9 +368,6 @@ class FrameDispatcher:
             return
         ask, box, *_ = entry
         box.load -= 1
-        if not ask.wants_value:  # Unpickling what a tell's handler has returned could fail, or import its modules.
-            ask.settle(None)
-            return
         try:
             ask.settle(self._messages.read_answer(type(ask.message), frame.meta, frame.body, self._refs))
         except (Refused, ClassNotAdded) as error:

@@ -190,8 +190,8 @@ class LocalNode:
         if (cls := type(ask.message)) not in self._dropped_replies:
             self._dropped_replies.add(cls)
             _log.warning(
-                "Dropped the reply of actor %s to %s, so an ask from another process returns None: %s. To get the"
-                " reply, make the class a subclass of Request[T], where T is its type. (Logged once for the class.)",
+                "Dropped the reply of actor %s to %s, so its ask returns None. The class is not a Request[T], which"
+                " would declare the reply's type, and the value could not be sent (logged once for the class): %s",
                 ask.cell.path, cls.__qualname__, error,
             )  # fmt: skip
 

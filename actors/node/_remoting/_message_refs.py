@@ -73,7 +73,8 @@ class MessageRefs:
             local.message_types.learn(cell.body.factory, cell.body.implementation)
         taken = local.message_types.taken_by(kind)
         if cell.exit is None:
-            local.message_types.warn_if_unchecked(kind, cell.path, session.node)
+            if (entry := local.export_table.entry(address)) is not None and not entry.is_restricted:
+                local.message_types.warn_if_unchecked(kind, cell.path, session.node)
             session.announced.add(address)
             session.granted[address] = session.granted.get(address, frozenset()) | taken
         else:

@@ -12,7 +12,7 @@ from transport.link import FrameTooLarge, Lane, LinkLost, OutboxFull
 from transport.wire import ClassNotAdded, Frame, NamesSent, Operation, Refused, WireError, read_frame
 
 from ._error_codec import encode_error, encode_relay_error, pack, with_declared
-from ._remote_cell import RemoteCell, ask_deadline, cost_of, path_in
+from ._remote_cell import FORWARDED_TELL, RemoteCell, ask_deadline, cost_of, path_in
 from ._trace import ReceivedHeaders, encode_headers, trace_sent, traced_item
 
 if TYPE_CHECKING:
@@ -100,7 +100,7 @@ class FrameSender:
                     trace=trace,
                 )
             else:
-                ask.serial = serial = self._session.next_serial()
+                ask.serial = serial = self._session.next_serial() | (0 if ask.wants_value else FORWARDED_TELL)
                 frame = Frame(
                     operation=_ASK,
                     id=serial,
@@ -254,6 +254,8 @@ class FrameSender:
 
     def answer(self, ask: RemoteAsk, value: object) -> None:
         """Send a reply, or an error if `value` cannot be serialized."""
+        if not (ask.wants_value or isinstance(ask.message, Request)):
+            value = None
         try:
             meta, body = self._messages.write_answer(type(ask.message), value, self._refs)
             priority = _CONTROL if len(meta) + len(body) <= MAX_CONTROL_BYTES else _BULK
@@ -261,7 +263,7 @@ class FrameSender:
         except (WireError, FrameTooLarge) as error:
             if value is not None and not isinstance(ask.message, Request):
                 self._session.local.warn_dropped_reply(ask, error)
-                self.answer(ask, None)  # It may be a tell that a proxy has forwarded, which an error would lose.
+                self.answer(ask, None)  # The caller may only want to know that the message was handled.
                 return
             self._session.local.log_invalid_reply(ask, error)
             self.refuse(ask.request_id, error)

@@ -100,25 +100,24 @@ class ProcessCodec:
 
     def write_answer(self, message: type[object], answer: object, refs: References) -> tuple[bytes, bytes]:
         """Serialize the reply to a message of this class."""
-        if self._has_typed_reply(message, is_none=answer is None):
-            return self._messages.write_answer(message, answer, refs)
+        if message in self._messages:
+            is_declared = answer is None or issubclass(message, Request)
+            if is_declared:
+                return self._messages.write_answer(message, answer, refs)
+            return self._messages.write_answer(PlainValue, _dump(answer, refs))
         try:
             pickled = _dump(answer, refs)
-        except MessageUnfit as error:  # The link would reply None, because a proxy also sends a tell as a request.
+        except MessageUnfit as error:  # The link would reply None, as it does for a class that is no `Request`.
             pickled = _UNSENDABLE + encodable(error.problem).encode()
         return self._messages.write_answer(PlainValue, pickled)
 
     def read_answer(self, message: type[object], meta: bytes, body: Buffer, refs: References) -> object:
         """Deserialize the reply to a message of this class."""
-        if self._has_typed_reply(message, is_none=not body):  # A pickle is never empty.
+        if message in self._messages and (not body or issubclass(message, Request)):  # A pickle is never empty.
             return self._messages.read_answer(message, meta, body, refs)
         if body[:1] == _UNSENDABLE:
             raise MessageRefused(message.__qualname__, f"its reply cannot be serialized ({bytes(body[1:]).decode()})")
         return _load(body, refs)
-
-    def _has_typed_reply(self, message: type[object], *, is_none: bool) -> bool:
-        """Return whether the codec of a message class fits its reply. Only a `Request` declares a type but None."""
-        return message in self._messages and (is_none or issubclass(message, Request))
 
 
 def is_plain_value(message: object) -> bool:

@@ -47,6 +47,9 @@ WINDOW: Final = 1024
 BYTES_PER_CREDIT: Final = 16384
 """Message bytes that cost one additional credit."""
 
+FORWARDED_TELL: Final = 1 << 62
+"""Set in the ID of an ask whose reply only confirms a tell. Earlier releases take it for a part of the ID."""
+
 
 def cost_of(size: int) -> int:
     """Return the credits used by a message of `size` bytes."""
@@ -336,6 +339,10 @@ class RemoteAsk(Ask):
     @abandoned.setter
     def abandoned(self, gone: bool) -> None:  # pyright: ignore[reportIncompatibleVariableOverride]  # as above
         self._gone = gone
+
+    @property
+    def wants_value(self) -> bool:
+        return not self.request_id & FORWARDED_TELL
 
     def deadline(self) -> float:
         return self._until

@@ -165,7 +165,7 @@ class Auditing:
     async def pay(self, card: str) -> None:
         await super().pay(card)
 
-    @method
+    @method(control=True)
     def count(self) -> int:
         return -super().count()
 
@@ -184,7 +184,7 @@ async def test_an_override_in_a_mixin_keeps_shield_and_raises(system, autojump_c
     assert steps == ["charged", "recorded"]
 
 
-async def test_an_override_in_a_mixin_keeps_control(system, autojump_clock):
+async def test_an_override_in_a_mixin_repeats_control(system, autojump_clock):
     till = await system.spawn(AuditedTill, ["opened"])
     till.tell(AuditedTill.pay("visa"))
     assert await till.ask(AuditedTill.count()) == -1
@@ -200,7 +200,7 @@ async def test_a_mixin_gets_no_options_from_its_use_in_another_class(system, aut
 
     class AuditedKiosk(Auditing, Kiosk): ...
 
-    assert (AuditedKiosk.pay, AuditedKiosk.count, AuditedTill.pay) == (Auditing.pay, Auditing.count, Auditing.pay)
+    assert AuditedKiosk.pay is AuditedTill.pay is Auditing.pay
     kiosk = await system.spawn(AuditedKiosk)
     with pytest.raises(trio.TooSlowError):
         await kiosk.ask(AuditedKiosk.pay("visa"), timeout=1)

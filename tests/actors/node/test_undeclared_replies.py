@@ -11,7 +11,6 @@ from actors import Actor, handles
 from actors.node import in_process
 from actors.testing import open_test_system
 from tests.actors.node._pair import open_pair
-from transport.wire import MessageRefused
 
 
 @dataclass
@@ -26,14 +25,15 @@ class Reader(Actor):
 
 
 @pytest.mark.system
-async def test_a_child_process_returns_the_value_or_an_error(caplog):
+async def test_a_child_process_returns_the_value_or_logs_that_it_cannot(capfd, caplog):
     async with open_test_system() as system:
         reader = await system.spawn(in_process(Reader))
         reader.tell(Line("event"))
+        await reader.ask(Line("none"))
+        assert "Dropped" not in capfd.readouterr().err + caplog.text
         assert [await reader.ask(Line(text)) for text in ("none", "zero", "line")] == [None, 0, [Line("line")]]
-        with pytest.raises(MessageRefused, match="its reply cannot be serialized"):
-            await reader.ask(Line("event"))
-    assert not caplog.records
+        assert await reader.ask(Line("event")) is None
+    assert "Dropped the reply" in capfd.readouterr().err + caplog.text
 
 
 async def test_another_node_logs_once_that_it_has_dropped_the_value(caplog):
@@ -44,3 +44,14 @@ async def test_another_node_logs_once_that_it_has_dropped_the_value(caplog):
         assert "Dropped" not in caplog.text
         assert [await reader.ask(Line(text)) for text in ("zero", "line")] == [None, None]
     assert caplog.text.count("Dropped the reply of actor /reader to Line") == 1
+
+
+async def test_a_tell_that_a_proxy_forwards_drops_no_reply(caplog):
+    async with open_pair(b_grants={"a": ("spawn", "stop")}) as pair:
+        pair.b.allow(Reader)
+        reader = await pair.here.spawn(pair.a.remote(Reader, at="b"))
+        reader.tell(Line("zero"))
+        assert await reader.ask(Line("none")) is None
+        assert "Dropped" not in caplog.text
+        assert await reader.ask(Line("zero")) is None
+        assert "Dropped" in caplog.text

@@ -16,6 +16,7 @@ from actors import (
     ActorError,
     Child,
     Group,
+    Inbox,
     Mailbox,
     Request,
     Router,
@@ -28,6 +29,7 @@ from actors import (
 from tests._scale import scaled
 from tests.actors._policies import policies
 from tests.actors._systems import Ask, Crash, Doer, Hold, Note, Recorder, busy, cell_of, outcome_of
+from tests.actors.node._pair import open_pair
 
 SIZE = 30
 
@@ -246,3 +248,23 @@ async def test_messages_that_a_later_one_removes_lower_the_load(system, autojump
     member.tell(Note(0))
     assert (member.depth, group.least_loaded().pick(None)) == (1, member)
     await kill(group)
+
+
+async def sleeper(inbox: Inbox[Note]) -> None:
+    async for msg in inbox:
+        await trio.sleep(msg.n)
+
+
+async def test_picks_among_proxies_with_several_messages_in_flight_are_those_of_a_scan(autojump_clock):
+    world = World(0)
+    async with open_pair(b_grants={"a": ("spawn", "stop")}) as pair:
+        pair.b.allow(sleeper)
+        for _ in range(SIZE):
+            world.group.join(await pair.here.spawn(pair.a.remote(sleeper, at="b", ahead=3)))
+        for _ in range(150):
+            for _ in range(2):
+                world.random.choice(world.group.members).tell(Note(world.random.randrange(1, 4)))
+            world.compare()
+            await world.sleep(0.05)
+        await kill(world.group)
+    assert all(indexed is scanned for indexed, scanned in world.picks)

@@ -35,7 +35,7 @@ class Readable(Protocol):
 EVERYTHING = ["read", "count", "erase"]
 
 
-async def granted_by(annotation):
+async def granted_by(annotation, takes=None):
     """Return the methods of a ledger that a peer can call, after it has twice got the ref with this annotation."""
 
     @attrs.frozen
@@ -44,7 +44,10 @@ async def granted_by(annotation):
     class Desk(Actor):
         @handles(View)
         async def view(self, msg):
-            return await self.context.spawn(Ledger)
+            ledger = await self.context.spawn(Ledger)
+            if takes is not None:
+                pair.b.export(ledger, ledger.path, takes=takes)
+            return ledger
 
     granted = []
     async with open_pair() as pair:
@@ -87,6 +90,11 @@ async def test_a_ref_for_any_message_needs_no_warning(caplog, annotation):
 async def test_a_type_that_cannot_be_checked_grants_everything_with_one_warning(caplog, protocol):
     assert await granted_by(Ref[protocol]) == EVERYTHING
     assert caplog.text.count("Node 'a' can send any message to actor") == 1
+
+
+async def test_an_export_that_restricts_the_actor_needs_no_warning(caplog):
+    assert await granted_by(Ref[Readable], takes=[Call[Reading]]) == ["read"]
+    assert "any message" not in caplog.text
 
 
 async def test_an_export_can_take_the_calls_of_a_union():
