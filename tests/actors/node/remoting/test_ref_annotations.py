@@ -1,4 +1,4 @@
-"""What a peer may send through a ref, for annotations that do not simply name message classes."""
+"""What a peer may send through a ref, for annotations other than message classes."""
 
 from __future__ import annotations
 
