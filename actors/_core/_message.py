@@ -135,6 +135,11 @@ class Lagged:
     missed: int
 
 
+def declares_reply(message_type: type[object]) -> bool:
+    """Return whether this class declares the type of its reply."""
+    return issubclass(message_type, Request)
+
+
 def is_control(message_type: type[object]) -> bool:
     """Return whether messages of this class use the control queue."""
     return getattr(message_type, "control", False) is True

@@ -6,7 +6,7 @@ from collections import OrderedDict, defaultdict
 from math import inf
 from typing import TYPE_CHECKING, Final, final
 
-from actors._core._message import Request
+from actors._core._message import declares_reply
 from lifecycle._util._struct import replace
 from transport.link import FrameTooLarge, Lane, LinkLost, OutboxFull
 from transport.wire import ClassNotAdded, Frame, NamesSent, Operation, Refused, WireError, read_frame
@@ -254,14 +254,15 @@ class FrameSender:
 
     def answer(self, ask: RemoteAsk, value: object) -> None:
         """Send a reply, or an error if `value` cannot be serialized."""
-        if not (ask.wants_value or isinstance(ask.message, Request)):
+        is_request = declares_reply(type(ask.message))
+        if not (is_request or ask.wants_value):
             value = None
         try:
             meta, body = self._messages.write_answer(type(ask.message), value, self._refs)
             priority = _CONTROL if len(meta) + len(body) <= MAX_CONTROL_BYTES else _BULK
             self.send_reply(Frame(_REPLY, ask.request_id, 0, 0, inf, meta, body), priority)
         except (WireError, FrameTooLarge) as error:
-            if value is not None and not isinstance(ask.message, Request):
+            if value is not None and not is_request:
                 self._session.local.warn_dropped_reply(ask, error)
                 self.answer(ask, None)  # The caller may only want to know that the message was handled.
                 return

@@ -29,7 +29,7 @@ from uuid import UUID
 
 import attrs
 
-from actors._core._message import Request
+from actors._core._message import declares_reply
 from actors._errors import NotABody
 from lifecycle._util._text import encodable
 from transport.wire import ClassNotAdded, ClassUnknown, MessageRefused, MessageUnfit
@@ -101,8 +101,7 @@ class ProcessCodec:
     def write_answer(self, message: type[object], answer: object, refs: References) -> tuple[bytes, bytes]:
         """Serialize the reply to a message of this class."""
         if message in self._messages:
-            is_declared = answer is None or issubclass(message, Request)
-            if is_declared:
+            if answer is None or declares_reply(message):
                 return self._messages.write_answer(message, answer, refs)
             return self._messages.write_answer(PlainValue, _dump(answer, refs))
         try:
@@ -113,7 +112,7 @@ class ProcessCodec:
 
     def read_answer(self, message: type[object], meta: bytes, body: Buffer, refs: References) -> object:
         """Deserialize the reply to a message of this class."""
-        if message in self._messages and (not body or issubclass(message, Request)):  # A pickle is never empty.
+        if message in self._messages and (not body or declares_reply(message)):  # A pickle is never empty.
             return self._messages.read_answer(message, meta, body, refs)
         if body[:1] == _UNSENDABLE:
             raise MessageRefused(message.__qualname__, f"its reply cannot be serialized ({bytes(body[1:]).decode()})")
