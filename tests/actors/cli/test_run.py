@@ -13,6 +13,7 @@ import pytest
 
 from actors.cli import main
 from lifecycle import ShutdownReport
+from tests._polling import wait_for
 from tests._subprocess import collect, start
 from tests.examples.programs import python
 
@@ -65,11 +66,15 @@ def test_page_option_serves_dashboard_and_metrics(capsys: pytest.CaptureFixture[
     while not (found := re.search(r"dashboard at http://(\S+)", process.stderr.readline())):
         assert process.poll() is None
     place = found[1]
-    try:
+
+    def shows_till() -> bool:
         assert main(["tree", place, "--filter", "till"]) == 0
         shown = capsys.readouterr().out
         assert shown.startswith("_shop, up ")
-        assert "till" in shown
+        return "till" in shown
+
+    try:
+        wait_for(shows_till)  # The dashboard starts before the program's actors.
         with urlopen(f"http://{place}/metrics") as metrics:
             assert b"tenure_actors_alive{" in metrics.read()
         status, _, errors = run("serve", "--page", place)
