@@ -108,7 +108,7 @@ class MessageTypeRegistry:
                 "Node %r can send any message to actor %s, because it got the actor's ref as a Ref[%s], and that type"
                 " cannot be checked at run time. To restrict it, name the message classes, as in Ref[Line] or"
                 " Ref[Call[Reader]]. To allow any message, write Ref[Any]. (Logged once for the type.)",
-                node, path, getattr(protocol, "__qualname__", protocol) if isinstance(protocol, type) else protocol,
+                node, path, protocol.__qualname__ if isinstance(protocol, type) else protocol,
             )  # fmt: skip
 
     def _add(self, kind: Any) -> None:
@@ -140,10 +140,12 @@ def _expand(kind: Any) -> Any:
 
     Within a process that type stands for any message. Splitting it there would refuse messages that programs send.
     """
-    if typing.get_origin(kind) is Call and (owners := union_members(*typing.get_args(kind))) != [
-        *typing.get_args(kind)
-    ]:
-        return typing.Union[tuple(GenericAlias(Call, owner) for owner in owners)]  # noqa: UP007
+    if typing.get_origin(kind) is Call:
+        (as_written,) = typing.get_args(kind)
+        owners = union_members(as_written)
+        is_union_or_alias = owners != [as_written]
+        if is_union_or_alias:
+            return typing.Union[tuple(GenericAlias(Call, owner) for owner in owners)]  # noqa: UP007
     return _annotations.expand(kind)
 
 

@@ -1,4 +1,4 @@
-"""What a peer may send through a ref, for annotations other than message classes."""
+"""The messages that a sent ref accepts if its type is a union of calls, a protocol, a literal or `Any`."""
 
 from __future__ import annotations
 
