@@ -37,7 +37,7 @@ TTL = 3
 """Seconds. Short to keep the example fast; use ten or more in production."""
 LIMITS = StoreLimits(min_ttl=2)
 RETRY = one_for_one(max_restarts=100, within=60, backoff=Backoff(0.1, max=5))
-"""Outlasts a store outage of any length; see docs/howto/elect-a-leader.md."""
+"""Outlasts a store outage of any length; see docs/concepts/leases.md."""
 FRAME_SIZE = 20_000
 """Bytes."""
 

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from sphinx.environment import BuildEnvironment
 
 NAME = re.compile(r"[A-Za-z_][\w.]*(\(\))?")
-COMPARISONS = ("alternatives", "howto/migration/")
+COMPARISONS = "howto/migration/"
 """Pages about other systems, whose classes have names such as `Actor` and `Consumer` too. They get no links."""
 UNLINKED = (nodes.reference, nodes.title, addnodes.desc)
 """Elements whose code is left alone. A `desc` is a reference entry, whose docstring links through the default role."""

@@ -38,7 +38,7 @@ _log = getLogger(__name__)
 PLACEHOLDER = re.compile(r"^\[Names in `([\w.]+)`\]\((?:\.\./)+API\.md#\w+\)( from .*)?$", re.MULTILINE)
 ELSEWHERE = "[Other modules](../../API.md)"
 REPOSITORY_ONLY = re.compile(r"^.*\]\(\.\./\.\./API\.md\).*$", re.MULTILINE)
-REPOSITORY_LINK = re.compile(r"\[([^\]]+)\]\((?:\.\./)+(FORMATS\.md|benchmarks/README\.md)[^)]*\)")
+REPOSITORY_LINK = re.compile(r"\[([^\]]+)\]\((?:\.\./)+(FORMATS\.md|UPGRADING\.md|benchmarks/README\.md)[^)]*\)")
 """A link to a page that is not part of the manual."""
 PAGES = Path(__file__).parents[1] / "reference"
 MIN_NAMES_FOR_SECTIONS = 12

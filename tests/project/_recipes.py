@@ -6,21 +6,18 @@ import ast
 import sys
 from types import ModuleType
 
-from tests.project.test_docs_snippets import programs
 from tests.project.tutorial_runner import BLOCK, PAGES
-from tools.conformance import ROOT
 
 
-def definitions(page, number=0, replacing=()):
-    """Return the globals of one of the page's programs, without its calls of `logging.disable` and `trio.run`.
+def definitions(text, replacing=()):
+    """Return the globals of the program that contains `text`, without its calls of `logging.disable` and `trio.run`.
 
     `replacing` maps parts of the program's text, such as its input, to the text that takes their place.
     """
-    program, _ = list(programs(ROOT / "docs/howto" / page))[number]
-    module = _parse(program, replacing)
+    module = _parse(program_with(text), replacing)
     module.body = [statement for statement in module.body if not isinstance(statement, ast.Expr)]
     names = {"__name__": __name__}
-    exec(compile(module, page, "exec", dont_inherit=True), names)
+    exec(compile(module, "recipe", "exec", dont_inherit=True), names)
     return names
 
 

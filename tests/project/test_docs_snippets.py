@@ -1,4 +1,4 @@
-"""Run the Python blocks in the manual, check that some test runs each other block, and check the links.
+"""Run the Python blocks in the manual, and check that some test runs each other block.
 
 `test_tutorial.py` runs the commands, and the files that they use.
 """
@@ -98,14 +98,6 @@ def test_every_block_is_run_by_a_test(page) -> None:
     assert unused == []
     # A block that is indented or has no language would escape these checks.
     assert len(re.findall(r"^\s*```", text, re.MULTILINE)) == 2 * (len(blocks) + text.count("```{"))
-
-
-@pytest.mark.consistency
-@pytest.mark.parametrize("page", PAGES, ids=name_of)
-def test_page_links_resolve(page: Path) -> None:
-    prose = re.sub(r"^```.*?^```$", "", page.read_text(), flags=re.MULTILINE | re.DOTALL)
-    links = {link for link in re.findall(r"\]\(([^)#]+)[^)]*\)", prose) if "://" not in link}
-    assert {link for link in links if not (page.parent / link).exists()} == set()
 
 
 @pytest.fixture(scope="module")

@@ -192,7 +192,7 @@ def test_required_field_after_a_default_is_rejected():
 
 
 def test_manual_names_existing_errors_and_a_base_class_of_each():
-    text = (ROOT / "docs" / "reference" / "errors.md").read_text().partition("## Base classes")[2]
+    text = (ROOT / "docs/operations/index.md").read_text().partition("## Base classes")[2]
     bases = tuple(ERRORS[name] for name in re.findall(r"`([a-z.]+\.[A-Z]\w+)`", text) if not name.startswith("trio."))
     assert set(re.findall(r"`([A-Z]\w+)`", text)) - {name.rpartition(".")[2] for name in ERRORS} == {
         "ExceptionGroup",

@@ -21,7 +21,7 @@ def _no_crash_logs(caplog):
 
 async def test_the_pool_survives_errors_that_its_members_do_not_declare(autojump_clock, capsys):
     bad_requests = {'(("one", 0.2),': '(*[("bad", "not a number")] * 20, ("one", 0.2),'}
-    await definitions("limit-concurrency.md", replacing=bad_requests)["main"]()
+    await definitions("class Fetcher(Actor[Call", replacing=bad_requests)["main"]()
     assert sorted(capsys.readouterr().out.splitlines()) == ["fetched one", "fetched three", "fetched two"]
 
 
@@ -52,7 +52,7 @@ async def test_resuming_does_not_start_a_failed_background_task_again(autojump_c
 async def test_the_stopping_hook_sees_the_result_of_a_task_that_ends_in_the_shutdown(autojump_clock):
     saved = []
 
-    class Saving(definitions("reply-later.md")["Dictionary"]):
+    class Saving(definitions("class Dictionary(")["Dictionary"]):
         async def stopping(self, reason):
             saved.extend(self.found)
 
@@ -83,7 +83,7 @@ async def test_an_actor_in_needs_waits_for_three_quarters_of_the_timeout(autojum
 
 
 async def test_bad_messages_do_not_drop_the_connection(autojump_clock, capsys):
-    recipe, connections = definitions("keep-a-connection.md"), []
+    recipe, connections = definitions("async def start_client("), []
 
     class WebSocket:
         def __init__(self):
@@ -108,7 +108,7 @@ async def test_bad_messages_do_not_drop_the_connection(autojump_clock, capsys):
 
 async def test_an_outage_in_a_shutdown_uses_up_the_restart_limit_and_says_so(autojump_clock, caplog):
     caplog.set_level(logging.WARNING, "tenure.actors")
-    recipe = definitions("keep-a-connection.md", replacing={"max_restarts=100": "max_restarts=20"})
+    recipe = definitions("async def start_client(", replacing={"max_restarts=100": "max_restarts=20"})
 
     def open_websocket_url(url, **_timeouts):
         raise ConnectionRefusedError
@@ -160,7 +160,7 @@ async def test_a_client_that_connects_on_demand_survives_an_outage_in_a_shutdown
 
 async def test_the_batches_survive_bad_lines_and_an_outage_of_most_of_the_shutdown(autojump_clock, capsys):
     backlog = {'["1", "2", "oops", "3", "4", "5"]': '["oops"] * 10 + [str(row) for row in range(150)]'}
-    recipe, written = definitions("collect-batches.md", replacing=backlog), []
+    recipe, written = definitions("class Parser(Actor[Call", replacing=backlog), []
     down_until = trio.current_time() + 19
 
     async def insert(rows):

@@ -16,7 +16,7 @@ pytestmark = pytest.mark.consistency
 
 GUARANTEES = (ROOT / "docs/guarantees.md").read_text()
 INDEX = (ROOT / "tests/README.md").read_text()
-UPGRADING = (ROOT / "docs/upgrading-earlier.md").read_text()
+UPGRADING = (ROOT / "UPGRADING.md").read_text()
 
 
 def rows(text: str) -> list[list[str]]:

@@ -64,7 +64,7 @@ def test_the_pod_answers_its_probes_and_stops_on_sigterm(tmp_path):
     if shutil.which("tini") is None:
         skip_or_fail("there is no tini: apt install tini")
     assert pod["terminationGracePeriodSeconds"] > float(command[command.index("--within") + 1])
-    write_files(ROOT / "docs/howto/add-probes.md", tmp_path)
+    write_files(ROOT / "docs/operations/deployment.md", tmp_path)
     with running(command, tmp_path) as process:
         until(lambda: is_listening(port), process)
         for probe in ("readinessProbe", "livenessProbe"):

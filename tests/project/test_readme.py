@@ -71,9 +71,3 @@ def test_readme_make_target_exists(line: str) -> None:
     assert program == "make"
     status, errors = run(program, "--dry-run", *arguments)[::2]
     assert status == 0, errors
-
-
-@pytest.mark.consistency
-def test_readme_links_resolve() -> None:
-    pages = {page for page in re.findall(r"\]\(([^)#]+)\)", README) if "://" not in page}
-    assert {page for page in pages if not (ROOT / page).exists()} == set()

@@ -62,14 +62,14 @@ async def wait_out_the_outage(system, start, message):
 
 
 async def test_twenty_feeds_survive_an_outage_of_an_hour(actor_system, capsys):
-    recipe = definitions("retry-with-backoff.md")
+    recipe = definitions("async def start_feed(")
     recipe["connect"] = Network().connect
     await wait_out_the_outage(actor_system, recipe["start_feed"], "queued")
     assert sorted(capsys.readouterr().out.splitlines()) == sorted(f"queued by {host}" for host in HOSTS)
 
 
 async def test_twenty_clients_survive_an_outage_of_an_hour(actor_system):
-    recipe, network = definitions("keep-a-connection.md"), Network()
+    recipe, network = definitions("async def start_client("), Network()
     recipe["open_websocket_url"] = network.open_websocket_url
     await wait_out_the_outage(actor_system, recipe["start_client"], recipe["Client"].say("queued"))
     assert sorted(network.sent) == sorted((host, "queued") for host in HOSTS)

@@ -24,7 +24,7 @@ SECTIONS = {
 
 def passages_about(word):
     """Return the paragraphs and list items of the manual's section on a caller or store, each as one line."""
-    section = (ROOT / "docs/jobs/callers.md").read_text().partition(f"\n### {SECTIONS[word]}\n")[2]
+    section = (ROOT / "docs/howto/test-jobs-and-entities.md").read_text().partition(f"\n#### {SECTIONS[word]}\n")[2]
     return [" ".join(passage.split()) for passage in re.split(r"\n\n|\n\* ", section.partition("\n### In ")[0])]
 
 

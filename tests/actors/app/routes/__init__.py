@@ -11,7 +11,7 @@ asyncio. A test states one rule, and takes the `route` fixture, which repeats it
 * `_shop.py` has the app, and makes a call in each spelling. `_routes.py` takes a call to its caller.
 * `_workflows.py` has the entity and the jobs of the programs in which time passes.
 * `_differences.py` lists where a route may break a rule. Tests assert those results, through `route.expected` and
-  `route.expecting`. `docs/jobs/callers.md` describes them too.
+  `route.expecting`. `docs/howto/test-jobs-and-entities.md` describes them too.
 * `@on(...)` limits a rule to the routes on which it has a meaning.
 * Tests share their workers, so the fixture cancels their jobs at the end, and `route.counter()` has a new key.
 * `make test` runs one spelling for each caller and store. Use only the public API.

@@ -99,7 +99,7 @@ def test_the_how_to_finds_replays_and_fixes_its_bug(tmp_path):
         output = subprocess.run(command, cwd=tmp_path, env=PATHS, capture_output=True, text=True, check=False).stdout
         return re.search(r"Seed \d+ failed.*?Replay: pytest ([^\n]*)", output, re.DOTALL) or pytest.fail(output)
 
-    page = (ROOT / "docs/howto/find-a-distributed-bug.md").read_text()
+    page = (ROOT / "docs/concepts/simulation.md").read_text()
     program = re.search(r"```python\n(.*?)```", page, re.DOTALL)[1]
     assert len(program.splitlines()) < 40
     (tmp_path / "test_invoices.py").write_text(program)
