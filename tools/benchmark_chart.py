@@ -1,4 +1,4 @@
-"""Draw the README's chart from the tables of the performance page: `python -m tools.benchmark_chart`.
+"""Draw the chart of the performance page from its tables: `python -m tools.benchmark_chart`.
 
 A missing figure is an error, so that a loss cannot silently disappear.
 """
@@ -79,10 +79,12 @@ def read_figures(page: str) -> dict[Row, str]:
     """Return the text of each row's cell, which is a number or a range. Raises `ValueError` if one is missing."""
     cells: dict[tuple[str, str, str], str] = {}
     for section in page.split("\n## ")[1:]:
-        title, *lines = section.splitlines()
-        table = [[cell.strip() for cell in line.split("|")[1:-1]] for line in lines if line.startswith("| ")]
-        for case, *values in table[1:]:
-            cells |= {(title, case, column): text for column, text in zip(table[0][1:], values, strict=False)}
+        title = section.partition("\n")[0]
+        for block in section.split("\n\n"):  # Each table has its own columns.
+            lines = [line for line in block.splitlines() if line.startswith("| ")]
+            table = [[cell.strip() for cell in line.split("|")[1:-1]] for line in lines]
+            for case, *values in table[1:]:
+                cells |= {(title, case, column): text for column, text in zip(table[0][1:], values, strict=True)}
     figures = {row: cells.get((row.section, row.case, row.column), "") for row in ROWS}
     for row, text in figures.items():
         if not re.fullmatch(f"[0-9.]+({DASH}[0-9.]+)?", text):

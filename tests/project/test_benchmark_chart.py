@@ -1,4 +1,4 @@
-"""The README's chart shows the figures of the performance page, to scale."""
+"""The chart of the performance page shows the figures of its tables, to scale."""
 
 from __future__ import annotations
 
