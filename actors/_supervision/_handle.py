@@ -73,6 +73,10 @@ class Supervision:
         The temporary children that are added to a `one_for_one` supervisor stop together, before all others.
 
         Raises `StartFailed`, or `ActorStopped` if the supervisor is stopping or restarting. This is a checkpoint.
+
+        While a shutdown keeps temporary children open, that `ActorStopped` ends only the background task of an earlier
+        sibling, such as a listener. Anywhere else, it crashes the listener. Catch it if the task owns the sockets of
+        the open connections, as it does with `trio.serve_listeners`, or those sockets close too.
         """
         await trio.lowlevel.checkpoint_if_cancelled()
         return await self._running_supervisor().start_child(child)

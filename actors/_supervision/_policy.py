@@ -84,6 +84,9 @@ def one_for_one(
     `RestartLimitExceeded`; 0 allows none. `backoff` delays restarts. `on` maps exception classes to `"restart"`,
     `"stop"`, `"escalate"` or `"resume"`, and the most specific class wins.
 
+    `"stop"` removes the child, and `"escalate"` makes the supervisor itself fail. With `"resume"`, a class actor in
+    this process keeps its instance and continues with its next message, and any other actor restarts.
+
     Example::
 
         async def parser(inbox: Inbox[str], numbers: list[int]) -> None:

@@ -203,11 +203,17 @@ def method(
 
     The method can be a `def` or an `async def`, and is cancelled like any handler; see `handles`. Put `@method` above
     its other decorators, which get every argument, by position unless its parameter is keyword-only. They cannot supply
-    an argument. A message ignores a mock or another attribute of the instance.
+    an argument. A message ignores a mock or another attribute of the instance. Patching the method on its class also
+    replaces its message, so use a subclass or a probe in a test.
 
     An override shares the message of its base, so it needs the same parameters and defaults. It keeps the base's
     options, and must call the base with `super()`. An override in a mixin has a message of its own. It keeps `shield`
     and `raises`, but must repeat `control`, and in an entity it needs a `stored_name` that differs from the base's.
+
+    To let unrelated actors take the same message, define the method in a plain class, and use that as a mixin.
+
+    Python itself reports two mistakes: `ask(Counter.add, 5)` has too many arguments, and `Counter.close()` lacks an
+    argument if `close` has no `@method`.
 
     If an `abc.ABC` has not overridden an `abc.abstractmethod`, a request for it fails with `NotImplementedError`, as if
     `raises` had that class.

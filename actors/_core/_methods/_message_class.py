@@ -47,6 +47,9 @@ class Call(Generic[A_contra]):
 
     Each such message is an instance of `Call`, and of its method, as in `isinstance(msg, Counter.add)`.
 
+    A subclass that adds methods runs, but type checkers still give its refs the type in its base's header. Put shared
+    methods in a mixin instead.
+
     Example::
 
         class Greeter(Actor[Call["Greeter"]]):

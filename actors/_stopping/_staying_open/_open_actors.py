@@ -530,6 +530,9 @@ class OpenActors:
 
         It does if the task would have been cancelled already, because what it uses may have stopped since
         (`test_idle_actor_does_not_crash_on_what_has_stopped_before_it`). The actors that kept it running then close.
+
+        A refusal is `ActorStopped`, `NoMembers`, `NoSuchActor` or `SystemStopped`, and always ends only the task. Any
+        other exception is only logged, unless the actor has accepted a message since it was idle.
         """
         if is_refusal and self._scope_that_delays(cell) is not None:
             # A stopping supervisor refuses the connections that its listener accepts
@@ -596,6 +599,9 @@ class OpenActors:
 
         A poller or a worker would otherwise add to the backlog for which the temporary children stay open, possibly
         until the deadline (`test_temporary_child_closes_when_a_sibling_takes_new_work`).
+
+        New work is a message that the sibling sends from a background task, a timer's handler or a job, a loop of
+        messages to itself, or a message that it gets from code outside actors.
         """
         if not self._scopes_of_temporary_children or timer_of(item) is not None:
             return False

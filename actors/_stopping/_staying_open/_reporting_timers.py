@@ -12,6 +12,12 @@ the deadline. These rules lie in between:
   (`test_report_that_fails_loses_no_result_behind_it`).
 - A `send` is refused, because its sender may save the data (`test_batcher_saves_what_its_parent_refuses`).
 - A function actor would not survive an uncaught refusal, so its `send` is accepted. That report is not expendable.
+- An `ask` is refused, and so is a control message, which would overtake the backlog. A mailbox takes no report if it is
+  half full or has a budget, since the results of the backlog need that space. Nor does a coalescing mailbox, where a
+  report could replace one of those results.
+- If an unsupervised class actor does not catch a refusal, only the timer's handler ends. That timer then pauses,
+  because each refusal could lose an item, unless the backlog waits for the actor's reply or its end. Any other actor
+  crashes. A child that crashes with the `ActorStopped` of its draining parent does not crash that parent.
 
 Rejected:
 
