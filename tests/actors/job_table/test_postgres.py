@@ -14,7 +14,7 @@ import trio.testing
 
 from actors._job_table import _values
 from actors._job_table._open import open_job_store
-from actors._job_table._postgres import _cleanup, _floors
+from actors._job_table._postgres import _cleanup, _floors, _insert
 from actors._job_table._postgres._blocking import BlockingPostgres
 from actors._job_table._postgres._hints import WINDOW
 from actors._job_table._values import Failure, QueueDeclaration, State, WorkerDeclaration
@@ -72,9 +72,25 @@ class Gate:
         await until(lambda: self.results[place] is not ... or waiting() - before)
 
 
+def remove_key_timeout(other):
+    """Let an insert with a unique key wait for a lock as long as any other call.
+
+    Such an insert gives up after a fraction of a second, and its caller tries again. A test on a loaded machine holds a
+    call for longer than that.
+    """
+    limit = f"least(lock_timeout, {_insert._KEY_TIMEOUT})"
+    (definition,) = other.execute(
+        "SELECT pg_get_functiondef(oid) FROM pg_proc "
+        "WHERE pronamespace = current_schema()::regnamespace AND strpos(prosrc, %s) > 0",
+        [limit],
+    ).fetchone()
+    other.execute(definition.replace(limit, "lock_timeout"))
+
+
 @asynccontextmanager
 async def gate(other, event="UPDATE"):
     """Until the block ends, a call that changes a job stops before its commit."""
+    remove_key_timeout(other)
     other.execute(
         "CREATE FUNCTION stop() RETURNS trigger LANGUAGE plpgsql AS "
         "'BEGIN PERFORM pg_advisory_xact_lock_shared(1); RETURN NULL; END';"

@@ -187,9 +187,26 @@ async def test_a_job_that_is_being_claimed_is_no_duplicate(table, other):
     assert calls.results[1] == (["b"], "")
 
 
+async def test_a_batch_that_waits_too_long_for_a_key_stores_nothing_and_can_be_repeated(table, other):
+    await table.add("plain")
+    batch = [new("b1", unique_key="1"), new("b2", unique_key="2")]
+    with other.transaction(force_rollback=True):
+        other.execute("UPDATE tenure_jobs SET unique_key = '2'")  # without the key's guard, as in release 0.3.0
+        with pytest.raises(StoreUnavailable):
+            await table.jobs.insert_all(batch)
+    assert await table.listed(State.READY) == ["plain"]
+    assert await table.jobs.insert_all(batch) == (["b1", "b2"], "")
+
+
 async def test_batches_with_keys_in_opposite_orders_do_not_deadlock(table, other):
     await table.add("plain")
     async with gate(other, "INSERT") as calls:
+        other.execute(  # An AFTER trigger alone would stop the first call only when it has both keys.
+            "CREATE FUNCTION pause() RETURNS trigger LANGUAGE plpgsql AS "
+            "'BEGIN PERFORM pg_advisory_xact_lock_shared(1); RETURN new; END';"
+            "CREATE TRIGGER pause BEFORE INSERT ON tenure_jobs FOR EACH ROW "
+            "WHEN (new.id = 'a2') EXECUTE FUNCTION pause()"
+        )
         for name, keys in ("a", "12"), ("b", "21"):
             await calls.start(table.jobs.insert_all, [new(name + key, unique_key=key) for key in keys])
     assert calls.results == [(["a1", "a2"], ""), (["a2", "a1"], "")]

@@ -45,8 +45,8 @@ async def test_dump_has_state_depth_message_age_and_stack(actor_system: System) 
     assert (working.state, working.queued, working.handled, working.generation) == ("running", 3, 0, 1)
     assert (working.body, working.message, working.age) == ("Doer", "Do", 2.5)
     assert "sleep" in working.stack[-1]
-    assert any("_systems.py" in line and "Doer.do" in line for line in working.stack)
-    assert not any("_runner.py" in line for line in working.stack)
+    assert "_systems.py" in working.stack[0]  # The framework's frames would come before the handler's.
+    assert "Doer.do" in working.stack[0]
     assert (resting.state, resting.queued, resting.handled, resting.message) == ("idle", 0, 1, None)
     assert (resting.age, resting.stack) == (0, ())
     await ref.kill()

@@ -11,8 +11,12 @@ import threading
 import time
 from pathlib import Path
 
+from actors.tubes._wal import _stalls
+
 VARIABLE = "WATCHED_DISK"
 LONGEST_HANG = 30.0
+SLOW_WRITE = 3.0
+"""Replaces the server's limit. Two writes that a loaded machine delays would move the next ones to a thread."""
 
 
 class WatchedDisk:
@@ -37,6 +41,7 @@ class WatchedDisk:
 
         patch(os, "pwrite", write)
         patch(os, "fdatasync", sync)
+        patch(_stalls, "SLOW_WRITE", SLOW_WRITE)
 
     def variables(self) -> dict[str, str]:
         """Return the environment variables that install this disk in a new process and its children."""

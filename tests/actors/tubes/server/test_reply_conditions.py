@@ -62,9 +62,10 @@ async def test_server_that_lost_its_claim_sends_no_reply_and_stops_cleanly(tmp_p
     fence = Fence(1)
     fence.open_for(1000)
     address = listener.getsockname()
+    # A periodic fsync of the put could come after the loss of the claim, and would rightly fail.
     async with (
         open_test_system() as system,
-        serving(system, directory=tmp_path, fence=fence, listeners=(listener,)) as served,
+        serving(system, directory=tmp_path, sync="always", fence=fence, listeners=(listener,)) as served,
         await served.connect() if transport == "stream" else TubeClient(await trio.open_tcp_stream(*address)) as client,
     ):
         job = await client.put(b"job")
