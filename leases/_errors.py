@@ -37,7 +37,10 @@ class StoreError(LeasesError):
 
 
 class HoldingError(LeasesError):
-    """Base class for a lease, claim or membership that is not held."""
+    """Base class for a lease, claim or membership that is not held.
+
+    Stop the work that it protected, and then acquire it again.
+    """
 
 
 # API misuse
@@ -396,7 +399,12 @@ class CertificateRefused(StoreError):
 
 @error_fields
 class NotAStore(StoreError):
-    """The server is not a supported store, for example another program or an etcd without its JSON gateway."""
+    """The server is not a supported store, for example another program or an etcd without its JSON gateway.
+
+    On PostgreSQL, the database may be unknown or read-only, or have an encoding other than UTF8 or SQL_ASCII. The
+    schema may be missing or lack the `USAGE` privilege, or all servers of the URL may be standbys. An etcd may be older
+    than 3.4.
+    """
 
     endpoint: str
     problem: str

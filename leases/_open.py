@@ -41,7 +41,14 @@ async def open_store(
 
     Raises:
         StoreUrlInvalid: The URL is invalid.
-        StoreError: The store cannot be opened, such as `StoreUnavailable` after the URL's `timeout`.
+        LoginRefused: The user or the password is wrong.
+        CertificateRefused: A certificate is missing or was rejected, or the server lacks the required TLS.
+        PermissionRefused: A privilege on the database, a table, a routine or the key prefix is missing.
+        NotAStore: The URL does not lead to a usable store. That class lists the causes.
+        NewerFormat: A newer release has migrated the tables. Calls on an open store can raise it too.
+        StoreUnavailable: The name does not resolve, the connection is refused, or the server is silent or has no
+            quorum. It is raised within the URL's `timeout`.
+        StoreError: The store cannot be opened for another reason.
     """
     require_trio("open_store")
     if not isinstance(where, str):

@@ -3,6 +3,8 @@
 They call the blocking functions of `tenure entities` in a thread, and import them late, because a dashboard without
 entities does not import that package.
 
+The routes have the same access rules as those for jobs, and cannot read an `embedded:` store.
+
 If a listed key is escaped or truncated, its row has the key's bytes in `hex`, which the other routes accept.
 """
 

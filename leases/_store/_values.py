@@ -79,6 +79,9 @@ class LeaseInfo:
 class StoreLimits:
     """A store's limits. TTLs are in seconds and sizes in bytes.
 
+    By default, on SQLite, PostgreSQL and etcd, a key's value can be up to 1 MiB, and a transaction can have up to 128
+    operations. PostgreSQL limits keys and payload names to 2,048 bytes, whatever `max_key` says.
+
     `long_ttl` is deprecated and has no effect. It is still accepted so that existing programs keep working.
     """
 

@@ -36,6 +36,13 @@ class EtcdUrl:
     - `password-file=` or `password-env=`: the source of the password. Inline passwords are not supported.
     - `timeout=`: the timeout per call in seconds, or with a unit (default 5).
 
+    The password is read at each login, and the PEM files are reloaded after a failed handshake, so you can rotate both
+    without a restart.
+
+    The timeout includes retries and the login. It excludes the time that a call waits behind other calls, as long as
+    the server keeps replying to those. With several endpoints, a login first gives each of them 2 s, and only then
+    waits longer for one. So with three endpoints, a login that takes 2.5 s needs a timeout of about 8.5 s.
+
     `str(url)` omits the options and is safe to log.
     """
 

@@ -1,4 +1,8 @@
-"""Receive change hints through `LISTEN`, on one connection for all stores of a database."""
+"""Receive change hints through `LISTEN`, on one connection for all stores of a database.
+
+After writes, a store sends `NOTIFY` on the channel `tenure`. If a notification is lost, polling finds the change within
+two seconds.
+"""
 
 from __future__ import annotations
 

@@ -3,6 +3,8 @@
 Invariants:
 - Only opening a store and `tenure migrate` repair. Neither changes a store of another format, or builds an index while
   `pg_restore` is connected: the missing indexes are what keeps running processes away from half-loaded tables.
+- If another session holds a lock on a table, the repair fails with no effect. The script from `tenure migrate --sql`
+  first waits for `lock_timeout`, or for 4 s if that is not set.
 
 Design: The indexes are parsed from the statements that create the tables, and compared with the catalog by name.
 

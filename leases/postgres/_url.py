@@ -1,4 +1,8 @@
-"""Parse PostgreSQL URLs: the syntax of libpq and SQLAlchemy, plus the options that all Tenure store URLs have."""
+"""Parse PostgreSQL URLs: the syntax of libpq and SQLAlchemy, plus the options that all Tenure store URLs have.
+
+SQLAlchemy's `host=` lists, `unix_sock=` and `ssl=` are translated to libpq's options. Keyword strings such as
+`host=db dbname=shop` are not accepted.
+"""
 
 from __future__ import annotations
 

@@ -60,7 +60,9 @@ class SqliteStore(StoreBase):
     still be committed.
 
     Args:
-        url: `sqlite:PATH`, optionally followed by `?timeout=SECONDS` (default 5) to limit each call.
+        url: `sqlite:PATH`, optionally followed by `?timeout=SECONDS` (default 5) to limit each call. A call gets 1 s
+            more for each 4 MiB that it writes, and a repair of missing indexes for each 4 MiB of the file. The path is
+            not percent-decoded and cannot contain `?`. SQLAlchemy's `sqlite:///state.db` is ambiguous, and is rejected.
         limits: The size and TTL limits. The default sizes are the same as on etcd.
 
     Raises:

@@ -17,7 +17,10 @@ _FENCE: Final = """INSERT INTO tenure_entity_partitions AS p (name, epoch) VALUE
 
 
 def delete_entity(url: str, entity: Selection, *, dead_letters: bool) -> dict[str, int]:
-    """Delete all records of an entity, or only its dead letters. Return the number deleted from each table."""
+    """Delete all records of an entity, or only its dead letters. Return the number deleted from each table.
+
+    Deleting an entity rolls back the turns that are running in the same partition, which then run again.
+    """
     with open_transaction(url, "delete", write=True) as (transaction, metadata):
         where, parameters, partition = entity.where, entity.parameters, entity.partition(metadata.partitions)
         # The owner's next commit fails, so it reloads the entity instead of writing its cached state back.

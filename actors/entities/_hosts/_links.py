@@ -1,4 +1,8 @@
-"""The node through which a host reaches the others: that of its cluster, or its own on a Unix socket."""
+"""The node through which a host reaches the others: that of its cluster, or its own on a Unix socket.
+
+Only the host's user can open the socket. It lies beside a SQLite file. On PostgreSQL, or if that path would exceed 103
+bytes or the file system has no sockets, it lies in a private directory in `TMPDIR`.
+"""
 
 from __future__ import annotations
 

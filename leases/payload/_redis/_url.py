@@ -45,6 +45,8 @@ class RedisUrl:
     uses TLS. The hosts are the Sentinels (default port 26379), and `endpoint` is the first of them. If they require a
     login, add `sentinel-password-file=` or `sentinel-password-env=`, and optionally `sentinel-user=`.
 
+    Password and certificate files are reloaded on the next connection.
+
     `str(url)` omits the options and is safe to log.
     """
 
