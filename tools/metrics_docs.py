@@ -1,10 +1,11 @@
-"""Generate the metric lists, their CSV catalog and the Grafana dashboard in docs/: `python -m tools.metrics_docs`."""
+"""Generate the table of metrics, their CSV catalog and the Grafana dashboard: `python -m tools.metrics_docs`."""
 
 from __future__ import annotations
 
 import csv
 import io
 import json
+import re
 import sys
 from typing import Final
 
@@ -23,8 +24,8 @@ from tools.grafana_dashboard import dashboard
 PAGE: Final = ROOT / "docs/operations/metrics.md"
 DASHBOARD: Final = ROOT / "docs" / "grafana" / "tenure.json"
 CATALOG: Final = ROOT / "docs" / "prometheus" / "metrics.csv"
-BEGIN: Final = "<!-- The tables are written by `make docs`. -->\n"
-END: Final = "<!-- End of the tables. -->\n"
+BEGIN: Final = "<!-- The table is written by `make docs`. -->\n"
+END: Final = "<!-- End of the table. -->\n"
 
 METRICS_BY_COLLECTOR: Final[dict[str, tuple[Metric, ...]]] = {
     "RuntimeMetrics": tuple(RUNTIME.values()),
@@ -38,33 +39,20 @@ METRICS_BY_COLLECTOR: Final[dict[str, tuple[Metric, ...]]] = {
 }
 
 
-def tables() -> str:
-    """Render a Markdown table of an app's metrics, and the names of each other collector's metrics."""
-    lines: list[str] = []
+def table() -> str:
+    """Render a Markdown table of the name prefixes of each collector's metrics."""
+    lines = ["| Source | Names |", "|---|---|"]
     for collector, metrics in METRICS_BY_COLLECTOR.items():
-        lines += [f"### `{collector}`", ""]
-        if metrics is JOBS:
-            lines += ["| Metric | Labels | Description |", "|---|---|---|", *map(_row, metrics)]
-        else:
-            lines.append(",\n".join(f"`{metric.shown}`" for metric in metrics))
-        lines.append("")
-    return "\n".join(lines)
-
-
-def _row(metric: Metric) -> str:
-    labels = ", ".join(
-        f"`{label}`: {' '.join(values)}" if 0 < len(values) <= 8 else f"`{label}`"
-        for label, values in metric.labels.items()
-    )
-    kind = " A histogram." if metric.kind == "histogram" else ""
-    return f"| `{metric.shown}` | {labels} | {metric.text}{kind} |"
+        prefixes = dict.fromkeys(re.sub(r"(tenure_[a-z]+_).*", r"\1*", metric.name) for metric in metrics)
+        lines.append(f"| `{collector}` | `{'`, `'.join(prefixes)}` |")
+    return "\n".join(lines) + "\n"
 
 
 def page(text: str) -> str:
-    """Replace the generated tables in the page's `text`."""
+    """Replace the generated table in the page's `text`."""
     before, rest = text.split(BEGIN)
     _, after = rest.split(END)
-    return f"{before}{BEGIN}\n{tables()}\n{END}{after}"
+    return f"{before}{BEGIN}\n{table()}\n{END}{after}"
 
 
 def catalog_text() -> str:

@@ -24,6 +24,7 @@ MIN_INTERVAL: Final = 1.0
 MAX_INTERVAL: Final = 120.0
 """A read is reused for a hundred times as long as it took, within these limits, because it counts the jobs."""
 MAX_SCRAPE_DELAY: Final = 2.0
+"""How long a scrape waits for the store."""
 READ_TIMEOUT: Final = 60.0
 
 _JOB: Final = {"app": NAMES, "name": NAMES}
