@@ -176,7 +176,7 @@ class ChannelClosed(ChannelError):
 class DeliveryEnded(ChannelError):
     """A delivery has ended: the message was settled, timed out, or was lost with its sub-channel.
 
-    Unless its ack was written, the message is redelivered.
+    Stop processing the message. Unless its ack was written, the message is redelivered.
     """
 
     message: str

@@ -56,7 +56,10 @@ class NodeLost(NodeError):
 @released_as("NotPortable")
 @attrs.define(eq=False)
 class NotSerializable(NodeError):
-    """A message or its reply is too large, or cannot be serialized or deserialized. See `problem` and `__cause__`."""
+    """A message or its reply is too large, or cannot be serialized or deserialized. See `problem` and `__cause__`.
+
+    A retry fails again. A client's input can cause this error, for example a string with a lone surrogate.
+    """
 
     path: str
     message_type: type[object]

@@ -103,7 +103,10 @@ class TubeDraining(TubeRefused):
 @exported_from("actors.tubes")
 @attrs.define(eq=False)
 class TubeDisconnected(TubesError):
-    """The server closed the connection before its reply was complete. The command may have been executed."""
+    """The server closed the connection before its reply was complete. The command may have been executed.
+
+    Reconnect before you retry.
+    """
 
     received: bytes = attrs.field(repr=class_only)
     """The partial reply."""

@@ -1,4 +1,7 @@
-"""Print the traceback of a failure that keeps repeating only now and then."""
+"""Print the traceback of a failure that keeps repeating only now and then.
+
+Every log record still has its exception, for error trackers and JSON formatters.
+"""
 
 from __future__ import annotations
 
