@@ -173,6 +173,13 @@ class Entities:
 class EntityRef(Generic[M_contra]):
     """A reference to an entity, valid wherever the entity runs. Refs to the same entity compare equal.
 
+    The requests that one process sends to one key apply in order, apart from two cases:
+
+    * After a link between two processes has been reset, a request that failed or changed nothing can run again, after
+      a later request.
+    * In a process that does not run the app, concurrent requests have no order, and a cancelled request can still
+      apply until its timeout. If the order matters, repeat it with its `request_id` before you send the next one.
+
     Example::
 
         class Counter(Entity[Call["Counter"], int]):
@@ -276,6 +283,14 @@ class EntityRef(Generic[M_contra]):
         """Like `ask`, but block. Call it from any thread, such as that of a `def` endpoint or job.
 
         A ref from `App.ref` also works in a process that does not run the app, such as Django, Flask or a script.
+        The request is then stored as a job in the queue `entity:TYPE`, which every running process of the app serves,
+        even with `jobs="none"`. That causes these differences, also for `ask`:
+
+        * If no process takes the request before its timeout, it is withdrawn. The error is then both a `NotDelivered`
+          and a `trio.TooSlowError`. No handler starts after the timeout, although the call can end up to a second late
+          if the store is frozen, unreachable or locked.
+        * If the process that took the request dies, another takes it within about 10 seconds, as in a failover.
+        * `tenure jobs` lists the request as succeeded once it has any response, even an error.
 
         Also raises `RuntimeError` in the thread that runs the entities, which it would block.
         """

@@ -59,16 +59,28 @@ class Entity(Generic[M_contra, S]):
     """The version of the state's schema. State with a higher version raises `InvalidState`."""
 
     upgrades: ClassVar[Mapping[int, Callable[[Any], Any]]] = MappingProxyType({})
-    """Functions by version. Each takes the state of that version as plain data, and returns it for the next version."""
+    """Functions by version. Each takes the state of that version as plain data, and returns it for the next version.
+
+    The result is validated, and is refused if it would lose a field. The function runs at each load of the entity,
+    until a turn changes the state. So it must not read the clock: a date from `date.today()` would drift between loads.
+    """
 
     key: str
     """The entity's key. Like `state` and `entities`, it is not available in `__init__`."""
 
     state: S
-    """The durable state, deserialized for each turn. Mutate or replace it. It is stored once it is not the default."""
+    """The durable state, deserialized for each turn. Mutate or replace it. It is stored once it is not the default.
+
+    A generated default, such as a random UUID or today's date, counts as a change, so even a turn that only reads will
+    store it. So does any default that Tenure cannot prove to be constant.
+    """
 
     entities: Entities
-    """For asking other entities. An ask is not part of this turn's transaction; use `tell` to change them."""
+    """For asking other entities. An ask is not part of this turn's transaction; use `tell` to change them.
+
+    An ask that would deadlock raises `AskCycle` at once. However, if entities in different processes ask each other on
+    behalf of different requests, the cycle is not detected, and their asks time out.
+    """
 
     effects_: TurnEffects | None = None
 
@@ -84,10 +96,16 @@ class Entity(Generic[M_contra, S]):
     ) -> None:
         """Schedule `msg` for this entity, replacing any reminder called `name`. It fires even after downtime.
 
+        A reminder that is due runs before any later request, however long that takes, unless it has failed. Only a
+        chain of overdue reminders, in which each sets the next, has a limit: until the chain has caught up, each
+        request waits for it for about 10 seconds. A request counts from when it reaches the entity, and a message from
+        `tell` or a `JobEnded` from when it was sent. So a timeout does not overtake the result that would cancel it.
+
         Args:
             after: The delay in seconds. Defaults to `every`.
             at: A time with a time zone, instead of `after`.
-            every: The period in seconds of a repeating reminder. Missed ticks are coalesced into one.
+            every: The period in seconds of a repeating reminder. Missed ticks are coalesced into one. After a failed
+                tick, the reminder continues on its original schedule only once that tick has succeeded.
 
         Raises `TimerInvalid` for an invalid time, `ValueError` above 1,000 reminders per entity or 256 bytes per name,
         and the message errors of `tell`.
@@ -117,6 +135,7 @@ class Entity(Generic[M_contra, S]):
 
         A topic passes it to the current subscribers of `key`, which defaults to the entity's own. One of the `channels`
         of `open_entities`, given by its name, gets it at least once, always with the same `message_id` header.
+        Such messages all pass through one partition, so they can wait for a failover even if this process is alive.
 
         Raises:
             InvalidSetting: The channel is unknown, or the topic belongs to another app.

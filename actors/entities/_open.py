@@ -65,9 +65,13 @@ async def open_entities(
 ) -> AsyncGenerator[Entities, None]:
     """Serve the entity `types` in `system` for the duration of an `async with` block.
 
+    A process gets its share of the partitions after it has run for 10 seconds, from the owners that it can reach. The
+    delay keeps a short script from moving partitions back and forth. If it has a request for an owner that it cannot
+    reach, it gets that partition up to about a second after the partition's running turns have ended.
+
     Leaving the block finishes the running turns and the requests in flight, and hands the partitions over to the
     remaining processes. This is shielded from cancellation until the shutdown deadline. If the system shuts down first,
-    the entities stay available while its other actors drain.
+    the entities stay available while its other actors drain. After that, new requests raise `ActorStopped`.
 
     Example::
 

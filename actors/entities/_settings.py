@@ -19,7 +19,12 @@ class EntitySettings:
     """The number of partitions per entity type, up to 1024. It is fixed when the store is created."""
 
     max_active: int = 10_000
-    """Maximum entities in this process's memory. The least recently used idle one is passivated to make space."""
+    """Maximum entities in this process's memory. The least recently used idle one is passivated to make space.
+
+    Choose it to fit the keys that are in regular use. If it is too low, you pay for loading entities again, which costs
+    as much as several turns. If it is very high, garbage collection blocks the event loop for longer. When no entity is
+    idle, a request for another key waits for room, unless it comes from a handler.
+    """
 
     idle_timeout: float = attrs.field(default=300.0, converter=to_seconds)
     """The time without a message after which an entity is passivated."""
@@ -36,6 +41,7 @@ class EntitySettings:
     max_attempts: int = 20
     """Starts of a reminder or outbox message before it becomes a dead letter. The default takes about 8 hours.
 
+    The first retry comes after one second, and the delay grows to one hour.
     A message whose process dies or loses its partition during the handler gets at least three."""
 
     max_state_bytes: int = MAX_VALUE_BYTES

@@ -37,6 +37,7 @@ OVERDUE_PER_READ: Final = 32
 # The limits for each entity type.
 MAX_IN_FLIGHT: Final = 8192
 MAX_RECIPIENTS: Final = 512
+"""About this many entities handle reminders or outbox messages at a time in one process. Further deliveries wait."""
 MAX_IN_FLIGHT_BYTES: Final = 64_000_000
 BACKLOG_MESSAGES: Final = PAGE_SIZE // 8
 """A recipient with this many messages in a full page probably has many more in the store."""

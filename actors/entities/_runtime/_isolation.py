@@ -20,6 +20,7 @@ Invariants:
 - After the first loss, another one counts only if the handler had started on that owner. A request that waited there,
   or that was sent to an owner that was blocked already, keeps its blame.
 - An owner has at most one suspect, so a second loss fails at most one request.
+- A handover, a shutdown, a link reset or an outage of the store fails no harmless request.
 
 Design: The process that made a request keeps its blame, because the request is stored nowhere else. The owner therefore
 tells that process whenever the stake changes. Requests without blame never wait.

@@ -9,7 +9,8 @@ Invariants:
 Design: An activation loads the due times with its state, and follows its own turns. It moves such a reminder to the
 front of its queue. If that is not queued yet, it asks the dispatcher, which delivers this entity's messages ahead of
 any backlog, and even during a handover or shutdown. Those include the earlier messages, so that a timeout does not
-overtake the `JobEnded` that would have cancelled it.
+overtake the `JobEnded` that would have cancelled it. While a request is waiting for a reminder, that reminder waits for
+at most 256 earlier messages.
 
 Rejected:
 
