@@ -34,9 +34,18 @@ class TaskBackend(BaseTaskBackend):
     * `app`: the dotted path of the `App` that gets these jobs. The default is one named `django`, on Django's database.
     * `queues`: for each queue, options of `App.job`. By default a task is not retried, and its result stays for a week.
 
+    `QUEUES` defaults to `["default"]`. If it is empty, a task may use any queue name, and the names that are not in
+    `queues` share the queue `default`. A project with one `App` and no tasks can leave out `TASKS`. A worker runs only
+    one `App`, so a reusable Django application should declare tasks instead of jobs. To run a second app, add an entry
+    for it to `TASKS`, and start another worker with `--backend ALIAS`.
+
+    The backport is used if Django is older than 6.0, or if `django_tasks` is in `INSTALLED_APPS`.
+
     A store URL that leads to the `default` database joins its transactions, as an app without a URL does. A task that
-    has joined one cannot be looked up until the commit. An error in a receiver of `task_started` or `task_finished` is
-    only logged.
+    has joined one cannot be looked up until the commit.
+
+    `task_started` is sent for each attempt. `task_finished` is sent once, when the task returns or fails permanently,
+    even because it crashed its process. An error in a receiver of either signal is only logged.
     """
 
     supports_defer: bool = True
@@ -68,6 +77,20 @@ class TaskBackend(BaseTaskBackend):
 
     def enqueue(self, task: Task, args: Any, kwargs: Any) -> TaskResult:
         """Store a call. Inside `atomic`, it starts only after the commit; see :doc:`/howto/django`.
+
+        If the store cannot join the transaction, the task is *held* for up to 20 seconds. These rules apply to held
+        tasks and jobs alike:
+
+        * An `atomic` block on an alias other than `default` holds a task too, until all open blocks have ended. If that
+          alias leads to the store's PostgreSQL database, a job can join its transaction instead, with
+          `job.options(connection=connections["other"])`.
+        * A task with a delay of 20 seconds or more gets no hold, so *Run now* in the dashboard can start it before the
+          commit.
+        * A held job keeps its place among the jobs with its `lock=` key, so later jobs with that key wait for it. After
+          a crash, they wait for the rest of the 20 seconds.
+        * A call with `unique=` can be merged into an earlier call, which your transaction does not hold. If that call
+          starts before your commit, it misses your changes, so the job runs again afterward. A crash, or a transaction
+          of over 20 seconds, also causes one extra run.
 
         Raises `InvalidTask`, `TypeError` for arguments that are too large or not JSON, and the errors of
         `Job.enqueue_sync`.

@@ -1,4 +1,9 @@
-"""Name the settings without which a worker makes requests on SQLite fail with "database is locked"."""
+"""Name the settings without which a worker makes requests on SQLite fail with "database is locked".
+
+With `transaction_mode` set to `IMMEDIATE`, a transaction takes the write lock at its start, when it can still wait for
+it, for up to `timeout` seconds. WAL mode lets readers work beside the writer. With a `concurrency` of 1, a worker runs
+one task of the queue at a time.
+"""
 
 from __future__ import annotations
 
