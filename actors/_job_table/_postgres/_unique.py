@@ -7,7 +7,8 @@ used instead:
 
 - A key's *guard* is an advisory lock, which shows that an open transaction is adding that key.
 - A *spare* key is the key, a tab and a suffix. A job gets one if another transaction keeps the guard. The key may then
-  have an extra job, which is better than none if that transaction rolls back.
+  have an extra job, which is better than none if that transaction rolls back. At the read committed level, the insert
+  first waits up to 0.25 s for that transaction. A serializable transaction can miss a spare, and add yet another job.
 
 Invariants:
 - An application's transaction puts a key into the unique index only while it has that key's guard, or has the guard of

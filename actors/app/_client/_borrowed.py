@@ -2,7 +2,9 @@
 
 Most calls are one query on that connection. The first of a process, and one whose queue must be counted, also use a
 connection of Tenure's. That one can be unavailable because of the callers themselves, when their transactions hold all
-connections of a pooler. The jobs are then stored without a count.
+connections of a pooler. The jobs are then stored without a count, after a wait for the URL's `timeout`. The call fails
+instead if the queue is new, or if it is the first call and the URL has `options`. At the default `capacity`, about one
+call in 10,000 counts the queue.
 """
 
 from __future__ import annotations
