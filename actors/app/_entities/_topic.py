@@ -32,6 +32,12 @@ MAX_MESSAGE_BYTES: Final = 65_536
 class AppTopic(Generic[T]):
     """Live updates from entities to subscribers in all of an app's processes, as returned by `App.topic`.
 
+    A subscribing process reads all of the topic's messages once, however many subscribers it has. Between machines, a
+    message takes up to a second, unless you give the app an `address`.
+
+    One process relays the messages of all topics, so they wait during that process's failover. If the relay falls
+    behind, handlers that publish in that process wait for up to a second, so that it can catch up.
+
     Example::
 
         from actors.entities import Entity
