@@ -47,6 +47,7 @@ class Messages:
 
         `longest` limits the serialized fields of a message or reply, in bytes, up to 1 MiB minus 2 KiB. The body does
         not count. Decoding does not yield, so this limit bounds how long one message can block the event loop.
+        For example, 64 KiB of crafted fields can take 0.1 s and 5 MiB.
         """
         if not 0 < longest <= MAX_FIELD_BYTES:
             raise ValueError(f"longest must be 1 to {MAX_FIELD_BYTES} bytes, not {longest}")

@@ -32,7 +32,16 @@ def register_type(
     Call this at import time, in the module that defines the messages, so that it also runs in child processes. It
     applies to the whole process and cannot be undone. Repeating the same call has no effect.
 
-    The sender runs both hooks, and rejects a value for which one raises or that is not restored to an equal one.
+    The sender runs both hooks, and rejects a value for which one raises or that is not restored to an equal one. So
+    keep them fast and free of side effects.
+
+    * A registered type can be a dictionary key if `as_type` can.
+    * An entity's upgrade functions and `tenure entities show` see the `as_type` value. In a union with members other
+      than `None`, they see `{"__type__": class name, "value": value}`, so such a union cannot have a `dict` member.
+    * In a Pydantic model, the hooks apply only to the classes that Pydantic cannot serialize itself. Those need
+      `arbitrary_types_allowed`.
+    * You can change a `str` field to a `Path` that is serialized as `str`. If you change a `Path` field to
+      `Path | str`, the values from a node with the old class arrive as `str`.
 
     Args:
         cls: A class that is not serializable otherwise.
