@@ -7,11 +7,10 @@ from __future__ import annotations
 
 import errno
 import os
+import sys
 import threading
 import time
 from pathlib import Path
-
-from actors.tubes._wal import _stalls
 
 VARIABLE = "WATCHED_DISK"
 LONGEST_HANG = 30.0
@@ -32,6 +31,8 @@ class WatchedDisk:
 
         def write(descriptor, data, offset):
             if self._record("write", descriptor):
+                # An import in `sitecustomize` would find the installed Tenure, which may not be the one under test.
+                patch(sys.modules["actors.tubes._wal._stalls"], "SLOW_WRITE", SLOW_WRITE)
                 self._misbehave()
             return pwrite(descriptor, data, offset)
 
@@ -41,7 +42,6 @@ class WatchedDisk:
 
         patch(os, "pwrite", write)
         patch(os, "fdatasync", sync)
-        patch(_stalls, "SLOW_WRITE", SLOW_WRITE)
 
     def variables(self) -> dict[str, str]:
         """Return the environment variables that install this disk in a new process and its children."""
