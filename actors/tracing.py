@@ -33,7 +33,9 @@ class OpenTelemetryTracer:
     text and message contents may be private and are not recorded.
 
     An app's job gets the spans `send NAME` and `process NAME`, with the attributes of OpenTelemetry's conventions for
-    messaging. Each attempt has a span, which starts a trace if the enqueue was in none.
+    messaging: the job's name is the destination, and its id is the message id. Each attempt has a span, with the
+    attribute `tenure.attempt`, which starts a trace if the enqueue was in none. A job stores up to 512 bytes of
+    `tracestate` and 8,192 bytes of baggage.
 
     `provider` defaults to the global tracer provider. Spans are exported only if the OpenTelemetry SDK is configured.
     Raises `ExtraMissing` if OpenTelemetry is not installed.

@@ -94,6 +94,7 @@ class App:
         loop: The event loop of `async def` jobs, unless a job names its own. Actors and entities always run on Trio.
         threads: The most `def` jobs that a process runs at a time, apart from schedules. By default it is 16, or the
             highest `concurrency` of such a job, and a job with nothing running may exceed that, up to twice as many.
+            A limit that you set is exact, so `def` jobs that wait for other `def` jobs can use it up and deadlock.
             It needs PostgreSQL, SQLite or `embedded:`. `TENURE_THREADS` overrides it.
         recycle_after: The attempts after which the child process of `process=True` jobs is replaced, to free leaked
             memory. By default it is not.
@@ -194,7 +195,9 @@ class App:
                 warning and sets `JobAttempt.is_cancelled`. For a hard limit, add `process`.
             backoff: The delay before each retry. By default it doubles from 1 s to 300 s.
             concurrency: The most attempts that one process runs at a time.
-            capacity: The most unfinished jobs. Beyond it, `enqueue` waits, but an entity's turn does not.
+            capacity: The most unfinished jobs. Beyond it, `enqueue` waits, but an entity's turn does not. Counting a
+                long queue is slow, so a capacity above 100 is checked for only a sample of the enqueues, and can be
+                exceeded by a few percent. Workers write it to the store when they start, so restart them to change it.
             loop: The event loop of an `async def`. Defaults to the app's.
             process: Run a `def` in a child process that imports the app. At `timeout` it gets a `TimeoutError`, and 5 s
                 later it is killed. The timeout starts when the child is ready. If the child dies, only that attempt
@@ -230,9 +233,12 @@ class App:
     ) -> Callable[[Callable[P, R]], Job[P, R]]:  # fmt: skip
         """Register a function to run once per tick of a cron schedule, in one of the app's processes.
 
-        Each tick is a job, so a crash can repeat it with the same id but cannot lose it. A first deploy runs no past
-        tick. If a process crashes just after one with a faster clock has started, the ticks within that skew count as
-        missed. This needs the `cron` extra.
+        Each tick is a job, so a crash can repeat it with the same id but cannot lose it. This needs the `cron` extra.
+
+        A first deploy runs no past tick, and neither does a new expression or zone. While old and new processes run
+        side by side, the ticks of both expressions run. If the clocks of the processes differ, a tick starts when the
+        first clock reaches it. If a process crashes just after one with a faster clock has started, the ticks within
+        that skew count as missed.
 
         Args:
             expression, zone: As for `lifecycle.Cron`, such as `"0 3 * * *"` and `"Europe/Berlin"`.
@@ -312,11 +318,14 @@ class App:
 
         The actor runs in every process. It starts before the jobs, in the order of registration, and stops after them.
         After a crash in a handler, it restarts within a second. While its start or a background task keeps failing,
-        the delay grows to 30 s.
+        the delay grows to 30 s. An actor that you stop or drain through its ref stays stopped.
 
         Args:
             singleton: Run it in one process at a time, under a distributed lock. It is killed if its process loses the
-                lock, and starts elsewhere within 30 s of that process's death. `ref` does not reach it.
+                lock, and starts elsewhere within 30 s of that process's death. `ref` does not reach it. It moves to a
+                waiting process after five failures in a row, over at least 10 s, of its start, its background tasks or
+                its timers' handlers. The count starts again if it takes any other message, which may be a bad request,
+                or runs for 150 s. A move loses the queued messages, so if it has any, it keeps trying for two minutes.
             name: Its name in the tree, and that of a singleton's lock. Defaults to that of `body`.
 
         Raises `InvalidSetting` if the name is invalid or in use.
@@ -335,9 +344,10 @@ class App:
         context variables that it sets. The first hook that was registered is the outermost. Direct calls skip hooks.
 
         What leaves the hooks is the attempt's result: they can suppress an error, or raise another, such as `Retry`.
-        They see a timeout as `TimeoutError`, and an argument that cannot be decoded as `TypeError`. They cannot
-        suppress or replace the cancellation of a shutdown. If a `def` returns a coroutine, they run around both.
-        After the death of a job's process, they run once more to see the error, and cannot change the result.
+        They see a timeout as `TimeoutError`, and an argument that cannot be decoded as `TypeError`. They see
+        `Job.cancel` as `trio.Cancelled` on Trio, and as `asyncio.CancelledError` elsewhere. They cannot suppress or
+        replace the cancellation of a shutdown. If a `def` returns a coroutine, they run around both. After the death
+        of a job's process, they run once more to see the error, and cannot change the result.
 
         Raises `InvalidSetting` if `hook` is async or takes other arguments.
         """
@@ -433,7 +443,7 @@ class App:
         """Store calls from `Job.prepare`, all or none, and return their ids in order. Await it on Trio or asyncio.
 
         The calls may differ in job and in all options but `connection`. It needs PostgreSQL, SQLite or `embedded:`,
-        but no running app. A cancelled call may have stored all of them.
+        but no running app. If one queue lacks room, the whole batch waits. A cancelled call may have stored them all.
 
         Raises:
             EnqueueFailed: As for `Job.enqueue`. It names the first call, and `may_be_stored` applies to all.
@@ -470,7 +480,8 @@ class App:
                 nested. A `def` job runs in its caller's thread, or in another one after `await enqueue`.
             share_loop: Whether asyncio jobs and hooks run on the event loop of the async test or of an open
                 `TestClient`, so that they can share its connection pools. If False, they get a loop that lasts for
-                the whole block, unless the test opens the app itself.
+                the whole block, unless the test opens the app itself. Also pass False if a task that your hook or job
+                has started must survive a fixture that cancels or awaits `asyncio.all_tasks()`.
 
         Raises `InvalidSetting`.
         """
@@ -496,8 +507,13 @@ class App:
 
         Leaving the block waits for the running jobs, up to `shutdown_within`; waiting ones stay in the store. An
         exception or a cancellation cancels the running jobs, which return to their queues. Signals do not stop it,
-        unless `context` is that of a `lifecycle` runtime that handles them. It wraps existing handlers of SIGINT and
-        SIGTERM only to note the time, because a job that fails just after such a signal returns to its queue.
+        unless `context` is that of a `lifecycle` runtime that handles them.
+
+        It wraps existing handlers of SIGINT and SIGTERM only to note the time. An attempt that fails within 5 s after
+        such a signal is not counted, and its job returns to its queue. The same holds later in the shutdown for a
+        `CalledProcessError` that reports one of those signals. Hooks still see the exception, and `DoNotRetry` and
+        timeouts always count. The 5 s rule needs the app's event loop to run in the main thread, unless the job has
+        `process=True` and its child process got the signal too.
 
         The keyword arguments override both those of the constructor and the environment variables.
 

@@ -94,6 +94,8 @@ async def _await_as(attempt: JobAttempt, coroutine: Awaitable[Any]) -> Any:
 def add_log_fields() -> None:
     """From now on, give each log record that a job creates the attributes `job`, `job_id` and `attempt`.
 
+    A value from the application's `extra` or record factory takes precedence. This wraps `Logger.makeRecord`.
+
     A record factory would run before `extra` is applied, so `extra={"job": ...}` would raise `KeyError`. A filter on a
     logger would miss the records of its children, and handlers can be added at any time.
     """

@@ -130,13 +130,15 @@ class Job(Generic[P, R_co]):
             unique: A key. If a call of this job with the same key has not started yet, enqueueing returns that call's
                 id and changes nothing. An open transaction can cause an extra run. An entity cannot use this option.
             lock: A key. Of all the app's jobs with the same key, one runs at a time, in the order in which they became
-                due. One that waits for a retry keeps the lock.
+                due. Calls from one entity keep their order. A call that waits for its key does not delay those with
+                other keys. One that waits for a retry keeps the lock.
             connection: Store the job in this connection's transaction, so that it commits or rolls back with that.
                 `enqueue_sync` takes a connection of psycopg 3 or 2, Django or SQLAlchemy, or a SQLAlchemy session.
                 `enqueue` takes their async counterparts, or a connection of asyncpg. It must lead to the app's
                 PostgreSQL database. The driver's errors pass through, and a full queue raises `EnqueueFailed` at once.
 
-        Keys are compared as text, and need PostgreSQL, SQLite or `embedded:`. Raises `InvalidSetting`.
+        A key is a nonempty string, an integer or a `UUID`. Keys are compared as text, and need PostgreSQL, SQLite or
+        `embedded:`. Raises `InvalidSetting`.
         """
         job = object.__new__(type(self))  # The constructor would inspect the function again.
         job.__dict__.update(self._initial, _initial=self._initial)
@@ -171,7 +173,15 @@ class Job(Generic[P, R_co]):
         """Like `enqueue`, but block. Call it from `def` endpoints and jobs, Django, Flask or a script, in any thread.
 
         If the app is not running in this process, it connects on demand and serves no jobs. On SQLite and PostgreSQL,
-        that needs no thread, and also works under gevent, after a fork, at exit and in signal handlers.
+        that needs no thread, and also works under gevent, after a fork, at exit and in signal handlers. On etcd, each
+        call needs a helper thread, so it fails under gevent, at exit and in signal handlers. `embedded:` exists only in
+        a running app, although a job with `process=True` can use its worker's store.
+
+        All threads and greenlets share up to four connections to PostgreSQL, or one to SQLite; see `App.disconnect`.
+        If the parent of a forked process runs the app on SQLite, the child cannot safely open the file, so each call
+        starts a subprocess. That is slow, so prefer the `spawn` start method there.
+
+        If `KeyboardInterrupt` or `gevent.Timeout` interrupts the call, the job may already have been stored.
 
         Also raises `RuntimeError` in the thread that runs the app, which it would block.
         """

@@ -24,6 +24,9 @@ class Retry(ActorError):
 
     The job keeps its id and `scheduled_at`, and holds no slot while it waits. A direct call just raises the exception.
 
+    If a job raises an exception group, it waits for the longest delay that any exception in the group calls for. It
+    snoozes only if all of them ask for that. A `DoNotRetry` in the group fails the job.
+
     Example::
 
         app = App("shop", "embedded:")

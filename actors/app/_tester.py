@@ -59,6 +59,16 @@ def testing(route: Route, open_app: OpenApp, *, is_eager: bool, share_loop: bool
 class JobTester:
     """Runs the jobs that were enqueued inside `App.testing`. Inspect them with `Job.list_sync` and `Job.get_sync`.
 
+    Because the block has no worker, a few things differ from production:
+
+    * A full queue raises `EnqueueFailed` at once. If the caller is a job, or the test is eager, it runs waiting jobs to
+      make room instead.
+    * The block runs the app itself whenever it needs to. So subscribing to a topic, `App.system` and a ref to an actor
+      all work without `App.open`, and `ActorCrashed.cause` is the original exception instead of a `RemoteFailure`.
+    * `App.around_run` hooks are left before the test's asyncio loop closes, so one block can enter them several times.
+    * Only the main thread gets signals, so in another thread a job with `process=True` cannot be interrupted. If it
+      exceeds its `timeout`, it sees `JobAttempt.is_cancelled`, and fails when it ends.
+
     Example::
 
         app = App("shop", "sqlite:shop.db")
@@ -89,7 +99,8 @@ class JobTester:
 
         Args:
             advance: Seconds by which the clock jumps first, as in an outage. What has become due runs once, and a
-                reminder fires after the jobs that were due before it. The test's own code does not see the jump.
+                reminder fires after the jobs that were due before it. After a real outage the reminder fires first, as
+                it does if freezegun or time-machine moves the clock. The test's own code does not see the jump.
             raises: Whether to stop at the first failed attempt, and raise its exception. The failure is recorded either
                 way. A `Retry` is raised only by a job's last attempt. This also applies to an entity's handler of a
                 `JobEnded`, a reminder or an outbox message.

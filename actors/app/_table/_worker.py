@@ -45,7 +45,8 @@ EXIT_TIME: Final = 1.0
 """Seconds after the shutdown deadline for which a locked or limited job waits, because its thread may still run."""
 
 BEHIND_OTHERS: Final = 0.001
-"""A delay that puts a job behind those that are waiting."""
+"""A delay that puts a job behind those that are waiting. A job that shutdowns have interrupted more than once gets it,
+so that one that never finishes does not come first after every restart."""
 
 
 @final

@@ -8,6 +8,8 @@ it uses a loop of its own. No rule suits a pool that must outlast the borrowed l
 Invariants:
     - The choice lasts until the borrowed loop is closed, because a pool that only jobs use is bound to it too.
     - Nothing is sent to a borrowed loop that does not respond, because its thread may be waiting for the sender.
+    - Of several open clients, the one that was opened last lends its loop. If a lifespan began on that loop before the
+      block, its hooks stay open, and the block does not enter them again.
     - Hooks are left before their borrowed loop is closed, and before its runner cancels their tasks.
     - `asyncio.all_tasks` omits the tasks of the block's own run, because fixtures cancel or await all that it lists.
 

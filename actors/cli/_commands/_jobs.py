@@ -15,6 +15,11 @@ cancelled or all. An action on a STATE applies once to each job that was in it w
 to apply it to several ids or names."""
 
 EPILOG = """\
+--match ignores case and quotes, and treats : as =. Numbers, dotted names and addresses match only as whole words:
+customer=4711 does not find customer=47110 or old_customer=4711, and shop.tasks.send does not find
+shop.tasks.send_reminder, but shop.tasks finds both. It also finds the entity that enqueued a job. It never matches a
+secret.
+
 Exit status: 0 success; 1 store error, or failed jobs left after --retry or --discard; 2 invalid arguments or no such
 app, store, job or id; 130 interrupted."""
 
