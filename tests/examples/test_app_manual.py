@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import re
 import subprocess
 from contextlib import contextmanager
 
@@ -12,13 +11,13 @@ import pytest
 
 from tests._polling import wait_for
 from tests.actors.aio._server import serving
-from tools.conformance import ROOT
+from tests.project._recipes import program_with
 
 from .test_shop import PATIENCE, python  # noqa: F401
 
 pytestmark = [pytest.mark.system, pytest.mark.timeout(600)]
 
-PROGRAM = re.search(r"```python\n(.*?)```", (ROOT / "docs/app.md").read_text(), re.DOTALL)[1]
+PROGRAM = program_with("app.actor(FeedReader, singleton=True)")
 
 
 @pytest.mark.parametrize("store", ["sqlite", "postgresql"])
