@@ -14,6 +14,7 @@ import pytest
 from tests._polling import wait_for
 from tests._ports import free_port
 from tests._subprocess import ROOT, Child, environment
+from tests.project._recipes import program_with
 
 from ._support import is_alive, notes
 
@@ -330,8 +331,7 @@ def test_buffered_spans_and_sentry_events_are_sent_when_the_worker_stops():
 def reported(request, monkeypatch):
     """Write the module `reported` with the manual's recipe, and return a function that lists Sentry's events."""
     monkeypatch.setenv("LOGS", request.param)
-    page = (ROOT / "docs/howto/job-hooks.md").read_text()
-    recipe = page.rpartition("```python\n")[2].partition("```")[0].replace("sentry_sdk.init(", "init(")
+    recipe = program_with("def skip_logged_failures(").replace("sentry_sdk.init(", "init(")
     telemetry = TELEMETRY.replace("Batch", "Simple").replace(", schedule_delay_millis=600_000", "")  # Children die.
     Path("reported.py").write_text(JOBS + telemetry + REPORTING.replace("RECIPE", recipe))
     return lambda: sorted(each[1] for each in notes() if each[0] == "event")
