@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import inspect
 import re
 
 import pytest
 
+from actors.app import JobTester
 from tests._subprocess import ROOT
 from tests.actors.app.routes import _differences
 
@@ -23,9 +25,15 @@ SECTIONS = {
 
 
 def passages_about(word):
-    """Return the paragraphs and list items of the manual's section on a caller or store, each as one line."""
-    section = (ROOT / "docs/howto/test-jobs-and-entities.md").read_text().partition(f"\n#### {SECTIONS[word]}\n")[2]
-    return [" ".join(passage.split()) for passage in re.split(r"\n\n|\n\* ", section.partition("\n### In ")[0])]
+    """Return the paragraphs and list items of the manual's section on a caller or store, each as one line.
+
+    The section on tests refers to the docstring of `JobTester` for the rare differences.
+    """
+    page = (ROOT / "docs/howto/test-jobs-and-entities.md").read_text()
+    text = page.partition(f"\n### {SECTIONS[word]}\n")[2].partition("\n##")[0]
+    if "`JobTester`" in text:
+        text += "\n\n" + inspect.getdoc(JobTester)
+    return [" ".join(passage.split()) for passage in re.split(r"\n\n|\n\* ", text)]
 
 
 def is_described(situation, word, result):

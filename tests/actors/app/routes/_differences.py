@@ -1,7 +1,8 @@
 """The intended differences between routes. Any other difference is a bug.
 
 Each situation has the usual result, and those of the callers and stores that differ; the first that matches applies.
-`docs/howto/test-jobs-and-entities.md` describes each of the latter, and `make check` looks there for its `phrase` and its error.
+`docs/howto/test-jobs-and-entities.md` or the docstring of `JobTester` describes each of the latter, and `make check`
+looks there for its `phrase` and its error.
 """
 
 from __future__ import annotations
