@@ -19,8 +19,8 @@ Export every readable job to a new JSON Lines file: a header with the job count,
 may be corrupt and is not modified."""
 
 IMPORT = """\
-Import an export file, or the binlog directory (-b) of a stopped beanstalkd, into an empty directory. Jobs keep their
-ids. The source is not modified."""
+Import an export file, or the binlog directory (-b) of a stopped beanstalkd, into a new or empty directory. Jobs keep
+their ids. The source is not modified."""
 
 EPILOG = """\
 Exit status: 0 success; 1 corruption (listed) or I/O error; 2 invalid arguments or paths."""
@@ -45,7 +45,7 @@ def parser(name: str) -> Parser:
         add("-b", dest="directory", type=Path, metavar="DIR", help="Read the slot layout from this data directory.")
     elif name == "import":
         add("source", type=Path, metavar="FILE|DIR", help="Export file or beanstalkd binlog directory.")
-        add("-b", dest="directory", type=Path, required=True, metavar="NEW", help="Empty destination directory.")
+        add("-b", dest="directory", type=Path, required=True, metavar="NEW", help="New or empty data directory.")
         add("--slots", type=integer(1, 4096), metavar="N", help="Number of shards for tubes (default: 1).")
     else:
         add("directory", type=Path, metavar="DIR", help="The data directory.")

@@ -15,6 +15,7 @@ from actors.tubes._job_store._saved_job import restored
 from actors.tubes._job_store._tube import Tube
 from actors.tubes._wal._open import open_log
 from actors.tubes._wal._settings import LogLabel, LogSettings
+from lifecycle import ensure_directory
 
 from ._binlog import read_beanstalkd
 from ._export import decode_export
@@ -96,8 +97,9 @@ def read_source(files: FileLayer, path: Path) -> Source:
 def import_jobs(files: FileLayer, path: Path, source: Source, slots: int | None = None) -> Topology:
     """Initialize an empty directory with the jobs of `source`, keeping their IDs. Blocking; call it outside Trio.
 
-    On return, all jobs are durable. After an interruption, servers refuse the directory, and it must be emptied before
-    a retry. Raises the errors of `open_directory`, `LogFailed`, and `ImportStopped` if the disk is full.
+    A missing directory is created, with its parents. On return, all jobs are durable. After an interruption, servers
+    refuse the directory, and it must be emptied before a retry. Raises the errors of `open_directory`, `LogFailed`, and
+    `ImportStopped` if the disk is full.
     """
 
     def fill(topology: Topology) -> int:
@@ -110,6 +112,11 @@ def import_jobs(files: FileLayer, path: Path, source: Source, slots: int | None 
                 trio.run(_write_log, files, slot_path(path, slot), LogLabel(topology.fingerprint, slot), jobs)
         return source.next_id
 
+    try:
+        if files.status(path) is None:  # `open_directory` explains what is wrong with anything that exists
+            ensure_directory(files, path)
+    except OSError as error:
+        raise DirectoryFailed(path) from error
     with open_directory(files, path, slots, fill=fill) as directory:
         return directory.topology
 

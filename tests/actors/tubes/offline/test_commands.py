@@ -114,6 +114,23 @@ def test_jobs_go_from_a_real_server_through_a_damaged_directory_into_a_new_one(
     assert "use an empty directory" in errors
 
 
+def test_import_creates_a_missing_directory(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
+    file, new = tmp_path / "jobs", tmp_path / "missing" / "new"
+    (old := tmp_path / "old").mkdir()
+    open_directory(LocalFiles(), old).close()
+    assert tubes(capsys, "import", file, "-b", new)[0] == 2
+    assert not new.parent.exists(), "an import without a source must create nothing"
+
+    assert tubes(capsys, "export", old, file)[0] == 0
+    assert tubes(capsys, "import", file, "-b", new) == (0, f"0 jobs written to {new}, in 1 slots\n", "")
+    assert tubes(capsys, "check", new)[0] == 0
+
+    for unusable in (file, file / "new"):
+        status, output, errors = tubes(capsys, "import", file, "-b", unusable)
+        assert (status != 0, output) == (True, "")
+        assert str(unusable) in errors
+
+
 def test_invalid_input_is_reported_without_a_traceback(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
     for arguments in (
         ("check", tmp_path),

@@ -119,8 +119,10 @@ def test_invalid_export_is_refused(data: bytes, problem: str) -> None:
 
 def test_import_requires_an_empty_directory(imported: Path, tmp_path: Path) -> None:
     before = everything(imported)
-    for path, error in ((imported, DirectoryRefused), (tmp_path / "new", DirectoryRefused)):
-        with pytest.raises(error):
+    (other := tmp_path / "other").mkdir()
+    (other / "notes.txt").touch()
+    for path in (imported, other):
+        with pytest.raises(DirectoryRefused):
             import_jobs(FILES, path, Source({}, 1))
     assert everything(imported) == before
 
