@@ -77,7 +77,8 @@ class ChannelClient:
     `configure` to change them.
 
     Each producer and consumer is an actor under the client's supervisor, with its own lease. It runs until it is closed
-    or garbage collected, or the client closes.
+    or garbage collected, or the client closes. On etcd, hundreds of idle channels use a noticeable share of a core,
+    because their members check each watch about every 5 seconds.
 
     If an `App` has the cluster's name, its job queues appear as channels. They can be inspected and administered, but
     not consumed; a consumer that was opened before its queue existed fails within 30 seconds, unless the app is named
@@ -317,10 +318,12 @@ class ChannelClient:
 
         Settings that are omitted or None stay as they are, except that `capacity_bytes=None` removes that limit.
         Running members adopt the new values, unless they are workers with values of their own. A member adopts a new
-        `ttl` by rejoining when it is next idle. A lower capacity deletes nothing.
+        `ttl` by rejoining when it is next idle. A lower capacity deletes nothing. Update any code that passes the old
+        value before that code next starts, or it gets ChannelDiffers.
 
         A new `retention`, higher or lower, or a `ttl` above the retention moves the channel to new leases. That copies
-        its payloads, and messages in flight are redelivered. A `ttl` alone never shortens the retention.
+        its payloads, so the store briefly needs twice the space, and messages in flight are redelivered. A `ttl` alone
+        never shortens the retention.
 
         Raises ChannelNotFound, ChannelDiffers (for `kind` and `scope`), SettingRefused, ChannelBroken and store errors.
         After an error or a cancellation the change may have been made; it is safe to call again.
@@ -332,6 +335,8 @@ class ChannelClient:
 
     async def delete(self, channel: str | int) -> None:
         """Delete a channel with its messages, dead letters and payloads. Its producers and consumers close.
+
+        Stop its workers first, because a running `ChannelWorker` creates the channel again.
 
         Raises ChannelNotFound, ChannelBroken (this client lacks the channel's payload store) and store errors. After an
         error or a cancellation it is safe to call again.

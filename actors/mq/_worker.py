@@ -49,12 +49,19 @@ class ChannelWorker(QueueWorkerBase[Message]):
     letter after `max_deliveries` failures, or at once if the exception is a `DoNotRetry`.
 
     After `timeout` seconds (default: no limit), an async handler is cancelled and fails with TimeoutError. A thread
-    cannot be cancelled: it is logged and keeps its slot, and its result counts when it ends.
+    cannot be cancelled: it is logged and keeps its slot, and its result counts when it ends. The time for which
+    another job blocks the event loop extends the timeout, by up to a minute.
+
+    To avoid some repeats, a process remembers 10,000 results that it could not report, and reuses one if its message
+    comes back. A message that is isolated after repeated crashes waits for `backoff`, and later messages overtake it.
+    With `concurrency=1`, as with a plain `Consumer`, they stay behind it instead.
 
     When the actor stops or `client` closes, the worker takes no more messages and waits for the running handlers. A
-    handler that is cancelled or abandoned at the shutdown deadline does not count as failed. The worker starts even if
-    the stores are down and retries through outages of any length. On an MPSC channel that has a consumer, it waits as
-    a standby.
+    handler that is cancelled or abandoned at the shutdown deadline does not count as failed. After a second signal, the
+    worker has 0.3 seconds to return its messages, and the rest are treated as after a crash.
+
+    The worker starts even if the stores are down and retries through outages of any length. On an MPSC channel that
+    has a consumer, it waits as a standby.
 
     `settings` are those of `ChannelSettings`. On an existing channel, `max_deliveries`, `ttl` and the dead-letter
     limits are not stored, but the worker applies its limits to all of the channel's dead letters. A different capacity

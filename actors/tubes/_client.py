@@ -139,7 +139,7 @@ class TubeClient:
 
     Each method sends a command and waits for the reply. Error replies raise `TubeRefused` or a subclass, and a lost
     connection raises `TubeDisconnected`. Durations are integer seconds, and `number` is a job ID. Concurrent calls
-    raise `trio.BusyResourceError`.
+    raise `trio.BusyResourceError`. The client uses the tube `default` until you call `use`, and does not reconnect.
 
     Cancellation or an I/O failure closes the connection, because a late reply would be mistaken for the next one. The
     server then releases the client's reserved jobs.

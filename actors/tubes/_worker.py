@@ -139,6 +139,12 @@ class TubeWorker(QueueWorkerBase[TubeJob]):
     is logged and the job is released with a delay, keeping its priority. After a `DoNotRetry` it is buried at once.
     Delivery is at least once, so handlers must be idempotent.
 
+    The protocol has no place for a buried job's error, so look for that in the log. A kick starts a new round of
+    attempts. A job that a shutdown cancels is never buried, but uses up one attempt. A delivery counts as a crash if
+    its connection closes or its time to run expires. The worker closes a connection whose reply is 30 seconds late.
+    Like a `ChannelWorker`, it reuses a result that it could not report, and extends `timeout` while another job blocks
+    the event loop.
+
     The worker starts even if the server is down, and reconnects through outages of any length. When stopped or
     drained, it takes no new jobs and waits for running handlers. At the shutdown deadline they are cancelled, or
     abandoned if they run in threads, and their jobs become ready again. If the server is an actor of the same system,

@@ -104,7 +104,11 @@ class DiagnosticsOptions:
 
 @attrs.frozen
 class DiagnosticsSnapshot:
-    """The state of a component, its subtree and its process at one instant. Unmeasured sections are None."""
+    """The state of a component, its subtree and its process at one instant. Unmeasured sections are None.
+
+    Each section's `scope` says what it covers: `local` (the component), `subtree` (the component and its descendants)
+    or `process` (the whole runtime). Tasks are always included, and `DiagnosticsSources` selects the other sections.
+    """
 
     at: float
     """The time of the snapshot, on Trio's clock."""

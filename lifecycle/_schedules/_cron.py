@@ -54,6 +54,10 @@ class Cron:
     larger than its field, such as `*/90` for minutes, matches only the first value and logs a warning. Either day
     field can be `?`, which means `*`. `zone` is an IANA name, in any letter case, or any `tzinfo`.
 
+    Some forms select one day of each month. In the day of the month, `L` is the last day, and `LW` the last weekday
+    (Monday to Friday). In the day of the week, `FRI#2` is the second Friday, and `5L` the last one; that form needs the
+    weekday's number.
+
     Across daylight saving time changes, a job with a fixed minute and hour runs once: a skipped time runs right after
     the gap, and a repeated time runs on its first occurrence. A job whose minute or hour starts with `*` follows
     elapsed time.

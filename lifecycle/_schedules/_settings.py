@@ -31,7 +31,11 @@ class ScheduleSettings:
     """Maximum concurrent runs. Values above 1 require `FixedRate` or `Cron`."""
 
     missed: MissedTicks = "skip"
-    """The policy for ticks that find no free slot. `FixedDelay` accepts only `skip`."""
+    """The policy for ticks that find no free slot. `FixedDelay` accepts only `skip`.
+
+    `"skip"` drops them, `"coalesce_latest"` queues one run however many were missed, and `bounded_catch_up(n)` queues
+    up to `n` runs.
+    """
 
     max_run_time: float | None = attrs.field(default=None, converter=to_optional_seconds)
     """The timeout for each run, in seconds. It does not stop threads that the run started."""

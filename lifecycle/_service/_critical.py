@@ -258,6 +258,11 @@ def spawn_monitor(
 ) -> TaskHandle[None]:
     """Start a task that takes each pending failure and calls `callback(failure)`. Each goes to only one monitor.
 
+    Use a monitor to choose the response to the failure of an essential task. Start that task with `spawn_critical` and
+    the same `CriticalFailures`, and pass `service.recovery(policy)` as the callback, where the policy is
+    "revoke_readiness", "fail" or "fail_and_shutdown". Also set `on_poison="degrade"` in the `RuntimeConfig`, or the
+    failure shuts down the runtime before the monitor runs.
+
     Raises `MonitorMisplaced` if `group` contains the critical tasks, because their failure would poison it. The monitor
     exits when its group stops, leaving any failure pending. `callback` may be async. An exception from it poisons the
     monitor's group.

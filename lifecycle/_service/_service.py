@@ -69,6 +69,10 @@ class ServiceLifecycle:
     Readiness says whether the service should receive traffic; liveness says whether it should be left running. A
     draining service is live but not ready. Transitions are synchronous. Create and use this object only in the Trio
     thread.
+
+    A service normally goes through the states `starting`, `ready`, `draining` and `stopped`. It can also move between
+    `ready` and `maintenance`, or end as `failed`. It never leaves `stopped` or `failed`. It begins draining when the
+    runtime shuts down.
     """
 
     def __init__(

@@ -56,6 +56,8 @@ class ProbeServer(HttpServer):
     `GET /livez` and `GET /readyz` return 200 or 503. `POST /drainz` requires the admin token and requests a shutdown
     with reason "pre_stop". Each body is JSON: `{"status": ..., "state": ...}`. `pages` adds GET handlers, such as
     metrics. The server keeps responding while the service drains.
+
+    HEAD and OPTIONS get the same status as GET, so HAProxy needs only `option httpchk /readyz`.
     """
 
     def __init__(

@@ -52,6 +52,9 @@ class HttpServer:
     Call `run`, or pass it to `ServiceLifecycle.start`, which calls `bind`, `serve` and `close`. An invalid request gets
     an error response and affects only its own connection.
 
+    The server is meant for administration, not for an application's own traffic. It has no TLS, and serves one request
+    per connection.
+
     Args:
         settings: The address and limits.
         pages: GET handlers, by path. They also answer HEAD and OPTIONS.

@@ -59,8 +59,10 @@ class ChannelSettings:
     (seconds, default 90) is the TTL of each member's lease: how long it takes to detect a dead member. It is also the
     shortest retention.
 
-    `kind` is "mpmc" (default) or "mpsc". `capacity` limits the unacknowledged messages (default 65,536) and
-    `capacity_bytes` their size (default: no limit). With `scope="sub-channel"` both apply to each sub-channel.
+    `kind` is "mpmc" (default) or "mpsc", which allows only one consumer. `capacity` limits the unacknowledged messages
+    (default 65,536) and `capacity_bytes` their size (default: no limit). Both limits are exact, and cover all producers
+    together. With `scope="sub-channel"` both apply to each *sub-channel*, which is the part of the channel that one
+    consumer reads. Tenure creates one for each consumer, and producers spread their messages over them.
 
     A message becomes a dead letter after `max_deliveries` failures (default 10). Beyond `max_dead_letters` (default:
     no limit), `dead_letter_policy` applies: "drop_oldest" (default) or "drop_newest".

@@ -120,7 +120,7 @@ class Message:
 
         The message is redelivered after `delay` seconds, or with no delay before its producer's later messages. After
         `max_deliveries` failures it becomes a dead letter, whose `fate` describes `error`. If `error` is a
-        `DoNotRetry`, it becomes one immediately.
+        `DoNotRetry`, it becomes one immediately. The delay is stored, so it survives a restart.
         """
         feed, item = self._current_delivery()
         text, is_final = ("", False) if error is None else (describe_error(error, MAX_DESCRIPTION), is_permanent(error))

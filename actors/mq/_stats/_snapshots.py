@@ -77,10 +77,11 @@ class DamagedRecord:
 class ChannelSnapshot:
     """A channel at one store `revision`.
 
-    `messages` of `size` bytes are unacknowledged, and `in_hand` of them are in flight. `oldest` is the most seconds
-    for which one has been due, or None if none is. It can miss one behind over 128 of its producer's batches that are
-    not due. `age` is that of the channel, or None if unknown. `settings` is None if the channel's record is missing or
-    corrupt (see `damaged`). `payloads` is the payload store's usage, if it was requested.
+    `messages` of `size` bytes are unacknowledged, and `in_hand` of them are in flight. That count includes the messages
+    that consumers have prefetched, and can be 10 seconds old. `oldest` is the most seconds for which one has been due,
+    or None if none is. It can miss one behind over 128 of its producer's batches that are not due. `age` is that of the
+    channel, or None if unknown. `settings` is None if the channel's record is missing or corrupt (see `damaged`).
+    `payloads` is the payload store's usage, if it was requested.
 
     `finished` counts the messages that have left the channel: acknowledged, expired, purged or now dead letters. With
     `scope="sub-channel"`, it also counts moves between sub-channels.
