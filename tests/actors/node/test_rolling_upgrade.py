@@ -85,6 +85,15 @@ def test_released_and_current_nodes_interoperate(sources, release, role):
 
 
 @pytest.mark.system
+@pytest.mark.parametrize("role", ["client", "server"])
+def test_a_proxy_forwards_tells_and_asks_beside_a_node_of_0_7(sources, role):
+    # Later releases mark the ID of a forwarded tell, and 0.7.0 neither sets nor reads that mark.
+    client, server = ("980f4408", "current") if role == "client" else ("current", "980f4408")
+    report = run_peers("_proxy_peer.py", sources(client), sources(server))
+    assert report == {"numbers": list(range(300)), "generation": 1}
+
+
+@pytest.mark.system
 @pytest.mark.parametrize("release", RELEASES)
 def test_no_group_membership_is_ignored_in_silence_beside_a_released_node(sources, release):
     report = run_peers("_group_peer.py", sources(release), sources("current"))
