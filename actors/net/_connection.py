@@ -51,30 +51,42 @@ class Connection(Actor[M_contra], ABC):
 
     Defining a subclass raises `TypeError` if `received` is not an `async def`, or if `take_frame` is one.
 
+    The example's protocol has frames that begin with their length. For lines, omit `take_frame`.
+
     Example::
 
         from typing import Never
 
         class Echo(Connection[Never]):
-            async def received(self, line: bytes) -> None:
-                await self.write(line + b"\\n")
+            def take_frame(self, buffer: bytearray) -> bytes | None:
+                end = 2 + int.from_bytes(buffer[:2])
+                if len(buffer) < end:
+                    return None  # wait for the rest
+                frame = bytes(buffer[2:end])
+                del buffer[:end]
+                return frame
+
+            async def received(self, frame: bytes) -> None:
+                await self.write(frame)
 
         server = await listen(system, 0, Echo)
         async with await trio.open_tcp_stream(*server.addresses[0]) as client:
-            await client.send_all(b"hello\\n")
-            assert await client.receive_some() == b"hello\\n"
+            await client.send_all(b"\\x00\\x05hello")
+            assert await client.receive_some() == b"hello"
     """
 
     mailbox: ClassVar[Mailbox] = Mailbox(limit=10_000)
     """The limit for queued messages. One that does not fit disconnects the client, so there is no `policy` to choose.
 
-    To limit their bytes too, set `budget` and `size`. Each connection gets its own copy of the budget.
+    To limit their bytes too, set `budget` and `size`. Each connection gets its own copy of the budget. `size` gets each
+    message, which has the arguments of its `@method` as attributes. `tell` never raises for a connection.
     """
 
     peer_certificate: Any
     """The client's TLS certificate, as the `dict` of `ssl.SSLSocket.getpeercert`, or None. Use it from `started` on.
 
-    A client sends one only if the `verify_mode` of the server's `ssl.SSLContext` asks for it.
+    A client sends one only if the `verify_mode` of the server's `ssl.SSLContext` asks for it. If that requires one, a
+    client without a valid certificate gets no actor.
     """
     if not TYPE_CHECKING:
         peer_certificate = _PeerCertificate()
@@ -107,10 +119,12 @@ class Connection(Actor[M_contra], ABC):
         """Remove the first frame from `buffer` and return it, or return None if that frame is incomplete.
 
         By default a frame is a line, without its LF or CRLF. Override this for any other framing. Leave an incomplete
-        frame in `buffer`, where `max_frame` limits it. It is discarded if the client's input ends there.
+        frame in `buffer`, where `max_frame` limits it. It is discarded if the client's input ends there. One read can
+        return 64 KiB, so keep the default `max_frame` if you return the whole buffer.
 
         To reject malformed input, call `context.stop()` and return None. An exception crashes the actor, and so does
-        returning a frame without removing anything.
+        returning a frame without removing anything. To reject a frame with an error message, remove its header and
+        return a value that no valid frame has, such as `b""`. `received` can then write the message and stop the actor.
         """
         if (end := buffer.find(b"\n")) < 0:
             return None

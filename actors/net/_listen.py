@@ -46,10 +46,12 @@ async def listen(
 ) -> Server:  # fmt: skip
     """Accept clients, and start the actor `connection(*args)` for each. Return when the server is listening.
 
-    `on` is a TCP port, where 0 picks a free one, or a list of Trio listeners, such as for TLS or a Unix socket. The
-    server closes the listeners when it stops, or if it cannot start. It is a top-level actor, and runs until `system`
-    shuts down. It then stops accepting and reading, answers the requests that it has taken, and closes each connection
-    without a reset.
+    `on` is a TCP port, where 0 picks a free one, or a list of Trio listeners. For TLS, pass the result of
+    `trio.open_ssl_over_tcp_listeners`, and for a Unix socket, a `trio.SocketListener` in a list.
+
+    The server closes the listeners when it stops, or if it cannot start. It is a top-level actor, and runs until
+    `system` shuts down. It then stops accepting and reading, answers the requests that it has taken, and closes each
+    connection without a reset.
 
     `connection` is a `Connection` class, a `functools.partial` of one, or another factory. Another factory, such as a
     `lambda`, gets the default `Connection.mailbox` and not that of its class, because the mailbox is created first.
@@ -63,12 +65,15 @@ async def listen(
     - `max_frame`: the bytes of one frame, including its delimiter or header, or of one WebSocket message.
     - `handshake_timeout`: seconds for a TLS handshake, and again for the HTTP request of a WebSocket.
     - `idle_timeout`: seconds without a complete frame and without output, or None for no limit. A pending request
-      suspends it, unless the client's input has ended. See `Connection.received`. None enables TCP keepalive.
-    - `write_timeout`: seconds in which a client must take 64 KiB of output.
+      suspends it, unless the client's input has ended. See `Connection.received`. None enables TCP keepalive, which
+      by default takes over two hours on Linux to find a client that has vanished.
+    - `write_timeout`: seconds in which a client must take 64 KiB of output. This is approximate, because the kernel
+      takes output in larger steps. The default can disconnect a client that reads 10 kB/s, but allows 30 kB/s.
     - `one_way`: for clients that never resend, as in syslog. By default, a lost connection or a stopping server
       discards the remaining input, with a warning. With `one_way=True`, those events end only the output. A stopping
       server then reads until the client closes or is silent for a second, for at most a third of the shutdown timeout.
       That applies to a graceful shutdown and to `drain`, and not to `stop` or `kill`. TLS gets no close_notify then.
+      The end of the output tells a steady sender to reconnect, and clients get no further answers or pushes.
     - `origins`: the sites whose pages may connect to a `WebSocketConnection`, such as `["https://example.com"]`, or
       `["*"]` for all. Any other page gets status 403. A client that sends no `Origin` header is always admitted.
 
@@ -160,8 +165,15 @@ class Server:
     def attach(self, stream: trio.abc.Stream, /) -> None:
         """Serve `stream` as if a listener had accepted it, and close it afterward. Returns immediately.
 
-        In a test, pass one end of a `trio.testing.memory_stream_pair()`. Raises `TypeError` for anything but a Trio
-        stream, and `ActorStopped` if the server is stopping. The stream then stays open.
+        In a test, pass one end of a `trio.testing.memory_stream_pair()`. For a WebSocket, pass the other end to
+        `trio_websocket.wrap_client_stream`.
+
+        If the stream wraps another library's connection, limit that library's handshake yourself, because the server's
+        limits begin here. Stop accepting when `system.stopping` is set, but keep the sockets open until
+        `system.wait_stopped()` returns.
+
+        Raises `TypeError` for anything but a Trio stream, and `ActorStopped` if the server is stopping. The stream then
+        stays open.
         """
         cell = self._ref.mailbox_.cell
         if not isinstance(stream, trio.abc.Stream):  # pyright: ignore[reportUnnecessaryIsInstance]

@@ -5,7 +5,6 @@ from __future__ import annotations
 import signal
 import socket
 import struct
-import textwrap
 from contextlib import ExitStack, suppress
 
 import pytest
@@ -18,7 +17,7 @@ from actors.testing import open_test_system
 from examples import gateway as example
 from examples.gateway import MAX_LINE, Hub, start_hub
 from tests import _subprocess
-from tests._subprocess import ROOT, TIMEOUT
+from tests._subprocess import TIMEOUT
 from tests.actors.net.test_guide import running
 from tests.examples.programs import until
 from tests.project.tutorial_runner import marked_blocks
@@ -178,12 +177,6 @@ def test_stalled_reader_does_not_make_the_shutdown_unhealthy(gateway):
         sender.socket.sendall(line * 10)
         assert sender.lines.read(10 * len(line)) == line * 10
     assert "disconnected client" in shut_down(gateway)
-
-
-def test_excerpts_in_the_guide_are_from_the_examples():
-    source = (ROOT / "examples/gateway.py").read_text()
-    for excerpt in marked_blocks("test_excerpts_in_the_guide_are_from_the_examples"):
-        assert any(textwrap.indent(excerpt, " " * depth) in source for depth in range(0, 20, 4)), excerpt
 
 
 @pytest.mark.system

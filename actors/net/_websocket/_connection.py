@@ -34,8 +34,18 @@ class WebSocketConnection(Connection[M_contra]):
     happens when it returns or writes. The client gets status 500 if it raises, and 503 if it outlasts `idle_timeout`.
     A browser gets an actor only if its page is in the `origins` of `listen`.
 
-    The close code is 1000 when the actor stops, 1001 when the server stops, 1002 or 1007 for a malformed frame, 1009
-    for a message above `max_frame` bytes, and 1011 after a crash. A stalled or dead client gets no close frame.
+    Unless the actor chooses one with `close`, the server sends these close codes:
+
+    - 1000: the actor has stopped.
+    - 1001: the server is stopping.
+    - 1002: the client has sent a malformed frame.
+    - 1007: the client has sent text that is not valid UTF-8.
+    - 1008: the actor has called `refuse` after the upgrade.
+    - 1009: the client has sent a message above `max_frame` bytes.
+    - 1011: the actor has crashed.
+
+    A client that closes first gets its own code back. A client that reads too slowly or is dead gets no close frame,
+    which a browser reports as 1006.
 
     The messages before a client's close frame are still handled, but their answers are sent for only 0.25 s. After
     that, a write makes `context.stopping` true for its handler. The server reads only 1,024 messages or 64 KiB ahead,
@@ -44,19 +54,47 @@ class WebSocketConnection(Connection[M_contra]):
     The server pings every 20 s, or at half of `idle_timeout` if that is sooner. It disconnects a client that has sent
     no complete frame, not even a pong, for `idle_timeout`. The HTTP request may have 16 KiB. There is no compression.
 
+    The example takes a login from the first message, and joins its group only afterward. A client that answers pings is
+    never idle, so such a login needs a timeout of its own.
+
     Example::
 
-        from typing import Never
         from trio_websocket import open_websocket
 
-        class Echo(WebSocketConnection[Never]):
-            async def received(self, message: str | bytes) -> None:
-                await self.write(message)
+        USERS = {"a-session-token": "ada"}
 
-        server = await listen(system, 0, Echo)
+        class Member(WebSocketConnection[Call["Member"]]):
+            user: str | None = None
+
+            def __init__(self, room: Group[Call["Member"]]) -> None:
+                self.room = room
+
+            async def started(self) -> None:
+                self.context.start_soon(self.require_login)
+
+            async def require_login(self) -> None:
+                await trio.sleep(10)
+                if self.user is None:
+                    self.close(4008, "login timed out")
+
+            async def received(self, message: str | bytes) -> None:
+                if self.user is not None:
+                    self.room.broadcast(Member.show(f"{self.user}: {message}"))
+                elif message in USERS:
+                    self.user = USERS[message]
+                    self.room.join(self.context.ref)
+                else:
+                    self.close(4001, "invalid token")
+
+            @method
+            async def show(self, text: str) -> None:
+                await self.write(text)
+
+        server = await listen(system, 0, Member, Group[Call[Member]]("room"))
         async with open_websocket(*server.addresses[0], "/", use_ssl=False) as client:
+            await client.send_message("a-session-token")
             await client.send_message("hello")
-            assert await client.get_message() == "hello"
+            assert await client.get_message() == "ada: hello"
     """
 
     subprotocol: str | None = None
@@ -114,7 +152,7 @@ class WebSocketConnection(Connection[M_contra]):
         """Answer with this HTTP status instead of the upgrade, and stop the actor. Returns immediately.
 
         The client gets nothing that is written afterward, but `stopping` still runs. After the upgrade, this closes
-        with code 1008. Raises `ValueError` unless `status` is from 400 to 599.
+        with code 1008. Nothing is logged. Raises `ValueError` unless `status` is from 400 to 599.
         """
         if not is_integer(status, 400, 599):
             raise ValueError(f"refuse() requires an HTTP status from 400 to 599 (got {status!r})")
@@ -126,6 +164,7 @@ class WebSocketConnection(Connection[M_contra]):
 
         In `started`, this upgrades first. A page can read a close code, but not the status of `refuse`. `reason` is cut
         to 123 bytes. Raises `ValueError` for a code that cannot be sent; those from 4000 to 4999 are for applications.
+        Unlike after `refuse`, what the actor writes after this call is still sent.
         """
         if not any(is_integer(code, first, last) for first, last in CLOSE_CODES):
             raise ValueError(f"Close code {code!r} cannot be sent. Use 1000, or your own code from 4000 to 4999.")

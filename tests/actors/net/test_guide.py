@@ -8,12 +8,13 @@ import socket
 from contextlib import contextmanager
 
 import pytest
+import trio
+from trio_websocket import wrap_client_stream
 from websockets.exceptions import InvalidStatus
 from websockets.sync.client import connect as connect_websocket
 
-from actors import Group, Mailbox
+from actors import Group
 from actors.net import listen
-from lifecycle import Budget
 from tests._nginx import nginx
 from tests._subprocess import TIMEOUT, Child
 from tests.actors.net._clients import (
@@ -37,10 +38,9 @@ def running(source, folder):
 
 
 async def test_budget_in_the_guide_limits_the_bytes_of_the_chat(system, caplog, monkeypatch):
-    chat = import_program(program_with("class Chat(Connection"), monkeypatch).Chat
-    names = {"Mailbox": Mailbox, "Budget": Budget}
-    exec(*marked_blocks("test_budget_in_the_guide_limits_the_bytes_of_the_chat"), names)
-    chat.mailbox = names["mailbox"]
+    mailbox = import_program(program_with("class Member(WebSocketConnection"), monkeypatch).Member.mailbox
+    chat = import_program(program_with("class Chat(Connection"), monkeypatch, {"line": "text"}).Chat
+    chat.mailbox = mailbox
     server = await listen(system, [], chat, Group("room"))
     connect_unbuffered(server)
     sender, line = connect(server), b"x" * 65535 + b"\n"
@@ -49,6 +49,20 @@ async def test_budget_in_the_guide_limits_the_bytes_of_the_chat(system, caplog, 
         await expect(sender, b"> " + line)
     (warning,) = warnings_of(caplog)
     assert "budget bytes=10000000" in warning
+
+
+async def test_chat_in_the_guide_limits_the_rate_of_each_client(autojump_clock, system, monkeypatch):
+    member = import_program(program_with("class Member(WebSocketConnection"), monkeypatch).Member
+    server = await listen(system, [], member, Group("room"))
+    async with trio.open_nursery() as nursery:
+        fast, other = [await wrap_client_stream(nursery, connect(server), "chat", f"/?name={name}") for name in "ab"]
+        start = trio.current_time()
+        for number in range(50):
+            await fast.send_message(str(number))
+        await other.send_message("hello")
+        arrivals = {await other.get_message(): trio.current_time() - start for _ in range(51)}
+        nursery.cancel_scope.cancel()
+    assert [arrivals[text] for text in ("b: hello", "a: 19", "a: 49")] == pytest.approx([0, 0, 3], abs=0.01)
 
 
 @pytest.mark.system
