@@ -1,6 +1,6 @@
-"""The two guides on reconnecting keep many connections through a long outage.
+"""The guide on reconnecting keeps many connections through a long outage.
 
-Each test runs the actor, the strategy and the start function of its page. Only the network is replaced.
+The tests use the strategy of the page, with its client or with a function actor. The network is replaced.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ from contextlib import asynccontextmanager
 import pytest
 import trio
 
+from actors import Child, Inbox
 from tests.project._recipes import definitions
 
 pytestmark = pytest.mark.system  # Each test has thousands of restarts.
@@ -62,9 +63,18 @@ async def wait_out_the_outage(system, start, message):
 
 
 async def test_twenty_feeds_survive_an_outage_of_an_hour(actor_system, capsys):
-    recipe = definitions("async def start_feed(")
-    recipe["connect"] = Network().connect
-    await wait_out_the_outage(actor_system, recipe["start_feed"], "queued")
+    strategy, network = definitions("async def start_client(")["RECONNECT"], Network()
+
+    async def feed(inbox: Inbox[str], host):
+        inbox.ready()
+        connection = await network.connect(host)
+        async for line in inbox:
+            print(line, "by", connection)
+
+    async def start_feed(system, host):
+        return await (await system.supervise(strategy)).start(Child(feed, host))
+
+    await wait_out_the_outage(actor_system, start_feed, "queued")
     assert sorted(capsys.readouterr().out.splitlines()) == sorted(f"queued by {host}" for host in HOSTS)
 
 
