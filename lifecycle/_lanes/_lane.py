@@ -98,8 +98,11 @@ class Lane:
         This is a checkpoint. Cancellation removes a queued call but does not stop a running one.
 
         In an actor, a call without `queue_timeout` waits for a slot for as long as other calls finish in time, unless
-        the program has set the lane's limits. Until the function returns or `task_timeout` expires, the actor takes no
-        other message, and neither exits its resources nor restarts.
+        the program has created the lane or set its limits. It raises `LaneQueueTimedOut` once every thread is held by a
+        call that has exceeded its `task_timeout`. Until the function returns or `task_timeout` expires, the actor takes
+        no other message, and neither exits its resources nor restarts, even if its own cancel scope has ended the wait.
+
+        Trio did not start the thread, so a function that calls `trio.from_thread.run` must pass it a `trio_token`.
 
         A call from another Trio run is forwarded to a task of this scope, with the deadline converted to time
         remaining. It raises `LanesGone` if the runtime's event loop is not running.

@@ -182,7 +182,17 @@ class Lanes:
 
 @final
 class LaneSet:
-    """A runtime's lanes, bound to one task group. Created by `Lanes.bind`."""
+    """A runtime's lanes, bound to one task group. Created by `Lanes.bind`.
+
+    This is `context.lanes`, or in an actor, `self.context.service.lanes`. `LaneSettings.for_parallelism` gives the
+    default limits of the three shared lanes. To change them, pass `RuntimeConfig(lanes=LaneSettings(...))` to
+    `open_runtime`, and the runtime's context to `open_system`.
+
+    Example::
+
+        async with open_runtime() as context:
+            assert await context.lanes.cpu.run(pow, 2, 10, task_timeout=5) == 1024
+    """
 
     __slots__ = ("_scope", "cpu", "metadata_io", "shared", "storage_io")
 

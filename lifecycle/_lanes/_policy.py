@@ -66,7 +66,11 @@ class LaneSettings:
 
     @staticmethod
     def for_parallelism(parallelism: int) -> LaneSettings:
-        """Return default settings for `parallelism` CPUs. Values below 1 count as 1."""
+        """Return default settings for `parallelism` CPUs. Values below 1 count as 1.
+
+        For each CPU, `storage_io` gets 4 threads and 16 queued calls, `metadata_io` gets 2 and 8, and `cpu` gets 1 and
+        4, but at least 2 and 8 in all. Together, the three lanes run at most four threads for each CPU.
+        """
         p = min(max(parallelism, 1), MAX_PARALLELISM)
         return LaneSettings(
             capacity=4 * p,

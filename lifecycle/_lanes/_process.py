@@ -41,6 +41,24 @@ class ProcessLane:
 
     Created by `LaneSet.processes`. Up to `policy.max_concurrency` workers are started on demand and reused. When the
     owning scope stops, the lane rejects new calls; when it is cancelled, running workers are killed.
+
+    A worker starts with the program's `sys.argv`, `sys.path`, environment, working directory and interpreter options.
+    It does not get the configuration of logging, so a function that logs must configure that itself.
+
+    A worker and its subprocesses never outlive the program. Ctrl-C in a terminal does not reach them, so their calls
+    can finish during the shutdown. systemd needs `KillMode=mixed` for the same effect.
+
+    Example::
+
+        import time
+
+        async with open_runtime() as context:
+            processes = context.lanes.processes("math", LanePolicy(max_concurrency=2))
+            assert await processes.run(pow, 2, 10) == 1024
+            try:
+                await processes.run(time.sleep, 3600, task_timeout=0.5)
+            except LaneTaskTimedOut:
+                print("the worker was killed")
     """
 
     __slots__ = ("_busy", "_counters", "_idle", "_max_bytes", "_nursery", "_over", "_pool", "_scope", "_stopped")

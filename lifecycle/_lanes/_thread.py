@@ -30,7 +30,24 @@ _log = get_logger("tenure.lifecycle")
 
 @final
 class ThreadStop:
-    """A thread-safe flag that asks a dedicated thread to stop."""
+    """A thread-safe flag that asks a dedicated thread to stop.
+
+    The actor or component that started the thread requests the stop when it stops itself, and then joins the thread.
+
+    Example::
+
+        events = []
+
+        def poll_sensor(stop: ThreadStop) -> None:
+            while not stop.wait(0.05):  # Sleeps, but returns True as soon as a stop is requested.
+                pass  # Read the sensor here.
+            events.append("stopped")
+
+        async with open_runtime() as context:
+            context.lanes.start_thread(poll_sensor, name="sensor")
+            await trio.sleep(0.1)
+        assert events == ["stopped"]
+    """
 
     __slots__ = ("_event",)
 

@@ -38,10 +38,30 @@ def in_process(
     """Wrap `body` so that each of its actors runs in its own child process.
 
     Pass the result to `spawn`, `Child`, `pool` or `Supervisor`: `await system.pool(in_process(Square), 3, size=4)`. The
-    ref, mailbox, supervision and watches stay in the parent and survive the child. Arguments, messages and replies are
-    copied, so they must be serializable. A message can also be a plain value, such as a `str` or a `list[int]`. The
-    child's `context.ref` arrives elsewhere as the ref that `spawn` returned. After a kill, the managers from its
+    ref, mailbox, supervision and watches stay in the parent and survive the child. The child's `context.ref` arrives
+    elsewhere as the ref that `spawn` returned.
+
+    **Messages.** Arguments, messages and replies are copied, so they must be serializable. So are the exceptions that a
+    handler declares with `raises=`. A whole message, to the child or from it to a ref of its parent, can also be a
+    plain value. Its numbers, strings, bytes, containers, enums, dates and times, decimals, UUIDs and paths are pickled,
+    and any other object in it must be serializable. A plain value, or one `bytes` field or reply, can be just under
+    64 MiB. If the actor crashes after it has changed its copy of an argument, a warning says so.
+
+    **Failures.** The actor fails with `RemoteFailure` if a handler crashes, and with `ProcessDied` if the process dies.
+    Cancelling an ask cancels its handler in the child.
+
+    **Shutdown.** The child ignores SIGINT, SIGTERM and SIGHUP, so that the parent controls the shutdown, and its report
+    becomes part of the parent's. It exits with the actor, and if the parent dies. After a kill, the managers from its
     `context.enter` have one second to exit.
+
+    **Environment.** The child starts with the parent's `sys.argv`, `sys.path`, environment, working directory and
+    interpreter options, except `-W error` and `-bb`. To make its warnings fatal, set `PYTHONWARNINGS=error`. Settings
+    that the parent has made at run time, such as warning filters, are not copied. The child imports the actor's module,
+    so a script needs the `__main__` guard, or the actor fails to start.
+
+    **Logging.** The child shares standard output and standard error with the parent. It logs to standard error, with
+    the level of the parent's root logger and the format of its first handler. The parent's filters do not run in the
+    child, so a field that only they supply is shown as `-`.
 
     Example::
 
@@ -71,7 +91,7 @@ def in_process(
         ahead: The maximum number of messages in flight, including the one being handled. With 1, queued messages
             survive a crash. Larger values hide latency, but all messages in flight are lost if the child dies.
         overrun: Seconds that the child may keep handling a canceled request. After that it is killed, and the
-            supervisor handles the failure.
+            supervisor handles the failure, which is `ProcessOverran`.
 
     Raises `NotABody` if `body` is not importable, and `InvalidSetting` for an invalid `ahead` or `overrun`.
     """
