@@ -56,9 +56,13 @@ class AdminApp:
     request gets status 503. The `Host` and `Origin` checks are those of `actors.page.LivePage`. Given to
     `App(admin=...)`, it also configures the dashboard of `tenure run --page`.
 
+    In Litestar, the route handler is `asgi("/admin", is_mount=True, copy_scope=True)(admin)`. Behind nginx, set
+    `proxy_set_header Host $http_host;`. If a proxy strips a prefix, link to `/admin/` with the final slash, because
+    Starlette's redirect loses the prefix.
+
     Entity keys, the arguments, keys and results of jobs, error texts, stacks and lease labels read `[redacted]` unless
     the request carries the admin token or `authorize` accepts it. Actor, class, job and worker names, job ids,
-    counters, probes and metrics are open to every client.
+    counters, probes, metrics and the `pages` of `start` are open to every client.
 
     HTTP middleware does not see WebSockets, so a mounted dashboard polls `live.json` every second. With several server
     processes it stays with one, and switches after 20 consecutive responses from others. `tenure tree` and `tenure top`

@@ -50,6 +50,8 @@ async def ask(
     """Send a request from asyncio and return the reply, with the errors and cancellation of `call(ref.ask(msg))`.
 
     `timeout` is that of `Ref.ask`: it raises `trio.TooSlowError`, and the handler sees it as `context.deadline`.
+    `except TimeoutError` does not catch that error. An asyncio timeout around the call cancels the handler too, but the
+    handler cannot see it coming.
 
     For an entity, `request_id` (an idempotency key) and `timeout` are those of `actors.entities.EntityRef.ask`. Other
     actors do not deduplicate requests, so passing a `request_id` with a `Ref` raises `TypeError`.

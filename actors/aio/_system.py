@@ -48,6 +48,9 @@ def open_system(
 
     Arguments, errors and shutdown are those of `actors.open_system`: leaving the block drains the actors, and an
     exception or cancellation kills them. No signal handlers are installed.
+
+    Actors follow Trio's clock, so this does not work on an event loop that has virtual time, such as that of
+    `async-solipsism`. Test the actors with `actors.testing` instead.
     """
     return enter(open_trio_system(context, **options))
 
@@ -63,6 +66,10 @@ def lifespan(
 
     When the server shuts down, the actors drain first, so that they can still use what `setup` opened. Then `setup`
     resumes. Both steps share `shutdown_within`; if `setup` exceeds it, it is cancelled and `TimeoutError` is raised.
+
+    If the system fails or stops while the server is running, the process sends itself SIGTERM, unless you pass
+    `stop_server=False`. To combine this with your own lifespan function, put
+    `async with aio.lifespan(setup)(api) as state:` in that function.
 
     Example::
 

@@ -38,6 +38,10 @@ async def call_asyncio(coroutine: Awaitable[T], /) -> T:
     or exception is passed on unchanged. The task runs on the loop that hosts Tenure. A plain Trio program has none, so
     all its calls share one loop in a worker thread, which stops when Trio exits. On asyncio, this simply awaits it.
 
+    In a plain Trio program, create futures and connection pools inside `coroutine`, so that they belong to that loop.
+    Do not use refs there, because they work only in Trio's thread. In any program, an ask from inside `coroutine` is
+    not checked for deadlock, so give it a timeout.
+
     Cancelling the caller cancels the task and waits for it. If the task completes anyway, its result is returned.
     Raises `RuntimeError` if something else cancels the task, and on a simulated host.
 
