@@ -46,8 +46,14 @@ async def open_test_system(
 
     - The shutdown report is unhealthy, because something failed, timed out or leaked. `unhealthy=True` allows this.
     - A supervised actor failed permanently while nothing watched it or waited for it, or an assertion failed in an
-      actor, worker, schedule or callback and no asker or watcher received it. `unread_failures=True` allows both.
-    - The system shut down and ended the block before its last line. `interrupted=True` allows this.
+      actor, worker, entity, schedule or callback and no code received it. `unread_failures=True` allows both.
+    - The system shut down and ended the block before its last line. `interrupted=True` allows this, but the pytest
+      fixtures do not take that option.
+    - A shutdown skipped an `assert` in another `open_system` or `open_runtime` block of the test.
+      `unread_failures=True` allows this.
+
+    An error counts as received when `ask`, `spawn` or `open_system` raises it, when a watcher is notified, or when
+    `wait_stopped` returns it.
 
     Other failures propagate as from `open_system`. Tasks that outlive the shutdown deadline are unshielded, so a leak
     fails the test instead of hanging it.

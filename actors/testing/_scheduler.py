@@ -93,7 +93,8 @@ def run_virtual(
 
     The clock starts at 0 and jumps to the next deadline whenever all tasks are blocked. If there is no deadline,
     `Deadlocked` is raised. The clock does not wait for threads, processes or sockets, so use real time with those.
-    Passing `clock` replaces the virtual clock and disables deadlock detection.
+    The only thread that it waits for is a worker's `def` handler, for up to one real second. Passing `clock` replaces
+    the virtual clock and disables deadlock detection.
 
     `seed` also determines the jitter of systems, apps, channels and leases that `main` opens, so one seed gives one run
     in any process. It does not control threads, the `random` module, the date or the values of IDs. The garbage

@@ -84,7 +84,7 @@ def explore(
 
     Each schedule gets its own `trio.run`, a virtual clock starting at 0, and a new `open_test_system`. The explorer
     picks the next task at every checkpoint, message and ask. It may delay a runnable task; no virtual time passes until
-    that task has run.
+    that task has run. Messages from one sender to one receiver stay in order, and so do timers.
 
     The first schedules are FIFO. Of the rest, half give every step a random priority. The other half give every task a
     random priority, with up to three changes.

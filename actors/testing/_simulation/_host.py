@@ -73,6 +73,9 @@ class SimulatedHost:
 
         With `power_loss`, unsynced writes may be lost or torn as with `PowerCut`, and peers are not notified.
         Otherwise this is like SIGKILL: written data survives and connections are closed.
+
+        The `finally` blocks run after the test has ended. If the host crashed in a disk write, those around the write
+        start at once.
         """
         world = self._world
         world.record("power loss" if power_loss else "killed", self._name)
@@ -136,7 +139,11 @@ class SimulatedHost:
             client.lose_watches()
 
     def set_clock_skew(self, seconds: float | timedelta) -> None:
-        """Set how far the wall clock is ahead (or behind, if negative). Raises `InvalidSetting` unless it is finite."""
+        """Set how far the wall clock is ahead (or behind, if negative). Raises `InvalidSetting` unless it is finite.
+
+        Apps and channels notice this at once, as they notice a real step of the clock. They notice the `"clock_skew"`
+        of `Simulation.inject_faults` within 30 seconds.
+        """
         seconds = to_seconds(seconds)
         if not is_number(seconds):
             raise InvalidSetting(f"Clock skew must be a finite number of seconds (got {seconds!r})")

@@ -80,9 +80,11 @@ def run_simulation(
         check_replay: Whether to run the first seed once more at the end, and issue a `RuntimeWarning` if it differs.
 
     Raises:
-        SimulationFailed: The test or a host raised an exception, an assertion failed unseen, a host used something
-            that cannot be simulated, or the run hung. The seed is first rerun up to 100 times to remove the random
-            faults that the failure does not need.
+        SimulationFailed: The test or a host raised an exception, an assertion was skipped or failed unseen, a host
+            used something that cannot be simulated, or the run hung. It hangs if it reaches `time_limit`, or if tasks
+            keep running without letting time pass (a livelock). The seed is first rerun up to 100 times to remove the
+            random faults that the failure does not need. The error gives those faults, a timeline with Tenure's log
+            records, and the replay command.
         InvalidSetting: There are no seeds, or `time_limit` is not positive and finite.
     """
     __tracebackhide__ = True

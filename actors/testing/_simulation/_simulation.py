@@ -35,6 +35,22 @@ class Simulation:
     """Simulated hosts with their network and stores. Get one from the `simulation` fixture or `run_simulation`.
 
     Methods raise `InvalidSetting` for invalid arguments. All times are in virtual seconds.
+
+    Trio's clock starts at 0, and `time.monotonic` and `time.perf_counter` follow it. The wall clock, including
+    `time.time` and `datetime.now`, starts at 2030-01-01 00:00 UTC. Code that blocks the event loop with `time.sleep` or
+    a busy wait stalls its own host while the other hosts continue, and a crash cannot interrupt it.
+
+    In a simulated thread, `time.sleep`, `threading.Event` and `trio.from_thread` wait in virtual time. A sleep inside
+    `with lock:` lets nothing else run.
+
+    `SimulatedHost.stop` sends SIGTERM to a host's runtime. Open that runtime with `open_runtime(config)`, because
+    `Runtime.run` would start a Trio run of its own.
+
+    The test and each store run on hosts of their own, whose names `partition` lists. A store request that is lost on
+    the way times out after 5 seconds.
+
+    The hosts share module globals. Only a global `LocalFiles`, `AdminApp`, `Schedule`, `Node`, `MetadataWriter` or
+    `MetadataTargets` has separate state for each start of each host.
     """
 
     def __init__(self, world: World, /) -> None:

@@ -17,8 +17,8 @@ from actors.testing import SimulationFailed, run_simulation
 from lifecycle import LocalFiles
 from tests._scale import scaled
 from tests.actors.testing.test_fixtures import PATHS, PLUGIN
+from tests.project._recipes import program_with
 from tests.project.tutorial_runner import marked_blocks
-from tools.conformance import ROOT
 
 
 async def assumes_no_pauses(simulation):
@@ -99,8 +99,7 @@ def test_the_how_to_finds_replays_and_fixes_its_bug(tmp_path):
         output = subprocess.run(command, cwd=tmp_path, env=PATHS, capture_output=True, text=True, check=False).stdout
         return re.search(r"Seed \d+ failed.*?Replay: pytest ([^\n]*)", output, re.DOTALL) or pytest.fail(output)
 
-    page = (ROOT / "docs/concepts/simulation.md").read_text()
-    program = re.search(r"```python\n(.*?)```", page, re.DOTALL)[1]
+    program = program_with("async def test_numbers_are_unique(")
     assert len(program.splitlines()) < 40
     (tmp_path / "test_invoices.py").write_text(program)
     found = run("test_invoices.py", "--tenure-seeds=100")
