@@ -82,7 +82,8 @@ class Cluster:
     Args:
         node: The local node. Its `NodeSettings.cluster` names the cluster.
         leases: The coordination store that all members share, as `Leases(store)` or from `open_leases`. Enter
-            `open_leases` before `open_system`, so that the node can still leave the cluster at shutdown.
+            `open_leases` before `open_system`, so that the node can still leave the cluster at shutdown. Otherwise its
+            record stays until it expires.
         address: The address to advertise. Defaults to the first listening address.
         capabilities, metadata: Values to publish to the other members.
         ttl: The lease TTL in seconds. Peers remove a dead or hung node after this time. An outage of the store that
@@ -174,8 +175,8 @@ class Cluster:
         """Return the children to supervise, named `leases`, `watches`, `node` and `cluster`.
 
         The first two run the lease manager and the watch hub, unless something else does, such as `open_leases`. Those
-        of several clusters share the work, and the last to stop closes the manager. If the node already runs, omit its
-        child.
+        of several clusters share the work, and the last to stop closes the manager. Give each of those clusters a
+        supervisor with its own `name=`. If the node already runs, omit its child.
         """
         from actors.keepalive import LeaseKeepalive, WatchFollower
 

@@ -57,6 +57,10 @@ class Node:
     Create it once, and run it with a `NodeActor` in the system whose actors it exposes. Exports and remote refs
     survive a restart of that actor. Call its methods only from the system's thread.
 
+    Exporting or looking up an actor registers its messages with the node. Remote refs work in sets and as dictionary
+    keys. A remote `drain` arrives after the messages that this node has sent to the actor. A drain, including that of a
+    shutdown, also processes the remote messages that have arrived and wait for mailbox space.
+
     Example::
 
         async def printer(inbox: Inbox[str]) -> None:
@@ -186,7 +190,8 @@ class Node:
         """Return the distributed group `name`, whose members have the actor type `specimen`.
 
         An actor joins on its own node with `node.group("workers", Worker).join(ref)`, which also lets peers send to it.
-        `join` raises `InvalidSetting` beyond `NodeSettings.max_group_memberships`.
+        `join` raises `InvalidSetting` beyond `NodeSettings.max_group_memberships`. Every member must be spawned from
+        `specimen` or a subclass of it.
 
         Each call returns the same object while the group is in use; one that has no local member and is not referenced
         can be freed. Raises `ActorTypeMismatch` if the group is in use with another actor type.
@@ -208,6 +213,9 @@ class Node:
 
         Waits for that node to connect, and retries after a disconnect. Use a cancel scope to set a timeout. If `at` is
         this node, the result is the local ref. This is a checkpoint.
+
+        If that node is shutting down, this waits until it has started again. But it fails if that node has been waiting
+        for a second for a reply from this one, because the two may be waiting for each other. So does `spawn_on`.
 
         Raises:
             NotExported: The name is not exported.
@@ -269,8 +277,9 @@ class Node:
 
         Example: `Child(node.remote(Encoder, at="b"), name="encoder")`. The requirements of `spawn_on` apply. The actor
         fails if its node is lost, and a restart waits for the node to reconnect. `ahead` limits the messages in flight,
-        as in `in_process`. The actor's own `context.ref` is a plain remote ref, which ends with that instance. Raises
-        `NotABody` if `body` is not importable.
+        as in `in_process`. The actor's own `context.ref` is a plain remote ref, which ends with that instance. As
+        with `in_process`, a tell of a declared type that cannot be sent counts as lost. Raises `NotABody` if `body` is
+        not importable.
         """
         return RemoteFactory(self, at, body, ahead)
 

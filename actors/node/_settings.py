@@ -57,10 +57,18 @@ class NodeSettings:
     """
 
     name: str = attrs.field(kw_only=False)
-    """The node's name, unique within its cluster and stable across restarts."""
+    """The node's name, unique within its cluster and stable across restarts.
+
+    If two processes share a name, a peer keeps the one that connected last, and refuses the other with
+    `StaleIncarnation` until the name is free.
+    """
 
     listen: tuple[Address, ...] = attrs.field(default=(), converter=_addresses)
-    """Addresses to listen on. Port 0 selects a free port."""
+    """Addresses to listen on. Port 0 selects a free port.
+
+    So that strangers cannot use up the node's resources, a listener allows 200 handshakes at a time, of which 16 can
+    come from one IP address. It logs each connection that it refuses, and a real peer tries again.
+    """
 
     seeds: tuple[Address, ...] = attrs.field(default=(), converter=_addresses)
     """Addresses of peers to stay connected to. Two nodes share one link, even if both dial."""
@@ -89,7 +97,8 @@ class NodeSettings:
     grants: Mapping[str, frozenset[Grant]] = attrs.field(factory=dict[str, frozenset[Grant]], converter=_grants)
     """Permissions by peer name, or `*` for all peers.
 
-    `stop` permits stopping exported actors. `spawn` permits starting the types passed to `Node.allow`.
+    `stop` permits stopping exported actors, and actors whose ref the peer has received. `spawn` permits starting the
+    types passed to `Node.allow`.
     """
 
     patience: float = attrs.field(default=1.0, converter=to_seconds)
