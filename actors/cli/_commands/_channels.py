@@ -27,6 +27,9 @@ DESCRIPTION = """\
 Lists members, waiting messages and their age, or dead letters. It changes nothing unless you name a CHANNEL and one of
 --set, --retention, --redrive, --purge, --purge-dead-letters and --delete.
 
+With --json, dead letters are printed in full. A typed message appears as its class name (type), its fields (content)
+and its first bytes field (body).
+
 --copy-to copies a stopped application's channels, jobs and cron progress to another store and verifies them. It
 changes no channel in the source. If it is interrupted, run it again."""
 

@@ -16,7 +16,7 @@ second Ctrl-C stops immediately. The next run resumes from the checkpoint.
 
 With --full, worker processes take the files from a work queue (a tube) and checksum them. The results pass through a
 channel on a temporary SQLite store into a manifest on disk. The demo serves the dashboard, kills one worker, and
-verifies every file."""
+verifies every file. An interrupted run does not resume."""
 
 EPILOG = """\
 Exit status: 0 success; 1 a file failed or the shutdown report is unhealthy; 2 invalid arguments, directory or
@@ -85,7 +85,7 @@ def parser() -> Parser:
         help="Checksum the files in worker processes, with a work queue, a channel and the dashboard.")  # fmt: skip
     add("--workers", type=integer(1, 1000), default=4, metavar="N", help="Number of workers (default: %(default)s).")
     add("--checkpoint", type=Path, metavar="FILE",
-        help="Checkpoint file (default: a file in the user's cache).")  # fmt: skip
+        help="Checkpoint file (default: a file in the user's cache, XDG_CACHE_HOME).")  # fmt: skip
     add("--fault-rate", type=number(0, 1), default=0.02, metavar="F",
         help="Fraction of attempts that crash a worker, from 0 to 1 (default: %(default)s).")  # fmt: skip
     add("--seed", type=int, default=1, metavar="N", help="Random seed for the injected crashes (default: %(default)s).")

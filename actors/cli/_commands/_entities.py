@@ -10,7 +10,10 @@ from actors.cli._parser import Parser, integer
 
 DESCRIPTION = """\
 The commands work directly on the store, whether or not the application is running. They import its code only if
-you name the store as MODULE:APP. `tenure entities COMMAND --help` describes one."""
+you name the store as MODULE:APP. `tenure entities COMMAND --help` describes one.
+
+Outbox messages for a channel appear under the type channel:NAME, with the key ''. In the JSON of show, each job has the
+simple fields of `tenure jobs --show`, its error and its reason."""
 
 EPILOG = """\
 Exit status: 0 success; 1 store or I/O error; 2 invalid arguments, invalid file, or no such store or entity; 130
@@ -74,7 +77,12 @@ def subcommand_parser(name: str) -> Parser:
     elif name == "delete":
         add("--dead-letters", action="store_true", help="Delete only the entity's dead letters.")
     elif name == "export":
-        add("file", type=Path, metavar="FILE", help="Output file, which must not exist, or - for standard output.")
+        add(
+            "file",
+            type=Path,
+            metavar="FILE",
+            help="Output file, which must not exist and gets mode 0600, or - for standard output.",
+        )
     elif name == "import":
         add("file", type=Path, metavar="FILE", help="Export file, or - for standard input.")
         add(

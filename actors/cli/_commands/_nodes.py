@@ -29,7 +29,8 @@ TIMEOUT = 10.0
 
 
 DESCRIPTION = """\
-Lists every process that joined the cluster and still holds its lease. It writes no key."""
+Lists every process that joined the cluster and still holds its lease. It writes no key. Give the same URL as the
+nodes use, including its key prefix or schema. An App's processes are members only if they have an address."""
 
 EPILOG = """\
 Exit status: 0 success; 1 store error or unreadable records (listed); 2 invalid arguments or no such store; 130

@@ -14,7 +14,8 @@ Sort = Literal["path", "waiting", "handled", "rate", "restarts", "in-hand"]
 
 DESCRIPTION = """\
 Polls the program's dashboard. In a terminal, the table refreshes until you press q, and the last line lists the
-sort keys. Otherwise it is printed once, after two samples to compute rates."""
+sort keys. Otherwise it is printed once, after two samples to compute rates. The key t toggles --stacks. A request
+times out after 5 seconds."""
 
 EPILOG = """\
 Exit status: 0 success; 1 cannot read the dashboard; 2 invalid arguments; 130 interrupted."""

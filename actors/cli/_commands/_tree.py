@@ -14,7 +14,11 @@ if TYPE_CHECKING:
 
 
 DESCRIPTION = """\
-Reads the program's dashboard. A worker shows its oldest running job; name it as ACTOR to see all with their stacks."""
+Reads the program's dashboard. A worker shows its oldest running job; name it as ACTOR to see all with their stacks.
+A request times out after 5 seconds.
+
+--stacks covers the 20 actors that have been busy longest. A job with process=True shows its process ID instead of a
+stack, for a tool such as py-spy."""
 
 EPILOG = """\
 Exit status: 0 success; 1 cannot read the dashboard; 2 invalid arguments; 130 interrupted."""
