@@ -1,4 +1,23 @@
-"""`App`: register jobs, schedules, entities and actors, and run them."""
+"""`App`: register jobs, schedules, entities and actors, and run them.
+
+`App` is on top of this package. Each part may import the rows below it, but not a part in its own row. A part gets the
+registry, the route or a client, and never the `App`::
+
+    _app                                  App: registration and the public methods
+    _tester                               app.testing()
+    _testing                              its clock, stores, event loops, runner and client
+    _running                              composes the actor tree of one process
+    _entities | _monitor                  topics and outside requests; the operator's view
+              | _singleton | _around_run  actors under a lock; hooks that wrap the run
+    _job | _cron                          Job; schedules
+    _children | _table                    process=True; the engine of the job table
+    _client                               the route of a call, and its clients
+    _channels                             the adapter for etcd and for the jobs of 0.2.0
+    _attempt                              one attempt, with its hooks
+    _queues | _info | _settings           a job to be stored; a stored job; a process's settings
+    _registry                             what the application has registered
+    _current | _retry | _framework        current_job; Retry; a web framework's defaults
+"""
 
 from __future__ import annotations
 
@@ -186,6 +205,11 @@ class App:
 
         A parameter without an annotation takes JSON data; see :doc:`/reference/serialization` for the other types. A
         deploy can change every option but `name`.
+
+        If two modules define a job with one name, and no process imports both, a worker could get a call that was meant
+        for the other function. To prevent that, each call records its module. If the source of that module defines its
+        own job with the name, the worker logs a warning, and leaves the call for another process. For the same reason,
+        an old worker may leave the calls of a moved job to the new workers during a deploy.
 
         Args:
             name: The name of its queue. Defaults to the function's; keep the old one here when renaming that.
@@ -472,6 +496,18 @@ class App:
 
         Its jobs, entities and clock last for the whole block, however often that opens the app. No job runs by itself,
         and no schedule ticks. `connection=` is not used, so a rollback removes no job.
+
+        The block cannot share the test's loop, and falls back to a loop of its own, in these cases:
+
+        - Its first asyncio job or hook ran when the test had no loop. A `TestClient` without `with` does not count as
+          one, because each of its requests has a new loop.
+        - The test's loop is blocked, as it is while an async test calls a `TestClient`.
+        - The app has both actors and `around_run` hooks, because closing the loop would restart those actors.
+        - Django is set up, because its ORM needs the test's thread.
+        - The test or its client runs on uvloop, and either the app has `around_run` hooks or the test calls `run`
+          outside a thread. uvloop cannot run inside a blocking call.
+
+        To share a pool in these cases, run all jobs and requests within the app's lifespan, inside the block.
 
         Args:
             eager: Whether an enqueue, or a request to an entity, runs the due jobs and their follow-ups before it

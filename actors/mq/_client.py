@@ -274,6 +274,12 @@ class ChannelClient:
         Read-only, and safe to cancel. Each snapshot is consistent at one store revision, and lists corrupt records in
         `damaged`. Raises store errors.
 
+        The result includes the job queues of an app. Except on etcd, they differ from channels:
+
+        - Only the settings `capacity` and `max_dead_letters` apply. A process that serves the job resets `capacity`
+          when it starts, so make a lasting change in the app's code.
+        - A PostgreSQL role that cannot read the job tables sees no queues.
+
         It takes about eight calls per channel, plus one or two per producer and sub-channel with a backlog (up to about
         2 log n for n batches). Only the first and last batches are read.
         """

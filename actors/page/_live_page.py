@@ -64,6 +64,45 @@ class LivePage(Actor[GetAddress]):
     During shutdown it keeps serving connected viewers until the other actors have stopped, to show what is delaying
     them. This requires a supervisor of its own: with siblings it stops in the usual order.
 
+    The dashboard also has a JSON API. Send the body of a POST as `application/json`, and the admin token as
+    `Authorization: Bearer TOKEN`.
+
+    GET responses include a `format` version. An error is one line of plain text, except that a refused authorization is
+    JSON with a `status`. An action returns status 503 after a store error or after nine seconds, and is then safe to
+    repeat.
+
+    **Requests for actors**
+
+    - `GET /tree.json` returns the actors, parents first. It takes `under=/path`, `filter=words`, `limit=1000`, and
+      `sort=` with `path`, `queued`, `handled`, `age` or `restarts`. In the response, `total` counts all actors, and
+      `omitted` counts the matches beyond the limit.
+    - `GET /actor.json?path=/a/b` returns one actor, with its stack, children and watchers.
+    - `POST /actor/stop` and `POST /actor/restart` take `{"path": "/a/b"}`. They return status 200 as soon as the action
+      has been requested.
+
+    **Requests for jobs**
+
+    - `GET /jobs/list.json` returns `jobs`, newest first. It takes `job=name`, `state=failed`, `match=text` and
+      `limit=50` (at most 200). While the response has an `after`, pass that value as `after=` to get the next page,
+      even if the current page is empty.
+    - `GET /jobs/job.json?id=ID` returns one job, with the fields of `tenure jobs --show`.
+    - `GET /jobs/failed.json?job=name` returns the job's oldest 50 failures, or with `order=newest` its newest.
+    - `POST /jobs/retry`, `/jobs/discard` and `/jobs/cancel` take `{"job": "name", "id": "ID"}`, and return the `count`
+      of changed jobs. A null `id` selects all jobs with the given `state` (default: failed) and `match`. A null `job`
+      selects all names.
+    - `POST /jobs/pause` and `/jobs/resume` take `{"job": "name"}`, and return `is_paused`.
+
+    To act on more jobs than fit in the nine seconds of one request, work in steps: add `"after": ""` to the first
+    request. While the response has an `after`, send its value with the next request.
+
+    **Requests for entities**
+
+    - `GET /entities/failing.json` returns the first 100 failing entities.
+    - `GET /entities/entity.json?key=KEY` returns the entities of any type that have this key. Add `type=name` to select
+      one type.
+    - `POST /entities/redrive` takes `{"type": "name", "key": "KEY"}`, and returns the `count` of reminders and messages
+      that are now due.
+
     Args:
         settings: Listening address, admin token and limits. Defaults to a free loopback port.
         sources: Components outside the system to display.

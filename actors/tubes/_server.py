@@ -61,6 +61,23 @@ class TubeServer(ServerBase[Connect | GetAddresses | Drain]):
     immediately and fsyncs its log. Startup fails with a `TubesError` if the data directory cannot be used with these
     settings.
 
+    It implements the protocol of beanstalkd 1.13, and differs from beanstalkd in these edge cases:
+
+    - A `kick` of more than 1,000 jobs runs in steps, so other clients can reserve its first jobs before the last are
+      ready. Pause the tube to prevent that.
+    - Parsing is stricter. The server rejects `kick -1`, `quitx`, and text after the number of `reserve-with-timeout`. A
+      malformed `pause-tube` is not counted in `stats`.
+    - A line whose terminator falls on byte 224, or that contains a lone CR, is treated as one line. beanstalkd loses
+      the next command.
+    - Without epoll (macOS), the disconnect of a client that pipelined commands after a waiting `reserve` may go
+      unnoticed until that `reserve` is answered.
+    - A job gets its ID when its body is complete, not when the `put` line arrives.
+    - Tubes are always listed in creation order. If several delays expire together, the oldest job is first.
+    - The values from a job's last `release` or `bury`, and the burial order, survive a restart. So do jobs of the
+      maximum size.
+    - On a full disk, `bury` and a delayed `release` are refused and the worker keeps its job; beanstalkd loses it.
+      `reserve-job` of a delayed or buried job is also refused.
+
     Args:
         settings: The configuration. By default, jobs are kept only in memory.
         listen: `(host, port)` pairs to bind. Use `("unix:PATH", 0)` for a Unix socket.

@@ -37,8 +37,13 @@ def example_of(value):
 
 
 EXAMPLES = {example: name for name, value in reversed(exports().items()) if (example := example_of(value))}
-# The manual sends its readers to this method's example, in place of a program of its own.
-EXAMPLES[example_of(actors.ActorContext.cleanup)] = "actors.ActorContext_cleanup"
+EXAMPLES |= {
+    example: f"{name}_{member}"
+    for name, owner in exports().items()
+    if inspect.isclass(owner)
+    for member, value in vars(owner).items()
+    if inspect.isfunction(value) and (example := example_of(value))
+}
 
 
 def test_every_everyday_name_has_an_example():

@@ -66,6 +66,26 @@ class PowerCut:
 
     Initially, only `directory` exists and is durable. Pass `start` to begin from an earlier crash state instead. The
     layer is thread-safe. Raises `InvalidSetting` if `block` is below 1.
+
+    `check` raises `PowerCutFailed` if recovery from any disk state loses an acknowledged value.
+
+    Example::
+
+        from pathlib import Path
+        from lifecycle import EnvelopeMissing, persist, read_envelope, seal_envelope
+
+        def recover(layer):
+            try:
+                return read_envelope(layer, Path("/data/meta")).generation
+            except EnvelopeMissing:
+                return None
+
+        cut = PowerCut()
+        for generation in (1, 2):
+            cut.begin(generation)
+            persist(cut.layer(), Path("/data/meta"), seal_envelope(generation, b"content"))
+            cut.acknowledge(generation)
+        assert cut.check(recover).states > 1
     """
 
     def __init__(self, directory: Path = _DATA, *, block: int = 512, start: CutState | None = None) -> None:
