@@ -103,12 +103,6 @@ class Supervision:
         if supervisor is not None:
             supervisor.on_child_gone_ = callback
 
-    def on_child_failed_(self, callback: Callable[[Cell], None], /) -> None:
-        """Call `callback` whenever a child has failed, before its restart is scheduled."""
-        supervisor = self._supervisor
-        if supervisor is not None:
-            supervisor.on_child_failed_ = callback
-
     def before_stop_(self, hook: Callable[[], Awaitable[None]], /) -> None:
         """Make the supervisor await `hook()` before it stops or drains its children. A kill skips the hook."""
         supervisor = self._supervisor

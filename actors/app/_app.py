@@ -346,10 +346,8 @@ class App:
 
         Args:
             singleton: Run it in one process at a time, under a distributed lock. It is killed if its process loses the
-                lock, and starts elsewhere within 30 s of that process's death. `ref` does not reach it. It moves to a
-                waiting process after five failures in a row, over at least 10 s, of its start, its background tasks or
-                its timers' handlers. The count starts again if it takes any other message, which may be a bad request,
-                or runs for 150 s. A move loses the queued messages, so if it has any, it keeps trying for two minutes.
+                lock, and starts elsewhere within 30 s of that process's death. `ref` does not reach it. If its first
+                start in a process fails, another process can take the lock. Later failures only restart it.
             name: Its name in the tree, and that of a singleton's lock. Defaults to that of `body`.
 
         Raises `InvalidSetting` if the name is invalid or in use.

@@ -1,4 +1,8 @@
-"""Run an actor in one of an app's processes at a time, under a distributed lock."""
+"""Run an actor in one of an app's processes at a time, under a distributed lock.
+
+Rejected: Moving a singleton whose restarts keep failing. An outage of another server looks like a fault of its machine,
+and a move would leave behind its queued messages and the state in its arguments.
+"""
 
 from __future__ import annotations
 
@@ -7,8 +11,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final, Never, final
 import trio
 
 from actors._core._inbox import Inbox
-from actors._core._recovery import failed_in_handler, record_crash, recovery_of
-from actors._core._restart_log import SLOWEST_CRASH_LOOP
+from actors._core._recovery import record_crash
 from actors._errors import ActorStopped, StartFailed, SystemStopped
 from actors._stopping._slow_stop import internal_stop
 from actors._supervision._backoff import Backoff
@@ -20,8 +23,6 @@ from ._queues import failover_time
 
 if TYPE_CHECKING:
     from actors import ActorContext, Child
-    from actors._core._cell import Cell
-    from leases import HeldClaim
 
 
 @final
@@ -40,40 +41,6 @@ KEEP_RESTARTING: Final = one_for_one(max_restarts=1_000_000, within=5.0, backoff
 _RETRY: Final = Backoff(0.1, max=5.0, jitter=0.2)
 _STABLE_AFTER: Final = 30.0
 
-_HANDOVER_FAILURES: Final = 5
-_HANDOVER_AFTER: Final = 10.0
-"""A singleton moves to a standby when it has failed that many times in a row, for at least this many seconds."""
-_HANDOVER_WITH_BACKLOG_AFTER: Final = 120.0
-"""A move loses the queued messages, and gains nothing in an outage that affects every host."""
-
-
-@final
-class _FailureStreak:
-    """The consecutive failures of an actor that no request can have caused. Only those may be due to its host."""
-
-    def __init__(self) -> None:
-        self.count = 0
-        self._since = 0.0
-        self._requests = 0
-
-    def add(self, cell: Cell) -> None:
-        """Record the failure that has just ended an incarnation."""
-        now, recovery = trio.current_time(), recovery_of(cell)
-        # A request can also crash a task or a later flush, so any message counts that did not come from a timer.
-        before, self._requests = self._requests, cell.handled - recovery.ticks
-        took_request = self._requests + failed_in_handler(cell) > before
-        was_stable = cell.has_instance and now - recovery.restart_at > SLOWEST_CRASH_LOOP
-        if took_request:
-            self.count = 0
-        elif was_stable or not self.count:
-            self.count, self._since = 1, now
-        else:
-            self.count += 1
-
-    def is_persistent(self, *, has_backlog: bool) -> bool:
-        limit = _HANDOVER_WITH_BACKLOG_AFTER if has_backlog else _HANDOVER_AFTER
-        return self.count >= _HANDOVER_FAILURES and trio.current_time() - self._since >= limit
-
 
 @final
 class Singleton:
@@ -84,8 +51,7 @@ class Singleton:
         self._claim = leases.claim(f"apps/{app}/singletons/{child.name}", ttl=failover_time(leases.store))
         self._warnings = RateLimitedLog("tenure.app", singleton=child.name)
         self._stopping = trio.Event()
-        self._release: trio.Event | None = None
-        """Stops the child and frees the lock. None unless the child has started."""
+        self._is_holding = False
 
     async def __call__(self, inbox: Inbox[Never], /) -> None:
         self._stopping = trio.Event()
@@ -95,18 +61,16 @@ class Singleton:
             async for message in inbox:
                 inbox.refuse(message)
             self._stopping.set()
-            if self._release is None:
+            if not self._is_holding:
                 nursery.cancel_scope.cancel()
-            else:
-                self._release.set()
 
     async def _compete(self, context: ActorContext[Never]) -> None:
         failures = 0
         while not self._stopping.is_set():
             began = trio.current_time()
             try:
-                async with self._claim.hold() as held:
-                    await self._run_child(context, held)
+                async with self._claim.hold():
+                    await self._run_child(context)
             except (SystemStopped, ActorStopped):
                 return
             except (LeasesError, StartFailed) as error:  # The lock is free again, so another process can try.
@@ -120,29 +84,16 @@ class Singleton:
                 with trio.move_on_after(_RETRY.delay(failures, context.system.random)):
                     await self._stopping.wait()
 
-    async def _run_child(self, context: ActorContext[Never], held: HeldClaim) -> None:
+    async def _run_child(self, context: ActorContext[Never]) -> None:
         """Return when the child has terminated. It is killed if the lock is lost, which cancels this call."""
         supervision = await context.supervise(KEEP_RESTARTING, self._child, name="active")
         self._warnings.recovery.succeeded("run", "Singleton %s is running in this process", self._child.name)
-        self._release = release = trio.Event()
-        failures = _FailureStreak()
-
-        def on_failure(cell: Cell) -> None:
-            failures.add(cell)
-            # Without a standby, nothing could be gained, and the child would lose its ref and its queued messages.
-            if failures.is_persistent(has_backlog=cell.backlog() > 0) and held.has_waiters_:
-                text = "Singleton %s has failed %d times in a row, so it moves to a standby (queued messages lost: %d)."
-                self._warnings.warning(
-                    "handover", text, self._child.name, failures.count, cell.backlog(), failing="run"
-                )
-                release.set()
-
-        supervision.on_child_failed_(on_failure)
+        self._is_holding = True
         try:
-            await release.wait()
+            await self._stopping.wait()
             with internal_stop():
                 await supervision.stop()
         finally:
-            self._release = None
+            self._is_holding = False
             with context.cleanup():
                 await supervision.ref.kill()  # noqa: ASYNC102 (shielded)

@@ -97,7 +97,6 @@ class Attempt:
         self._store_full: bool = False  # The last create raised StoreFull: it either took effect already or never will.
         self._prefix: str = prefix_of(name)
         self._mod_revision: int = 0
-        self._view: PrefixView | None = None
         self._write_lock: trio.Lock = trio.Lock()
         self._tracker: PositionTracker = PositionTracker(self._prefix, self.key, lease.lease_id, 0)
         self._moved: trio.Event = trio.Event()
@@ -210,7 +209,6 @@ class Attempt:
         """Watch the queue and track this contender's position until its key is gone."""
         try:
             async with self._hub.view(self._prefix) as view:
-                self._view = view
                 while True:
                     self._set_position(self._tracker.update(view.items, view.revision))
                     if isinstance(self._position, Evicted):
@@ -232,15 +230,6 @@ class Attempt:
                 token=self.token,
                 error=type(exc).__name__,
             )
-        finally:
-            self._view = None
-
-    @property
-    def has_waiters(self) -> bool:
-        """Whether another contender is known to wait behind this one."""
-        if self._view is None or self._view.stale_since is not None:
-            return False
-        return any(other.token > self.token for other in contenders(self._prefix, self._view.items.values()))
 
     async def _is_key_gone(self) -> bool:
         """Ask the store about a key that the view never showed. A restore may have removed it without an event."""

@@ -54,11 +54,6 @@ class HeldClaim:
         """
         return self._attempt.lost
 
-    @property
-    def has_waiters_(self) -> bool:
-        """Whether another contender is known to wait for the claim."""
-        return self._attempt.has_waiters
-
     def check(self) -> None:
         """Raise ClaimLost if the claim is lost, or NotHolding if it was released.
 

@@ -1,0 +1,58 @@
+"""A singleton that keeps failing stays in its process, with its queued messages and the state in its arguments."""
+
+from __future__ import annotations
+
+import pytest
+import trio
+
+from actors.app import App
+
+from ._support import SIMULATED, start
+
+pytestmark = pytest.mark.tenure_simulation(seeds=1)
+
+
+class Importer:
+    """The singleton of one host. `failing` says whether its "start", "task" or "timer" fails."""
+
+    def __init__(self):
+        self.failing, self.ref, self.handled = None, None, []
+        self.app = App("imports", store=SIMULATED)
+        self.app.actor(self.run, singleton=True, name="importer")
+
+    async def run(self, inbox):
+        if self.failing == "start":
+            raise OSError("the volume is gone")
+        self.ref = inbox.context.ref
+        inbox.context.start_soon(self.poll)
+        inbox.context.send_every(2, "tick")
+        async for text in inbox:
+            if text == "tick" and self.failing == "timer":
+                raise OSError("the volume is gone")
+            if text != "tick":
+                self.handled.append(int(text))
+
+    async def poll(self):
+        while self.failing in (None, "timer"):  # noqa: ASYNC110
+            await trio.sleep(1)
+        raise OSError("the volume is gone")
+
+
+async def hosts(simulation, *names):
+    importers = [Importer() for _ in names]
+    for name, importer in zip(names, importers, strict=True):
+        await start(simulation, name, importer.app)
+        await trio.sleep(1)
+    return importers
+
+
+@pytest.mark.parametrize(("place", "seconds"), [("start", 180), ("task", 40), ("timer", 40)])
+async def test_singleton_stays_and_keeps_its_queued_messages_through_an_outage(simulation, place, seconds):
+    east, west = await hosts(simulation, "east", "west")
+    east.failing = place
+    await trio.sleep(seconds / 2)
+    east.ref.tell("1")
+    await trio.sleep(seconds / 2)
+    east.failing = None
+    await trio.sleep(40)
+    assert (east.handled, west.ref) == ([1], None)
