@@ -1,8 +1,7 @@
 """Take new clients from a listener.
 
-Design: `Listener.accept` yields for each client, so a busy server would accept only one in each pass of the scheduler.
-It also drops the client's address, which the socket no longer reports after a reset. So for Trio's own listeners,
-`Acceptor` accepts on the socket.
+Design: `Listener.accept` drops the client's address, which the socket no longer reports after a reset. It also cannot
+tell a stopping server whether a client is waiting. So for Trio's own listeners, `Acceptor` accepts on the socket.
 """
 
 from __future__ import annotations

@@ -4,13 +4,17 @@ Design: The shutdown needs no rule of its own for this tree. The server has no h
 waits for its children and for the service task of each client. The connections are temporary children without earlier
 siblings, so they stay open for the work of any actor in the system, and their crashes use no restart limit.
 
-Rejected: Starting a server below another actor. Whether a hub's backlog is delivered would depend on the siblings.
+Rejected:
+
+- Starting a server below another actor. Whether a hub's backlog is delivered would depend on the siblings.
+- Accepting many clients in one pass of the scheduler. Their first requests would all run together, and could overflow
+  the mailbox of a hub or use up the file descriptors (`test_burst_of_clients_does_not_overflow_a_hub`).
 """
 
 from __future__ import annotations
 
 import logging
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Any, ClassVar, Final, Never
 
 import trio
@@ -43,14 +47,8 @@ if TYPE_CHECKING:
     from ._limits import Limits
 
 
-MAX_ACCEPT_BATCH: Final = 64
-"""The most waiting clients that are accepted in one pass of the scheduler."""
-
 MAX_BACKLOG: Final = 65535
 """The most clients that Trio lets wait at a listener."""
-
-PASS_DURATION: Final = 0.001
-"""Roughly the seconds of a pass in which a client is accepted and started."""
 
 
 class ServerActor(Actor[Never]):
@@ -73,7 +71,6 @@ class ServerActor(Actor[Never]):
         self._capacity = Capacity(limits.max_connections)
         self._accepting = trio.CancelScope()
         self._admissions: dict[Admission, None] = {}
-        self._saved_passes = 0
         self.clients: dict[Cell, Client] = {}
         """Each client by its actor, until both its stream and its actor have ended."""
 
@@ -138,8 +135,6 @@ class ServerActor(Actor[Never]):
             try:
                 while not self.is_stopping:
                     await self._take(*await acceptor.accept())
-                    with suppress(OSError):  # `accept` reports an error that lasts.
-                        await self._accept_batch(acceptor)
                     await self._pause_if_full()
             finally:
                 backlog_may_have_input = self._handshake is None and not acceptor.uses_tls
@@ -151,15 +146,7 @@ class ServerActor(Actor[Never]):
                             self._log.backlog_discarded(error)
 
     async def _pause_if_full(self) -> None:
-        """Wait for as many passes as the batches have saved.
-
-        Otherwise a batch could fill the server with brief clients that would have come and gone one by one, and the
-        rest of their burst would be refused.
-        """
-        while self._saved_passes and self._capacity.unclaimed <= 0:
-            self._saved_passes -= 1
-            with trio.move_on_after(PASS_DURATION):
-                await self._capacity.observers.park()
+        """Do nothing, because this server refuses a client beyond its limit. A one-way server waits here."""
 
     async def _empty_backlog(self, acceptor: Acceptor) -> None:
         """Count the input of the waiting clients, unless another process may share the socket and serve them."""
@@ -167,13 +154,6 @@ class ServerActor(Actor[Never]):
             if (accepted := await acceptor.accept_waiting()) is None:
                 return
             await self._discard(accepted[0])
-
-    async def _accept_batch(self, acceptor: Acceptor) -> None:
-        for _ in range(min(MAX_ACCEPT_BATCH, self._capacity.unclaimed)):
-            if self.is_stopping or (accepted := await acceptor.accept_waiting()) is None:
-                return
-            self._saved_passes = min(self._saved_passes + 1, self._limits.max_connections)
-            await self._take(*accepted)
 
     async def _take(self, stream: trio.abc.Stream, peer: object) -> None:
         if not self.is_stopping or (self._starts_actors and not self._has_handshake(stream)):

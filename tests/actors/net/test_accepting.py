@@ -11,6 +11,7 @@ import pytest
 import trio
 import trio.testing
 
+from actors import Mailbox
 from actors.net import listen
 from actors.testing import open_test_system
 from tests._polling import until
@@ -25,15 +26,23 @@ from tests.actors.net._clients import (
 from tests.actors.net.test_tls import connect_tls
 
 
-async def test_waiting_clients_are_accepted_in_few_passes_of_the_scheduler():
+async def test_burst_of_clients_does_not_overflow_a_hub():
+    class Device(Recorder):
+        async def received(self, line):
+            hub.tell(line)
+
+    async def collect(inbox):
+        async for line in inbox:
+            lines.append(line)  # noqa: PERF401
+
     async with open_test_system() as system:
-        server = await listen(system, 0, Echo, refs := [])
-        with ExitStack() as clients:
-            for _ in range(100):
-                clients.enter_context(socket.create_connection(server.addresses[0]))
-            for _ in range(20):
-                await trio.lowlevel.checkpoint()
-            assert len(refs) == 100
+        lines, hub = [], await system.spawn(collect, mailbox=Mailbox(100))
+        server = await listen(system, 0, Device, [], needs=[hub])
+        for _ in range(120):
+            with socket.create_connection(server.addresses[0]) as client:
+                client.sendall(b"\n" * 10)
+        await until(lambda: len(lines) == 1200 or system.crashes)
+        assert system.crashes == 0
 
 
 async def test_peer_is_known_after_a_reset():
