@@ -145,7 +145,7 @@ class HandlerTable:
     """Whether the refs of such an actor must explain a call of one of its methods. See `_methods._ref_errors`."""
     methods_with_raises: list[str] = attrs.field(factory=list[str])
     shielded: set[type[object]] = attrs.field(factory=set[type[object]])
-    """The messages of the methods that have `shield=True`, or override one that has it."""
+    """The messages of the methods that have `shield=True`, or inherit it from one that they override."""
     adopted: set[type[object]] = attrs.field(factory=set[type[object]])
     """The classes that are in the tables only as a cache of `adopt`."""
     is_context_checked: bool = False
@@ -193,10 +193,7 @@ def compile_handlers(cls: type[object], *, is_entity: bool = False) -> HandlerTa
     for message_type, one in derived.items():
         if isinstance(getattr(one.implementation, HANDLES_MARK, None), _Mark):
             raise _both_decorators(f"{cls.__qualname__}.{one.name}")
-        raises = one.raises
-        if one.is_abstract and not is_entity:  # Only the request fails. In an entity, that holds for every exception.
-            declare(message_type, raises := (NotImplementedError,))
-        found[message_type] = (one.name, one.implementation, raises)
+        found[message_type] = (one.name, one.implementation, one.raises)
         if one.is_shielded:
             table.shielded.add(message_type)
         methods.pop(one.name, None)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import inspect
 from copy import copy
-from functools import partial
+from functools import partial, wraps
 from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, Protocol, TypeVar, final, overload
 
 import trio
@@ -50,7 +50,9 @@ class Method(Generic[P, T_co]):
     __tenure_method__ = True
     """See `lifecycle._util._annotations.evaluate`."""
 
-    def __init__(self, fn: Any, *, raises: ErrorClasses | None, options: dict[str, object]) -> None:
+    def __init__(
+        self, fn: Any, *, raises: ErrorClasses | None, shield: bool | None, options: dict[str, object]
+    ) -> None:
         _check_function(fn)
         self.fn: Any = fn
         self.title: str = name_of(fn, qualified=True)
@@ -59,6 +61,8 @@ class Method(Generic[P, T_co]):
         self.fields: list[inspect.Parameter] = fields_of(self.title, self._signature, options)
         self.declared_raises: ErrorClasses | None = raises
         """The argument `raises` of this method, or else of the one whose message it shares."""
+        self.shield: bool | None = shield
+        """The argument `shield`, which is None if it was omitted."""
         self.options: dict[str, object] = options
         """The class attributes of the message."""
         self.name: str = ""
@@ -173,6 +177,18 @@ def methods_of(cls: type[object]) -> list[Method[Any, Any]]:
     return [one for one in nearest.values() if inspect.getattr_static(cls, one.name, None) is not None]
 
 
+def _noting_explicit_shield(decorate: Callable[P, object]) -> Callable[P, object]:
+    """Make `shield=False` differ from an omitted `shield`, although the released default is False too."""
+
+    @wraps(decorate)
+    def wrapper(*args: P.args, **options: P.kwargs) -> object:
+        decorator: Any = decorate(*args, **options)
+        is_turned_off = not args and options.get("shield") is False
+        return partial(decorator, shield=False) if is_turned_off else decorator
+
+    return wrapper
+
+
 @overload
 def method(fn: Callable[Concatenate[Any, P], R], /) -> Method[P, R]: ...
 @overload
@@ -184,6 +200,7 @@ def method(
     stored_name: str | None = None,
     removed_fields: tuple[str, ...] = (),
 ) -> _Decorator: ...
+@_noting_explicit_shield
 def method(
     fn: object = None,
     /,
@@ -215,8 +232,8 @@ def method(
     Python itself reports two mistakes: `ask(Counter.add, 5)` has too many arguments, and `Counter.close()` lacks an
     argument if `close` has no `@method`.
 
-    If an `abc.ABC` has not overridden an `abc.abstractmethod`, a request for it fails with `NotImplementedError`, as if
-    `raises` had that class.
+    If an `abc.ABC` has not overridden an `abc.abstractmethod`, a request for it runs the abstract body, and the first
+    such request logs a warning.
 
     Other nodes know the message by the names of its module, class and method, and an entity's store by the method's
     name. Both know each argument by its parameter's name, so only add parameters, and give them defaults.
@@ -224,7 +241,8 @@ def method(
     Args:
         raises: The exceptions that fail only the request, as for `handles`. Any other exception crashes the actor. By
             default there are none, or those of the overridden method. An entity cannot use this.
-        shield: Whether the method continues when its ask is cancelled.
+        shield: Whether the method continues when its ask is cancelled. An override keeps the shield of its base, unless
+            it is in a mixin and passes False.
         control: Whether the message uses the mailbox's control queue, which has priority over ordinary messages.
         stored_name: The message's name in an entity's store. Set it to the old name when you rename the method.
         removed_fields: Former parameters of an entity's method, whose stored arguments are discarded.
@@ -249,5 +267,6 @@ def method(
     """
     given = {"shield": shield, "control": control, "stored_name": stored_name, "removed_fields": removed_fields}
     options: dict[str, object] = {name: value for name, value in given.items() if value not in (None, False, ())}
-    decorator = partial(Method[..., Any], raises=None if raises is None else check_raises(raises), options=options)
+    declared = None if raises is None else check_raises(raises)
+    decorator = partial(Method[..., Any], raises=declared, shield=shield or None, options=options)
     return decorator if fn is None else decorator(fn)

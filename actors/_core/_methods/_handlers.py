@@ -12,10 +12,10 @@ from typing import TYPE_CHECKING, Any, ForwardRef, cast, get_args, get_origin
 import attrs
 import trio
 
-from actors._core._message import is_shielded
 from actors._core._raises import declare
 from lifecycle._util._annotations import alternatives
 from lifecycle._util._callables import layers
+from lifecycle._util._logs import get_logger
 
 from ._decorator import Method, defined_in, methods_of
 from ._message_class import Call, read_signature
@@ -24,6 +24,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from actors._core._raises import ErrorClasses
+
+_log = get_logger("tenure.actors")
 
 
 @attrs.frozen
@@ -39,9 +41,7 @@ class MethodHandler:
     handler: Callable[[Any, Any], Any]
     raises: ErrorClasses
     is_shielded: bool
-    """Whether this method, or one that it overrides, has `shield=True`."""
-    is_abstract: bool
-    """Whether `handler` only raises `NotImplementedError`."""
+    """The `shield=` of the nearest method that has one: this method, or one that it overrides."""
 
 
 def method_handlers(cls: type[object]) -> list[MethodHandler]:
@@ -61,17 +61,16 @@ def method_handlers(cls: type[object]) -> list[MethodHandler]:
             setattr(cls, one.name, one.overridden_by(fn))
         # A mixin does not know the method that it will override, so each of the two has a message of its own.
         overrides = [each for each in defined if each.name == one.name]
-        is_abstract = _is_abstract(cls, one.name, fn)
+        handler = _passing_fields(fn, original.fields)
         handlers.append(
             MethodHandler(
                 name=one.name,
                 message_type=one.message,
                 annotation=one.annotation_in(cls),
                 implementation=fn,
-                handler=_unimplemented(cls, one) if is_abstract else _passing_fields(fn, original.fields),
+                handler=_warning_once(cls, one, handler) if _is_abstract(cls, one.name, fn) else handler,
                 raises=_raises_of(one, overrides),
-                is_shielded=any(is_shielded(each.message) for each in overrides),
-                is_abstract=is_abstract,
+                is_shielded=next((each.shield for each in overrides if each.shield is not None), False),
             )
         )
     return handlers
@@ -91,13 +90,21 @@ def _is_abstract(cls: type[object], name: str, fn: object) -> bool:
     return is_marked and isinstance(cls, ABCMeta)
 
 
-def _unimplemented(cls: type[object], one: Method[Any, Any]) -> Callable[[Any, Any], Any]:
-    problem = f"{cls.__qualname__} does not implement the abstract method {one.title}. Override {one.name}() in it."
+def _warning_once(
+    cls: type[object], one: Method[Any, Any], handler: Callable[[Any, Any], Any]
+) -> Callable[[Any, Any], Any]:
+    """Wrap the handler of an abstract method. It still runs, because a fake in a test may omit a method."""
+    has_warned = False
 
-    def handler(_actor: object, _message: object) -> None:
-        raise NotImplementedError(problem)
+    def warn_and_call(actor: object, message: object) -> Any:
+        nonlocal has_warned
+        if not has_warned:
+            has_warned = True
+            text = "%s does not implement the abstract method %s, so the abstract body runs. Override %s() in it."
+            _log.warning(text, cls.__qualname__, one.title, one.name)
+        return handler(actor, message)
 
-    return handler
+    return update_wrapper(warn_and_call, handler)
 
 
 def _first_definition(cls: type[object], one: Method[Any, Any]) -> Method[Any, Any]:

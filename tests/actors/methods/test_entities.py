@@ -133,7 +133,7 @@ async def test_turns_of_a_class_that_is_defined_in_a_function(system, autojump_c
             await alarm.ask(Changed.list())
 
 
-async def test_an_abstract_method_without_an_override_fails_its_request(system, autojump_clock):
+async def test_an_abstract_method_without_an_override_runs_and_warns(system, autojump_clock, caplog):
     class Archive(Entity[Call["Archive"], int], ABC):
         @method
         @abstractmethod
@@ -146,8 +146,8 @@ async def test_an_abstract_method_without_an_override_fails_its_request(system, 
     class Forgetful(Archive): ...
 
     async with open_entities(system, Forgetful, store="embedded:") as entities:
-        with pytest.raises(ActorCrashed, match="Forgetful does not implement the abstract method"):
-            await entities.ref(Forgetful, "a").ask(Archive.save())
+        assert await entities.ref(Forgetful, "a").ask(Archive.save()) is None
+        assert "Forgetful does not implement the abstract method" in caplog.text
         assert await entities.ref(Forgetful, "a").ask(Archive.size()) == 0
 
 

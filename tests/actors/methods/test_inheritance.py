@@ -17,7 +17,6 @@ from actors import (
     handles,
     method,
     one_for_one,
-    open_system,
 )
 
 
@@ -184,6 +183,21 @@ async def test_an_override_in_a_mixin_keeps_shield_and_raises(system, autojump_c
     assert steps == ["charged", "recorded"]
 
 
+async def test_an_override_in_a_mixin_can_turn_the_shield_off(system, autojump_clock):
+    class Cancellable:
+        @method(shield=False)
+        async def pay(self, card: str) -> None:
+            await super().pay(card)
+
+    class QuickTill(Cancellable, Till): ...
+
+    till = await system.spawn(QuickTill, steps := [])
+    with pytest.raises(trio.TooSlowError):
+        await till.ask(QuickTill.pay("visa"), timeout=1)
+    await till.drain()
+    assert steps == ["charged"]
+
+
 async def test_an_override_in_a_mixin_repeats_control(system, autojump_clock):
     till = await system.spawn(AuditedTill, ["opened"])
     till.tell(AuditedTill.pay("visa"))
@@ -221,15 +235,15 @@ class Storing(ABC):
 class Forgetful(Storing, Actor[Call[Storing]]): ...
 
 
-@pytest.mark.parametrize("msg", [Storing.save("row"), Storing.load()], ids=["below", "above"])
-async def test_an_abstract_method_without_an_override_fails_only_its_request(caplog, msg):
-    async with open_system() as system:
-        store = await system.spawn(Forgetful)
-        store.tell(msg)
-        with pytest.raises(NotImplementedError, match=r"Forgetful does not implement the abstract method Storing\."):
-            await store.ask(msg)
-        assert store.alive
-    assert "no caller received it" in caplog.text
+@pytest.mark.parametrize(
+    ("msg", "reply"), [(Storing.save("row"), None), (Storing.load(), "default")], ids=["below", "above"]
+)
+async def test_an_abstract_method_without_an_override_runs_and_warns_once(system, caplog, msg, reply):
+    class Fake(Storing, Actor[Call[Storing]]): ...
+
+    store = await system.spawn(Fake)
+    assert [await store.ask(msg), await store.ask(msg)] == [reply, reply]
+    assert caplog.text.count("Fake does not implement the abstract method Storing.") == 1
 
 
 async def test_an_abstract_method_is_implemented_by_a_subclass_or_a_mixin(system):
