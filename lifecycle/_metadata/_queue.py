@@ -199,6 +199,12 @@ class MetadataQueue:
 
     # -- execution
 
+    def prioritize(self, entry: ResourceState) -> None:
+        """Make the write of `entry` the next one to start, if it is ready."""
+        if entry in self._ready:
+            self._ready.remove(entry)
+            self._ready.appendleft(entry)
+
     def take(self, entry: ResourceState | None = None) -> Work | None:
         """Return the next write, or that of `entry`, if it can start. It runs until it is settled or withdrawn."""
         if not self._ready or self.running >= self.settings.max_concurrent_writes:

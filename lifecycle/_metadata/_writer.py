@@ -357,6 +357,7 @@ class MetadataWriter:
             if not self._running and (work := self._queue.take(entry)) is not None:
                 await self._write(work)
             else:
+                self._queue.prioritize(entry)  # Otherwise a load would wait for the queued write of every other file.
                 await self._waiting_loads.park()
 
     def allow_overwrite(self, resource: str) -> bool:

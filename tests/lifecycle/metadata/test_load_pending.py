@@ -67,6 +67,19 @@ async def test_load_does_not_wait_for_other_resources(autojump_clock):
         assert (await generation(one), trio.current_time()) == (None, 0)
 
 
+@pytest.mark.parametrize("is_in_flight", [False, True])
+async def test_load_does_not_wait_behind_the_queued_writes_of_other_resources(autojump_clock, is_in_flight):
+    async with running(one := slow_writer(max_concurrent_writes=1)):
+        if is_in_flight:
+            one.submit(write("a", 1))
+        await wait_all_tasks_blocked()
+        for number in range(20):
+            one.submit(write(f"other-{number}", 1))
+        one.submit(write("a", 2))
+        assert await generation(one) == 2
+        assert trio.current_time() <= 3
+
+
 async def test_load_before_the_first_run_writes_nothing(autojump_clock):
     receipt = (one := slow_writer()).submit(write("a", 1))
     assert (await generation(one), receipt.outcome) == (None, None)
