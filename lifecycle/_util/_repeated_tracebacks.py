@@ -11,8 +11,6 @@ from typing import TYPE_CHECKING, Final, final
 
 import trio
 
-from ._text import describe_error
-
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -43,7 +41,8 @@ class RepeatedTracebacks:
         now, key = self._now(), (source, hash(text))
         age = now - self._printed_at.get(key, -inf)
         if 0 <= age < REPEAT_AFTER:  # The owner may have moved to a new run, which has another clock.
-            return f"(same traceback as {age:.1f} s ago)\n{describe_error(error)}"
+            # This text bypasses `Formatter.formatException`, which may redact secrets, so it omits the error's message.
+            return f"{type(error).__name__} (same traceback as {age:.1f} s ago)"
         if len(self._printed_at) >= MAX_TRACEBACKS:
             self._printed_at.clear()
         self._printed_at[key] = now

@@ -105,6 +105,20 @@ async def test_identical_crashes_print_one_traceback_in_ten_minutes_and_keep_the
         assert not any(callable(value) for record in crashes for value in vars(record).values())
 
 
+async def test_repeated_traceback_shows_nothing_that_a_formatter_redacts(autojump_clock, caplog):
+    class Redacting(logging.Formatter):
+        def formatException(self, ei):
+            return super().formatException(ei).replace("hunter2", "***")
+
+    async def poll():
+        raise ConnectionError("postgresql://app:hunter2@db/shop")
+
+    with trio.move_on_after(2.5):
+        await Schedule("poll", poll, FixedRate(1)).run()
+    repeated = [Redacting("%(levelname)s").format(record) for record in caplog.records[1:]]
+    assert repeated == [f"ERROR\nConnectionError (same traceback as {age} s ago)" for age in (1.0, 2.0)]
+
+
 async def test_schedule(autojump_clock, recoveries, caplog):
     async def poll():
         if 2 <= trio.current_time() < 7:
