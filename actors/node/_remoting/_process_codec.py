@@ -31,6 +31,7 @@ import attrs
 
 from actors._core._message import declares_reply
 from actors._errors import NotABody
+from lifecycle._util._logs import get_logger
 from lifecycle._util._text import encodable
 from transport.wire import ClassNotAdded, ClassUnknown, MessageRefused, MessageUnfit
 from transport.wire._codec import TypeCodec, build_codec
@@ -47,6 +48,8 @@ if TYPE_CHECKING:
     from transport.wire._custom import References
 
     from ._message_types import MessageTypeRegistry
+
+_log = get_logger("tenure.actors.node")
 
 _VALUES: Final = (
     int, float, complex, str, bytes, tuple, list, set, frozenset, dict, deque, range, Enum, date, time, timedelta,
@@ -76,6 +79,7 @@ class ProcessCodec:
         self._types = types
         self._messages = types.messages
         self._messages.add(PlainValue, name="plain value", answer=bytes)
+        self._dropped_replies: set[type[object]] = set()
 
     def write(self, message: object, names: NamesSent, refs: References) -> tuple[bytes, bytes]:
         """Serialize a message."""
@@ -116,7 +120,22 @@ class ProcessCodec:
             return self._messages.read_answer(message, meta, body, refs)
         if body[:1] == _UNSENDABLE:
             raise MessageRefused(message.__qualname__, f"its reply cannot be serialized ({bytes(body[1:]).decode()})")
-        return _load(body, refs)
+        try:
+            return _load(body, refs)
+        except MessageRefused as error:
+            if message not in self._messages:
+                raise
+            self._warn_dropped_reply(message, error)  # The caller may only be waiting for the handler to finish.
+            return None
+
+    def _warn_dropped_reply(self, message: type[object], error: MessageRefused) -> None:
+        if message not in self._dropped_replies:
+            self._dropped_replies.add(message)
+            _log.warning(
+                "Dropped the reply of a child process to %s, so its ask returns None. The class is not a Request[T],"
+                " which would declare the reply's type, and the value could not be loaded (logged once): %s",
+                message.__qualname__, error,
+            )  # fmt: skip
 
 
 def is_plain_value(message: object) -> bool:

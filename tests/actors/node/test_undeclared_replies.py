@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import sys
 from dataclasses import dataclass
+from importlib import import_module
 
 import pytest
 import trio
@@ -34,6 +36,22 @@ async def test_a_child_process_returns_the_value_or_logs_that_it_cannot(capfd, c
         assert [await reader.ask(Line(text)) for text in ("none", "zero", "line")] == [None, 0, [Line("line")]]
         assert await reader.ask(Line("event")) is None
     assert "Dropped the reply" in capfd.readouterr().err + caplog.text
+
+
+class Importer(Actor):
+    @handles(Line)
+    def load(self, msg):
+        sys.path.append(msg.text)
+        return import_module("plugin_of_the_child").Kind.A
+
+
+@pytest.mark.system
+async def test_a_value_that_the_parent_cannot_load_is_dropped_too(tmp_path, caplog):
+    (tmp_path / "plugin_of_the_child.py").write_text("import enum\nclass Kind(enum.Enum):\n    A = 1\n")
+    async with open_test_system() as system:
+        importer = await system.spawn(in_process(Importer))
+        assert [await importer.ask(Line(str(tmp_path))) for _ in range(2)] == [None, None]
+    assert caplog.text.count("Dropped the reply of a child process to Line") == 1
 
 
 async def test_another_node_logs_once_that_it_has_dropped_the_value(caplog):
