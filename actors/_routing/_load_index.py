@@ -19,20 +19,24 @@ Rejected:
 from __future__ import annotations
 
 from bisect import bisect_left, insort
-from typing import TYPE_CHECKING, Any, final
+from typing import TYPE_CHECKING, Any, Final, final
 
 from actors._core._cell import Cell
 
 if TYPE_CHECKING:
     from actors._core._ref import Ref
 
+SCANS_BEFORE_BUILD: Final = 8
+"""A build costs about as much as two scans, which would be wasted on a group whose members keep changing."""
+
 
 @final
 class LoadIndex:
-    """The members of one group, sorted by load. It is built by the first search after a change of membership."""
+    """The members of one group, sorted by load. It is built after a few searches with the same members."""
 
     def __init__(self) -> None:
         self._is_built = False
+        self._scans = 0
         self._cells: list[Cell] = []
         self._positions: dict[Cell, int] = {}
         self._loads: list[int] = []
@@ -43,6 +47,7 @@ class LoadIndex:
 
     def clear(self) -> None:
         """Forget the members, because one has joined or left."""
+        self._scans = 0
         if self._is_built:
             self._is_built = False
             self._cells, self._positions, self._loads, self._sorted, self._stale = [], {}, [], [], set()
@@ -55,9 +60,13 @@ class LoadIndex:
     def find(self, members: tuple[Ref[Any], ...], start: int) -> int | None:
         """Return the position of the first least loaded member, counting from `start` and wrapping around.
 
-        Return None if a member is remote or a pool, because those do not report their loads.
+        Return None if the caller must scan the members. That is so just after a change of membership, and if a member
+        is remote or a pool, because those do not report their loads.
         """
         if not self._is_built:
+            if self._scans < SCANS_BEFORE_BUILD:
+                self._scans += 1
+                return None
             self._build([ref.mailbox_.cell for ref in members])
         entries = self._sorted
         if not entries:
