@@ -113,8 +113,8 @@ class ListCommand(JobsCommand):
             return f"{problem} Start one: {store}{worker}" + ("" if job.is_requests else f" --jobs {job.name}")
         delete = shlex.join(["tenure", "channels", redact(self.url), job.channel, "--cluster", self.app.name])
         return (
-            f"{problem} {self.target} does not define it. Restore the job (after a rename, pass the old name as "
-            f"name=), or delete its queue: {delete} --delete"
+            f"{problem} {self.target} does not define it. Import its module there, restore the job (after a rename, "
+            f"pass the old name as name=), or delete its queue: {delete} --delete"
         )
 
     async def _list(self, monitor: JobMonitor, job: JobStatus | None, text: str) -> None:
