@@ -255,13 +255,15 @@ class EntityRef(Generic[M_contra]):
             ActorCrashed: The handler raised the exception in `cause`, which is a `RemoteFailure` across processes.
                 It is also raised for a request that has blocked or killed two owners of the entity.
             InvalidState: The state cannot be loaded or saved.
-            NotDelivered: The store rejected the request, for example because the disk is full.
+            NotDelivered: The store has a problem that needs an operator, such as a full disk. The request then fails at
+                once, instead of waiting for its timeout.
             MailboxFull: `EntitySettings.max_queued` was reached.
             actors.MessageRefused: The entity has no handler for `msg`.
-            NotSerializable: `msg` is not serializable, or exceeds 1 MB.
+            NotSerializable: `msg` is not serializable, or exceeds 1 MB. A retry fails too.
             AskCycle: The entity is waiting for the caller, directly or through other entities and actors.
             ActorStopped: The entities are shutting down.
-            ValueError: `timeout` or `request_id` is invalid, or the ID was used for another message class.
+            ValueError: `timeout` or `request_id` is invalid, or the ID was used for another message class. A retry
+                fails too.
         """
         reply: R = await self._request(msg, request_id, timeout)
         return reply

@@ -120,6 +120,8 @@ class Entity(Generic[M_contra, S]):
         """Send `msg` to an entity through the transactional outbox. It takes effect once, after this turn commits.
 
         Messages from one entity to another arrive in order, except that one whose handler raises is retried later.
+        In one process, about 512 entities of a type handle outbox messages or reminders at a time, and further
+        deliveries wait.
 
         Raises the errors of `Entities.ref`, `MessageRefused` if the type has no handler for `msg`, `NotSerializable` if
         it is not serializable, and `ValueError` above 10,000 messages or 16 MB per turn.

@@ -45,7 +45,10 @@ class EntitySettings:
     A message whose process dies or loses its partition during the handler gets at least three."""
 
     max_state_bytes: int = MAX_VALUE_BYTES
-    """The maximum size of one entity's serialized state. The default is the highest value."""
+    """The maximum size of one entity's serialized state. The default is the highest value.
+
+    That default is 1 MB. A turn whose state exceeds the limit fails with `InvalidState`.
+    """
 
     def __attrs_post_init__(self) -> None:
         maxima = {"partitions": MAX_PARTITIONS, "max_state_bytes": MAX_VALUE_BYTES}

@@ -212,7 +212,10 @@ class OpenActors:
         return cell in self._open
 
     def _become_idle(self, cell: Cell) -> None:
-        """Record that the actor would stop now, and drain those of its descendants that bring in new work."""
+        """Record that the actor would stop now, and drain those of its descendants that bring in new work.
+
+        Workers and schedules then begin no new job, and children that do not wait for messages are asked to stop.
+        """
         self._idle[cell] = cell.handled
         if cell.children is None:
             return
@@ -345,6 +348,7 @@ class OpenActors:
         """Name the handler for which idle actors have long stayed open, once in a shutdown.
 
         It may be a loop that waits for one of them to stop, and the process may be killed before the report says so.
+        The warning comes after a sixth of the shutdown's time, which is 4.8 s by default.
         """
         cell = scope.policy.awaited
         if self._has_warned or cell is None:
