@@ -45,7 +45,8 @@ def in_process(
     handler declares with `raises=`. A whole message, to the child or from it to a ref of its parent, can also be a
     plain value. Its numbers, strings, bytes, containers, enums, dates and times, decimals, UUIDs and paths are pickled,
     and any other object in it must be serializable. A plain value, or one `bytes` field or reply, can be just under
-    64 MiB. If the actor crashes after it has changed its copy of an argument, a warning says so.
+    64 MiB. The other fields of a message or a reply are limited to just under 1 MiB in total. If the actor crashes
+    after it has changed its copy of an argument, a warning says so.
 
     **Failures.** The actor fails with `RemoteFailure` if a handler crashes, and with `ProcessDied` if the process dies.
     Cancelling an ask cancels its handler in the child.
