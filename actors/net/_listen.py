@@ -76,9 +76,11 @@ async def listen(
       The end of the output tells a steady sender to reconnect, and clients get no further answers or pushes.
     - `origins`: the sites whose pages may connect to a `WebSocketConnection`, such as `["https://example.com"]`, or
       `["*"]` for all. Any other page gets status 403. A client that sends no `Origin` header is always admitted.
+      Do not list `"null"`, the origin of a page without a site, because that also admits pages that are not yours.
 
-    A client that exceeds a limit is disconnected, with a warning that names the limit. If the process runs out of file
-    descriptors, new clients wait until some are free.
+    A client that exceeds a limit is disconnected, with a warning that names the limit. That warning appears at most
+    once in 30 s for each limit. The client may go on sending until `write_timeout`, and that input is discarded. If the
+    process runs out of file descriptors, new clients wait until some are free.
 
     Raises `InvalidSetting`, `TypeError` if `connection(*args)` cannot create a `Connection`, `OSError` if the port is
     in use, and what `System.spawn` raises. This is a checkpoint; if it is cancelled, no server is left running.

@@ -278,8 +278,10 @@ class Node:
         Example: `Child(node.remote(Encoder, at="b"), name="encoder")`. The requirements of `spawn_on` apply. The actor
         fails if its node is lost, and a restart waits for the node to reconnect. `ahead` limits the messages in flight,
         as in `in_process`. The actor's own `context.ref` is a plain remote ref, which ends with that instance. As
-        with `in_process`, a tell of a declared type that cannot be sent counts as lost. Raises `NotABody` if `body` is
-        not importable.
+        with `in_process`, a tell of a declared type that cannot be sent counts as lost.
+
+        If the node `at` is shutting down, the actor waits until that node has started again. Raises `NotABody` if
+        `body` is not importable.
         """
         return RemoteFactory(self, at, body, ahead)
 

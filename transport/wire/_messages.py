@@ -40,6 +40,16 @@ class Messages:
     a node's messages can have `Ref` fields. Validators and converters run on received values.
 
     A Pydantic 2 model can be a message, a reply or a field. Pydantic serializes and validates its fields.
+
+    The sender refuses a value that would arrive changed, or that could not be loaded. These are the usual causes:
+
+    * The value has another type, such as `"7"` or `True` for an `int`.
+    * The value is a subclass of the declared dataclass or attrs class. Declare a union to send subclasses.
+    * A field's validator would refuse the value. That can happen after a change in place, such as
+      `state.items.append(...)`, which runs no validator.
+    * A converter, `__init__` or post-init hook would change the field a second time on the receiver.
+    * The object has a public attribute that is not a field, and so would be lost. A cached property is allowed, and so
+      is an attribute that the initializer sets again.
     """
 
     def __init__(self, *, longest: int = 65536) -> None:
