@@ -114,6 +114,7 @@ class App:
         threads: The most `def` jobs that a process runs at a time, apart from schedules. By default it is 16, or the
             highest `concurrency` of such a job, and a job with nothing running may exceed that, up to twice as many.
             A limit that you set is exact, so `def` jobs that wait for other `def` jobs can use it up and deadlock.
+            A thread that has exceeded its `timeout` no longer counts, so that it does not hold up other jobs.
             It needs PostgreSQL, SQLite or `embedded:`. `TENURE_THREADS` overrides it.
         recycle_after: The attempts after which the child process of `process=True` jobs is replaced, to free leaked
             memory. By default it is not.
@@ -210,6 +211,11 @@ class App:
         for the other function. To prevent that, each call records its module. If the source of that module defines its
         own job with the name, the worker logs a warning, and leaves the call for another process. For the same reason,
         an old worker may leave the calls of a moved job to the new workers during a deploy.
+
+        With `process=True`, a child runs one attempt at a time, so `concurrency` and the app's `threads` also limit the
+        number of children. In the child's log records, the worker gets copies of plain data, data classes and
+        exceptions, and only the text of other objects. A job that logs faster than the worker's handlers can write has
+        to wait for them.
 
         Args:
             name: The name of its queue. Defaults to the function's; keep the old one here when renaming that.
@@ -486,6 +492,7 @@ class App:
         """Close the connections that this process has opened on demand, as before dropping a test database.
 
         The next call connects again. Calls in other threads are not interrupted. A running app keeps its connections.
+        PostgreSQL refuses to drop a database that is in use, so call this method first.
         """
         self.route_.disconnect()
 
@@ -507,6 +514,9 @@ class App:
 
         To share a pool in these cases, run all jobs and requests within the app's lifespan, inside the block.
 
+        If several clients are open, the block uses the loop of the one that was opened last. If a lifespan began on
+        that loop before the block, its hooks stay open, and the block does not enter them again.
+
         Args:
             eager: Whether an enqueue, or a request to an entity, runs the due jobs and their follow-ups before it
                 returns. It then raises the first exception among them. Delays and retries wait for `JobTester.run`.
@@ -515,7 +525,8 @@ class App:
             share_loop: Whether asyncio jobs and hooks run on the event loop of the async test or of an open
                 `TestClient`, so that they can share its connection pools. If False, they get a loop that lasts for
                 the whole block, unless the test opens the app itself. Also pass False if a task that your hook or job
-                has started must survive a fixture that cancels or awaits `asyncio.all_tasks()`.
+                has started must survive a fixture that cancels or awaits `asyncio.all_tasks()`. Such a fixture does not
+                see the tasks that Tenure itself runs for the block.
 
         Raises `InvalidSetting`.
         """
@@ -542,6 +553,9 @@ class App:
         Leaving the block waits for the running jobs, up to `shutdown_within`; waiting ones stay in the store. An
         exception or a cancellation cancels the running jobs, which return to their queues. Signals do not stop it,
         unless `context` is that of a `lifecycle` runtime that handles them.
+
+        A call that is interrupted more than once goes behind the waiting calls, so that one that never finishes does
+        not come first after every restart. This does not apply to the ticks of a cron job.
 
         It wraps existing handlers of SIGINT and SIGTERM only to note the time. An attempt that fails within 5 s after
         such a signal is not counted, and its job returns to its queue. The same holds later in the shutdown for a

@@ -51,6 +51,10 @@ CURRENT: Final[ContextVar[JobAttempt | None]] = ContextVar("tenure_job", default
 def current_job() -> JobAttempt:
     """Return the job that the caller is part of. Raises `RuntimeError` outside a job.
 
+    Each log record that a job creates has the attributes `job`, `job_id` and `attempt`. If your own `extra` or record
+    factory sets one of them, your value takes precedence. Tenure adds them by wrapping `logging.Logger.makeRecord` when
+    you register a job.
+
     Example::
 
         app = App("shop", "embedded:")

@@ -129,6 +129,8 @@ class Job(Generic[P, R_co]):
                 Except on etcd, the store's clock decides, and calls with the same time keep their order.
             unique: A key. If a call of this job with the same key has not started yet, enqueueing returns that call's
                 id and changes nothing. An open transaction can cause an extra run. An entity cannot use this option.
+                A call that waits for newer code may never run, so a new call is merged into it only if their arguments
+                are the same.
             lock: A key. Of all the app's jobs with the same key, one runs at a time, in the order in which they became
                 due. Calls from one entity keep their order. A call that waits for its key does not delay those with
                 other keys. One that waits for a retry keeps the lock.
@@ -136,6 +138,15 @@ class Job(Generic[P, R_co]):
                 `enqueue_sync` takes a connection of psycopg 3 or 2, Django or SQLAlchemy, or a SQLAlchemy session.
                 `enqueue` takes their async counterparts, or a connection of asyncpg. It must lead to the app's
                 PostgreSQL database. The driver's errors pass through, and a full queue raises `EnqueueFailed` at once.
+
+        A SQLAlchemy session can also be a `scoped_session` or an `async_scoped_session`. A session without a default
+        bind uses the only PostgreSQL engine in its `binds`. If it has several, or SQLAlchemy is older than 2.1, pass
+        `session.connection(bind_arguments={"mapper": MODEL})`.
+
+        With `connection`, a process's first call also uses one of Tenure's own connections, to find the tables. So does
+        about one call in 10,000 at the default `capacity`, to count the queue. If open transactions hold all
+        connections of your pooler, such a call waits for the URL's `timeout`, and then enqueues without counting. It
+        fails instead if the queue is new, or if it is the first call and the URL has `options`.
 
         A key is a nonempty string, an integer or a `UUID`. Keys are compared as text, and need PostgreSQL, SQLite or
         `embedded:`. Raises `InvalidSetting`.
@@ -177,6 +188,8 @@ class Job(Generic[P, R_co]):
         call needs a helper thread, so it fails under gevent, at exit and in signal handlers. `embedded:` exists only in
         a running app, although a job with `process=True` can use its worker's store.
 
+        A child of `multiprocessing` uses the store on which its parent was running the app.
+
         All threads and greenlets share up to four connections to PostgreSQL, or one to SQLite; see `App.disconnect`.
         If the parent of a forked process runs the app on SQLite, the child cannot safely open the file, so each call
         starts a subprocess. That is slow, so prefer the `spawn` start method there.
@@ -197,6 +210,8 @@ class Job(Generic[P, R_co]):
         """Return the call with this id, or None if it is unknown or has expired.
 
         One that has succeeded stays for `keep_result`, or else for up to an hour. A cancelled one stays for a week.
+        If an app has over 100,000 succeeded calls without `keep_result`, the oldest are deleted sooner, though not
+        within their first minute.
         """
         return await self._route.run(
             f"{self.name}.get", partial(_commands.get, self._definition, id), is_read=True, id=id
@@ -277,7 +292,7 @@ class Job(Generic[P, R_co]):
     async def retry(self, id: str) -> bool:
         """Return a failed call to its queue, with all its attempts and priority 0. Return whether there was one.
 
-        This works even if the queue is full.
+        This works even if the queue is full. A call with a `lock` key goes behind the other calls with that key.
         """
         return await self._route.run(f"{self.name}.retry", partial(_commands.retry, self._definition, id))
 

@@ -101,6 +101,8 @@ class JobTester:
             advance: Seconds by which the clock jumps first, as in an outage. What has become due runs once, and a
                 reminder fires after the jobs that were due before it. After a real outage the reminder fires first, as
                 it does if freezegun or time-machine moves the clock. The test's own code does not see the jump.
+                With time-machine installed or freezegun active, `time.time` and `datetime.now` follow it only inside
+                jobs and entity handlers.
             raises: Whether to stop at the first failed attempt, and raise its exception. The failure is recorded either
                 way. A `Retry` is raised only by a job's last attempt. This also applies to an entity's handler of a
                 `JobEnded`, a reminder or an outbox message.
