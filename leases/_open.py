@@ -33,6 +33,9 @@ async def open_store(
 ) -> AsyncGenerator[CoordinationStore, None]:
     """Open a coordination store for an `async with` block. Closing it changes no stored data.
 
+    A PostgreSQL URL can have the syntax of libpq or of SQLAlchemy, including its `host=` lists, `unix_sock=` and
+    `ssl=`. Keyword strings such as `host=db dbname=shop` are not accepted.
+
     Args:
         where: `"embedded:"` (a new in-memory store), `"sqlite:PATH"` (a file shared by the processes of one machine),
             `"postgresql://user@host/database"` (needs the extra `postgres`), `"etcd://host:port,host:port/prefix"`

@@ -64,6 +64,10 @@ class LivePage(Actor[GetAddress]):
     During shutdown it keeps serving connected viewers until the other actors have stopped, to show what is delaying
     them. This requires a supervisor of its own: with siblings it stops in the usual order.
 
+    On the Jobs tab, `not served` marks a job with unfinished calls that no process serves, and `not in this version`
+    marks a job that this process does not define. The Entities tab has the same access rules as the Jobs tab, and
+    cannot read an `embedded:` store.
+
     The dashboard also has a JSON API. Send the body of a POST as `application/json`, and the admin token as
     `Authorization: Bearer TOKEN`.
 

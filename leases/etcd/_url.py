@@ -32,7 +32,8 @@ class EtcdUrl:
     All endpoints must belong to one cluster. The default port is 2379, and the default key prefix is *tenure*.
 
     - `rpc=gateway` or `rpc=etcd3py`: use one transport for all calls instead of both.
-    - `tls=true`, or any of the PEM files `ca=`, `cert=` and `key=`: use TLS.
+    - `tls=true`, or any of the PEM files `ca=`, `cert=` and `key=`: use TLS. Without `ca=`, the system's certificate
+      authorities verify the server.
     - `password-file=` or `password-env=`: the source of the password. Inline passwords are not supported.
     - `timeout=`: the timeout per call in seconds, or with a unit (default 5).
 

@@ -59,6 +59,8 @@ class SqliteStore(StoreBase):
     can be cancelled. A write that is cancelled while it waits for the write lock has no effect; after that, it may
     still be committed.
 
+    Opening a file that belongs to another application or to a newer release fails, and does not modify the file.
+
     Args:
         url: `sqlite:PATH`, optionally followed by `?timeout=SECONDS` (default 5) to limit each call. A call gets 1 s
             more for each 4 MiB that it writes, and a repair of missing indexes for each 4 MiB of the file. The path is

@@ -31,7 +31,9 @@ With --json, dead letters are printed in full. A typed message appears as its cl
 and its first bytes field (body).
 
 --copy-to copies a stopped application's channels, jobs and cron progress to another store and verifies them. It
-changes no channel in the source. If it is interrupted, run it again."""
+changes no channel in the source. The copy is verified before any of it becomes visible, so if the command is
+interrupted, run it again. If a process was killed instead of stopped, the command first waits up to half of that
+process's TTL to make sure that it is gone."""
 
 EPILOG = """\
 Exit status: 0 success; 1 store error, unreadable records (listed last), dead letters left after --redrive, or a

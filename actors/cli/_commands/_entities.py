@@ -13,7 +13,10 @@ The commands work directly on the store, whether or not the application is runni
 you name the store as MODULE:APP. `tenure entities COMMAND --help` describes one.
 
 Outbox messages for a channel appear under the type channel:NAME, with the key ''. In the JSON of show, each job has the
-simple fields of `tenure jobs --show`, its error and its reason."""
+simple fields of `tenure jobs --show`, its error and its reason.
+
+After redrive, a running process finds the messages within a second, and runs them in the order in which they were sent.
+Deleting an entity rolls back the turns that are running in the same partition, which then run again."""
 
 EPILOG = """\
 Exit status: 0 success; 1 store or I/O error; 2 invalid arguments, invalid file, or no such store or entity; 130

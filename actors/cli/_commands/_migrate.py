@@ -21,7 +21,11 @@ if TYPE_CHECKING:
 DESCRIPTION = """\
 Covers the tables for jobs, leases, clusters, channels and entities, and is safe to repeat. It also creates missing
 indexes, routines and triggers. On PostgreSQL, run it as the owner of the schema; the application's role then needs only
-SELECT, INSERT, UPDATE and DELETE on the tables. Upgrading the entity tables fences processes of older releases."""
+SELECT, INSERT, UPDATE and DELETE on the tables. Upgrading the entity tables fences processes of older releases.
+
+On PostgreSQL, a process that is already running repairs nothing, because a restore may be under way. Its calls are slow
+or fail until the store is repaired. If another session holds a lock on a table, the repair fails with no effect. The
+script from --sql first waits for lock_timeout, or for 4 seconds if that is not set."""
 
 EPILOG = "Exit status: 0 success; 1 store error; 2 invalid arguments; 130 interrupted."
 

@@ -30,7 +30,9 @@ returns, the system shuts down. End it with `await system.wait_idle()` to finish
 created, and what this process serves.
 
 SIGTERM or Ctrl-C starts a graceful shutdown; a second signal cancels the remaining work. The shutdown report goes
-to standard error. A healthy one is a single line, which --log-level warning suppresses."""
+to standard error. A healthy one is a single line, which --log-level warning suppresses.
+
+With --page, a scrape of /metrics waits up to two seconds for the store of an App."""
 
 EPILOG = """\
 Exit status: 0 clean shutdown; 1 failure; 2 invalid arguments; 70 a task did not stop by the deadline (see the
