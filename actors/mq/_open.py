@@ -69,7 +69,9 @@ async def open_channels(
     The client's actors run in `system`, or in a private one. Pass `system` for graceful shutdown: when it stops,
     consumers stop delivering, and open endpoints keep working until running handlers and other actors have finished.
     Until the client closes, handlers and hooks can still open a producer, but one run can reopen a channel only for a
-    second, unless it is a worker's job. Any other attempt to open an endpoint then raises `ClientClosed`.
+    second, unless it is a worker's job. Any other attempt to open an endpoint then raises `ClientClosed`. The reason is
+    that a background task or code outside actors would bring in new work, and a run that keeps reopening a channel may
+    be an endless loop.
 
     Leaving the block closes all endpoints (allowing `close_within` seconds for those still opening), and then the
     stores that were given as URLs. Raises the errors of opening the stores, and CloseFailed.

@@ -46,11 +46,13 @@ class ChannelWorker(QueueWorkerBase[Message]):
 
     A message is acknowledged when its handler returns, unless the handler has settled it. If the handler raises, even
     `SystemExit`, the exception is logged and the message is retried after a delay from `backoff`. It becomes a dead
-    letter after `max_deliveries` failures, or at once if the exception is a `DoNotRetry`.
+    letter after `max_deliveries` failures, or at once if the exception is a `DoNotRetry`. By default, the delay starts
+    at 1 second and doubles up to 300 seconds.
 
     After `timeout` seconds (default: no limit), an async handler is cancelled and fails with TimeoutError. A thread
     cannot be cancelled: it is logged and keeps its slot, and its result counts when it ends. The time for which
-    another job blocks the event loop extends the timeout, by up to a minute.
+    another job blocks the event loop extends the timeout, by up to a minute. A handler that blocks the event loop for a
+    second is named in a warning.
 
     To avoid some repeats, a process remembers 10,000 results that it could not report, and reuses one if its message
     comes back. A message that is isolated after repeated crashes waits for `backoff`, and later messages overtake it.
@@ -65,7 +67,8 @@ class ChannelWorker(QueueWorkerBase[Message]):
 
     `settings` are those of `ChannelSettings`. On an existing channel, `max_deliveries`, `ttl` and the dead-letter
     limits are not stored, but the worker applies its limits to all of the channel's dead letters. A different capacity
-    is only logged. If the worker creates the channel without a capacity, the first member that passes one sets it.
+    is only logged. If the worker creates the channel without a capacity, the first member that passes one sets it. The
+    worker accepts such differences so that a deploy or a rollback can change the settings.
 
     Raises SettingRefused for invalid arguments. The actor fails with ChannelDiffers if the channel has another `kind`
     or `scope`, with ChannelNotFound if `channel` is an unknown id, and with SettingRefused if it is a queue of an app's

@@ -61,6 +61,9 @@ class TubeServer(ServerBase[Connect | GetAddresses | Drain]):
     immediately and fsyncs its log. Startup fails with a `TubesError` if the data directory cannot be used with these
     settings.
 
+    At startup, clients wait while the server loads its log. The message `Connect` serves a client over any Trio stream,
+    so a test needs no socket.
+
     It implements the protocol of beanstalkd 1.13, and differs from beanstalkd in these edge cases:
 
     - A `kick` of more than 1,000 jobs runs in steps, so other clients can reserve its first jobs before the last are

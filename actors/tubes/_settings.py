@@ -39,7 +39,7 @@ class TubeSettings:
     """The fsync policy: `"always"` (before each reply), `"never"`, or the maximum seconds from write to fsync.
 
     With a `directory`, acknowledged jobs survive a process crash under every policy. Only `"always"` guarantees that
-    they survive a power loss.
+    they survive a power loss. Concurrent clients share one fsync.
     """
     file_size: int = 10 * 1024 * 1024
     """The size of a log segment in bytes, from 64 KiB to 2 GiB."""

@@ -137,7 +137,8 @@ class TubeWorker(QueueWorkerBase[TubeJob]):
 
     The job is touched while the handler runs, and deleted when it returns. If it raises, even `SystemExit`, the error
     is logged and the job is released with a delay, keeping its priority. After a `DoNotRetry` it is buried at once.
-    Delivery is at least once, so handlers must be idempotent.
+    Delivery is at least once, so handlers must be idempotent. By default, the delay starts at 1 second and doubles up
+    to 300 seconds.
 
     The protocol has no place for a buried job's error, so look for that in the log. A kick starts a new round of
     attempts. A job that a shutdown cancels is never buried, but uses up one attempt. A delivery counts as a crash if

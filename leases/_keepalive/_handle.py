@@ -27,7 +27,7 @@ class LeaseHandle:
 
     A lease is renewed while at least one handle exists; knowing its ID is not enough. A handle is released by
     `release`, by leaving its `async with` block, or by garbage collection. Releasing never revokes the lease or deletes
-    keys: they expire after the TTL.
+    keys: they expire after the TTL. They remain for as long as another handle, in any process, renews the same lease.
 
     The lease is lost if the store reports it missing, no renewal succeeds before `deadline`, or the manager is closed.
     Then `lost` is set, blocks are canceled and callbacks run, exactly once. In a running process this happens before

@@ -41,6 +41,8 @@ class Collector:
     Create a collector in the Trio thread. Other threads can collect from it; they block until the Trio thread responds,
     and get no metrics after Trio exits. Counters never decrease, even when their sources are removed.
 
+    A label value that had to be escaped or shortened ends in a checksum, which keeps it distinct from other values.
+
     Call `registry.register(metrics)` to add it to a registry. Raises `MetricsUnavailable` if prometheus-client is not
     installed.
     """

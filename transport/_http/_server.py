@@ -55,6 +55,8 @@ class HttpServer:
     The server is meant for administration, not for an application's own traffic. It has no TLS, and serves one request
     per connection.
 
+    The admin token must have 16 to 4096 printable ASCII characters, without spaces.
+
     Args:
         settings: The address and limits.
         pages: GET handlers, by path. They also answer HEAD and OPTIONS.

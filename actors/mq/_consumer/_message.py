@@ -107,7 +107,7 @@ class Message:
     async def ack(self) -> None:
         """Acknowledge the message. Not a checkpoint.
 
-        The ack is written within milliseconds, and a crash before that causes a redelivery. `Consumer.flush` waits for
+        Acks are written in groups, within 5 ms, and a crash before that causes a redelivery. `Consumer.flush` waits for
         the write.
         """
         feed, item = self._current_delivery()

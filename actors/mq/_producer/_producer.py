@@ -74,15 +74,20 @@ class Producer(ChannelEndpoint["ProducerEngine"]):
         """Store a message.
 
         `payload` is bytes, a string, a number, nested data (dictionaries with string keys, lists and tuples of these,
-        None and arrays), or an instance of an attrs class, a dataclass or a Pydantic model; see `Message.decode`.
+        None and arrays), or an instance of an attrs class, a dataclass or a Pydantic model; see `Message.decode`. An
+        array must be numeric and C-contiguous.
 
         When it returns, the message is stored exactly once. It waits while the channel or a store is full or
         unreachable, so use a cancel scope for a timeout. If cancelled, the `PutInterrupted` in the exception's
         `__cause__` says whether the message may have been stored. A checkpoint.
 
+        A stored message stays until it is acknowledged, becomes a dead letter, expires, or is purged or deleted with
+        its channel. A put that has waited for 30 seconds logs a warning with the reason.
+
         `ttl` sets the message's expiry: it is dropped after that many seconds. It is not delivered before `delay`
         seconds. `priority` ranges from -1000 to 1000, highest first. Undelayed messages of one producer, priority and
-        sub-channel stay in order.
+        sub-channel stay in order. Within a priority, producers take turns, so one producer's backlog does not delay the
+        others; see `set_weight`.
 
         Raises ChannelClosed, PayloadRefused, PayloadTooLarge, SettingRefused, and store errors that need an operator
         (such as LoginRefused or PermissionRefused). Other store errors are logged and retried.

@@ -44,7 +44,8 @@ async def claim_slots(
 
     Servers that claim the same directory in the same coordination store acquire it in FIFO order. A standby logs the
     current holder and waits. As soon as the lease may have expired, the server stops writing to the directory and
-    replying to clients, even if its process was suspended in the meantime.
+    replying to clients, even if its process was suspended in the meantime. A write during which the lease expires is
+    not acknowledged. A worker may still be processing a job when the next server redelivers it.
 
     Args:
         leases: The coordination store that all the servers use.
