@@ -12,6 +12,9 @@ NOTICE_TURNS: Final = 16
 CLOSING_TIMEOUT: Final = 1.0
 """Seconds for which a new client waits for a closing connection, whose `stopping` hook may take any time."""
 
+MAX_WAITING: Final = 4
+"""The most clients that wait for a slot. Each holds a file descriptor, which the requests of the others may need."""
+
 
 @final
 class Capacity:
@@ -21,6 +24,8 @@ class Capacity:
         self.free: int = limit
         self.unclaimed: int = limit
         """The free slots, less those that clients have yet to acquire. It is negative while clients have to wait."""
+        self.waiting: int = 0
+        """The number of clients that wait in `Slot.try_acquire`."""
         self.closing: set[Slot] = set()
         self.waiters: trio.lowlevel.ParkingLot = trio.lowlevel.ParkingLot()
         self.observers: trio.lowlevel.ParkingLot = trio.lowlevel.ParkingLot()
@@ -40,11 +45,22 @@ class Slot:
 
     async def try_acquire(self) -> bool:
         """Return False if no slot is about to become free. This is a checkpoint only if the server is full."""
+        if self._acquire_nowait():
+            return True
+        if self._capacity.waiting >= MAX_WAITING:
+            return False
+        self._capacity.waiting += 1
+        try:
+            return await self._wait_for_closing_client()
+        finally:
+            self._capacity.waiting -= 1
+
+    async def _wait_for_closing_client(self) -> bool:
         capacity = self._capacity
         for _ in range(NOTICE_TURNS):
+            await trio.lowlevel.checkpoint()
             if self._acquire_nowait():
                 return True
-            await trio.lowlevel.checkpoint()
         with trio.move_on_after(CLOSING_TIMEOUT):
             while not capacity.free and len(capacity.waiters) < len(capacity.closing):
                 await capacity.waiters.park()

@@ -86,6 +86,23 @@ async def test_one_client_waits_for_each_closing_connection_and_only_for_a_secon
     assert (await read_all(waiting), trio.current_time()) == (b"", 2)
 
 
+async def test_full_server_keeps_only_a_few_further_clients_open(system):
+    server = await listen(system, [], SlowToStop, [], 3, max_connections=20)
+    for _ in range(20):
+        await connect(server).aclose()
+    await trio.sleep(1)
+    refused_at = []
+
+    async def wait_for_refusal():
+        await read_all(connect(server))
+        refused_at.append(trio.current_time())
+
+    async with trio.open_nursery() as nursery:
+        for _ in range(20):
+            nursery.start_soon(wait_for_refusal)
+    assert refused_at == [1] * 16 + [2] * 4
+
+
 async def test_no_idle_timeout_enables_tcp_keepalive():
     (listener,) = await trio.open_tcp_listeners(0, host="127.0.0.1")
     async with (
