@@ -87,6 +87,7 @@ class MetadataQueue:
         self._on_idle = on_idle
         self.known: dict[str, ResourceState] = {}
         self._ready: deque[ResourceState] = deque()
+        self._takes_before_priority = 0
 
     # -- admission
 
@@ -200,10 +201,14 @@ class MetadataQueue:
     # -- execution
 
     def prioritize(self, entry: ResourceState) -> None:
-        """Make the write of `entry` the next one to start, if it is ready."""
-        if entry in self._ready:
+        """Make the write of `entry` the next one to start, if it is ready.
+
+        Only every second write can jump the queue like this, so that frequent loads cannot starve the other resources.
+        """
+        if not self._takes_before_priority and entry in self._ready:
             self._ready.remove(entry)
             self._ready.appendleft(entry)
+            self._takes_before_priority = 2
 
     def take(self, entry: ResourceState | None = None) -> Work | None:
         """Return the next write, or that of `entry`, if it can start. It runs until it is settled or withdrawn."""
@@ -215,6 +220,7 @@ class MetadataQueue:
             self._ready.remove(entry)
         else:
             return None
+        self._takes_before_priority = max(self._takes_before_priority - 1, 0)
         write = entry.queued
         assert write is not None
         entry.queued = None

@@ -80,6 +80,21 @@ async def test_load_does_not_wait_behind_the_queued_writes_of_other_resources(au
         assert trio.current_time() <= 3
 
 
+async def test_frequent_loads_do_not_starve_another_resource(autojump_clock):
+    async def update(name):
+        while True:
+            one.submit_next(name, target(name), b"changed")
+            await one.load(name, target(name))
+
+    async with running(one := slow_writer(max_concurrent_writes=1)), trio.open_nursery() as nursery:
+        for name in "abcd":
+            nursery.start_soon(update, name)
+        await trio.sleep(3.5)
+        with trio.fail_after(12):
+            await one.submit(write("checkpoint", 1)).durable()
+        nursery.cancel_scope.cancel()
+
+
 async def test_load_before_the_first_run_writes_nothing(autojump_clock):
     receipt = (one := slow_writer()).submit(write("a", 1))
     assert (await generation(one), receipt.outcome) == (None, None)
