@@ -152,6 +152,8 @@ PUT_IN_DOUBT: Final = "it left the channel while the put was in flight"
 class ChannelClosed(ChannelError):
     """A producer or consumer is closed, for the given `reason`.
 
+    To continue, open the producer or consumer again.
+
     A put also raises it if the producer's lease has ended and the store no longer shows whether the message arrived.
     Its `__cause__` is then a `PutInterrupted`, and the producer remains usable if it can rejoin the channel.
     """
