@@ -42,8 +42,8 @@ class LoopBorrower(Protocol):
         """Called on the loop of a task that `call_asyncio` has just created, whichever loop that is."""
         ...
 
-    def wait(self, future: Future[T], /) -> T:
-        """Block for the result of a call into the run."""
+    def submit_and_wait(self, submit: Callable[[], Future[T]], /) -> T:
+        """Begin a call into the run with `submit`, and block for its result."""
         ...
 
     def start_wait(self, future: Future[T], /) -> Future[T]:
@@ -82,7 +82,7 @@ class Bridge:
         """
         if self.is_own_thread:
             return await (function() if trio.lowlevel.in_trio_task() else aio.call(function()))
-        future = self._submit(function, on_late_error)
+        future = self._submit(Future[T](), function, on_late_error)
         try:
             awaited = future if self._borrower is None else self._borrower.start_wait(future)
             if trio.lowlevel.in_trio_task():
@@ -97,10 +97,12 @@ class Bridge:
         """Wait for `function()` in the run, from another thread."""
         if simulated_environment() is not None:  # Virtual time passes only in the waits that the simulation knows.
             return trio.from_thread.run(function, trio_token=self._token)
-        future = self._submit(function)
+        future = Future[T]()
         try:
-            if self._borrower is not None:
-                self._borrower.wait(future)
+            if self._borrower is None:
+                self._submit(future, function)
+            else:
+                self._borrower.submit_and_wait(partial(self._submit, future, function))
             return _result_of(future)
         finally:
             future.cancel()
@@ -114,9 +116,13 @@ class Bridge:
                 self._token.run_sync_soon(function, argument)
 
     def _submit(
-        self, function: Callable[[], Awaitable[T]], on_late_error: Callable[[BaseException], None] | None = None
+        self,
+        future: Future[T],
+        function: Callable[[], Awaitable[T]],
+        on_late_error: Callable[[BaseException], None] | None = None,
     ) -> Future[T]:
-        future, scope, context = Future[T](), trio.CancelScope(), copy_context()
+        """Start `function` in the run, and return `future`, which gets its outcome."""
+        scope, context = trio.CancelScope(), copy_context()
 
         def fail(error: BaseException) -> bool:
             try:

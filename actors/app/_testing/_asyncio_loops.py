@@ -45,7 +45,7 @@ from ._loop_control import call_outside_loop, can_nest, hide_task, run_nested, r
 from ._test_clients import open_portal
 
 if TYPE_CHECKING:
-    from collections.abc import Generator
+    from collections.abc import Callable, Generator
 
     from actors.app._registry._definition import Registry
 
@@ -216,15 +216,22 @@ class AsyncioLoops:
 
     def wait(self, future: futures.Future[T]) -> T:
         """Block for a result that may need the borrowed loop. On that loop, or if it is paused, run it meanwhile."""
+        return self.submit_and_wait(lambda: future)
+
+    def submit_and_wait(self, submit: Callable[[], futures.Future[T]]) -> T:
+        """Like `wait`, for work that `submit` begins. On a paused loop, that work then stays in one thread."""
         borrowed = self.borrowed
         if borrowed is not None and _is_current(borrowed.loop) and can_nest(borrowed.loop):
+            future = submit()
             self._nested_waits += 1
             try:
                 run_nested(borrowed.loop, future)
             finally:
                 self._nested_waits -= 1
         elif (loop := self._paused_loop()) is not None:
-            runner_of(loop).run_until(loop, future)
+            future = runner_of(loop).run_until(loop, submit)
+        else:
+            future = submit()
         return future.result()
 
     def wait_for_start(self, started: futures.Future[T]) -> T:

@@ -175,7 +175,8 @@ class ManualAttempt:
         if self._job.loop == "asyncio" and not apps.is_opened_by_test():
             loops.choose()
             if apps.running() is None and (borrowed := loops.take_for_wait()) is not None:
-                return loops.wait(asyncio.run_coroutine_threadsafe(self._await_on_asyncio(call), borrowed))
+                attempt = self._await_on_asyncio(call)
+                return loops.submit_and_wait(partial(asyncio.run_coroutine_threadsafe, attempt, borrowed))
         if apps.running() is None and not is_on_event_loop():
             if self._job.loop == "trio":
                 return trio.run(on_trio)

@@ -6,7 +6,7 @@ import asyncio
 import threading
 from concurrent import futures
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Final, final
+from typing import TYPE_CHECKING, Any, Final, TypeVar, final
 from weakref import WeakKeyDictionary
 
 import trio
@@ -15,6 +15,8 @@ from actors.aio._guest import host_loop
 
 if TYPE_CHECKING:
     from collections.abc import Callable
+
+T = TypeVar("T")
 
 HANDOVER_AFTER: Final = 2.0
 """Seconds for which a thread keeps running a paused loop for the result of another thread."""
@@ -45,14 +47,19 @@ class PausedLoopRunner:
         with self._changed:
             return self.is_running or not loop.is_running()
 
-    def run_until(self, loop: asyncio.AbstractEventLoop, future: futures.Future[Any]) -> None:
-        """Block and keep `loop` running until `future` is done. When the last caller returns, it is paused again."""
+    def run_until(self, loop: asyncio.AbstractEventLoop, submit: Callable[[], futures.Future[T]]) -> futures.Future[T]:
+        """Call `submit`, keep `loop` running until its future is done, and return that. The last caller pauses `loop`.
+
+        `submit` is called under the lock. Otherwise another thread could begin the work, find nobody waiting for it,
+        and leave the rest to this one (`test_a_job_stays_in_one_thread_if_its_caller_is_slow_to_wait`).
+        """
         with self._changed:
+            future = submit()
             self._awaited.append(future)
             if len(self._awaited) > 1:
                 future.add_done_callback(self._notify)
                 self._changed.wait_for(lambda: future.done() and not self._is_ending())
-                return
+                return future
         if host_loop() is loop and not _is_in_task_or_callback():
             # This thread is in a Trio run, but only as the guest of `loop`. That run pauses in any other thread. A
             # session fixture that holds the app's lifespan needs this
@@ -60,6 +67,7 @@ class PausedLoopRunner:
             self._run(loop)
         else:
             call_outside_loop(lambda: self._run(loop), self._threads)
+        return future
 
     def _is_ending(self) -> bool:
         return self.is_running and all(each.done() for each in self._awaited)

@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 import sqlite3
 import sys
+import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, asynccontextmanager, closing, nullcontext
 from dataclasses import dataclass
@@ -19,6 +21,7 @@ from sqlalchemy.ext.asyncio import create_async_engine
 
 from actors import Actor, Request, aio, handles
 from actors.app import App
+from actors.app._testing._loop_control import PausedLoopRunner
 from actors.entities import Entity
 
 ENGINES = ["global", "disposed_by_hook", "created_by_hook"]
@@ -430,6 +433,41 @@ def test_a_job_of_another_thread_can_wait_for_the_test_after_an_async_fixture(mo
         release.enqueue_sync()
         calls[0].result()
         assert loops.seen == [fixtures.get_loop()] * 2
+
+
+@pytest.mark.parametrize("has_hook", [False, True], ids=["no_hook", "hook"])
+def test_a_job_stays_in_one_thread_if_its_caller_is_slow_to_wait(monkeypatch, has_hook):
+    loops, calls, threads, run_until = Loops(), [], [], PausedLoopRunner.run_until
+
+    def run_late(*args):
+        if threading.current_thread() is not threading.main_thread():
+            time.sleep(0.3)  # Meanwhile `short` ends, and the main thread stops running the loop.
+        return run_until(*args)
+
+    async def hook():
+        yield
+
+    if has_hook:
+        loops.app.around_run(hook)
+
+    @loops.app.job
+    async def short() -> None:
+        calls.append(thread.submit(query.enqueue_sync))
+        await asyncio.sleep(0.15)
+
+    @loops.app.job
+    async def query() -> None:
+        threads.append(threading.get_ident())
+        await asyncio.sleep(0.3)
+        threads.append(threading.get_ident())
+
+    monkeypatch.setattr(PausedLoopRunner, "run_until", run_late)
+    with asyncio.Runner() as fixtures, loops.app.testing(eager=True), ThreadPoolExecutor(1) as thread:
+        fixtures.run(loops.work.enqueue())
+        short.enqueue_sync()
+        calls[0].result(20)
+    began_in, ended_in = threads
+    assert began_in == ended_in
 
 
 def test_two_apps_share_the_loop_of_an_async_fixture():
