@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, final
 
 from lifecycle._util._error_observers import report_caught
 from lifecycle._util._logs import get_logger
+from lifecycle._util._restarts import next_serial
 
 from ._errors import MetadataWaitersFull
 
@@ -53,6 +54,7 @@ class PendingWrite:
         "own_outcome",
         "predecessors",
         "resource",
+        "serial",
         "superseded_outcome",
         "waiter_count",
         "watchers",
@@ -63,6 +65,8 @@ class PendingWrite:
         self.generation: int = generation
         self.data: bytes = data
         self.waiter_count: WaiterCount = waiter_count
+        self.serial: int = next_serial()
+        """Orders the first submission among the restarts of actors."""
         self.charge: Permit | None = None
         self.own_outcome: MetadataOutcome | None = None
         self.superseded_outcome: MetadataOutcome | None = None

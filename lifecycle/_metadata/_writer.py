@@ -18,6 +18,7 @@ from lifecycle._tasks._task import WatchedTask
 from lifecycle._util._logs import get_logger
 from lifecycle._util._recovery_log import RecoveryLog
 from lifecycle._util._repeated_tracebacks import RepeatedTracebacks
+from lifecycle._util._restarts import precedes_restart
 from lifecycle._util._thread_limit import on_thread_limit
 
 from ._errors import (
@@ -317,9 +318,10 @@ class MetadataWriter:
     async def load(self, resource: str, target: Path) -> LoadedMetadata | None:
         """Read `target` and record its generation as durable. Return None if the file does not exist.
 
-        Call this before the first submission, so that generations continue from the stored one. It first finishes
-        the resource's writes that were submitted before the call, unless the writer has never run. If writes are still
-        pending then, the generation is not recorded. This is a checkpoint; cancellation affects only the wait.
+        Call this before the first submission, so that generations continue from the stored one. In an actor that
+        has restarted, and in its children, it first finishes the resource's writes from before that restart, unless the
+        writer has never run. It waits for no other write. If any is still pending, the generation is not recorded. This
+        is a checkpoint; cancellation affects only the wait.
 
         Raises `EnvelopeCorrupt`, `EnvelopeUnreadable`, `FormatTooNew`, `MetadataTargetTaken`, `MetadataTargetsFull` or
         `MetadataClosed`. If the file cannot be read, submissions raise `MetadataUnreadable` until a later `load`
@@ -329,7 +331,7 @@ class MetadataWriter:
         try:
             # Before the first run, a load that fails can still keep a queued write from replacing the file.
             if self._has_run:
-                await self._finish_pending(entry)
+                await self._finish_writes_before_restart(entry)
             found = await self._run_blocking(_read, self._store, entry.path)
             entry.unreadable = None
             if found is None:
@@ -346,14 +348,16 @@ class MetadataWriter:
             end_read(self._queue, entry)
 
     @trio.lowlevel.enable_ki_protection
-    async def _finish_pending(self, entry: ResourceState) -> None:
-        """Wait for the outcome of the newest write that is pending now.
+    async def _finish_writes_before_restart(self, entry: ResourceState) -> None:
+        """Wait for the outcomes of the writes that were pending when the caller restarted.
 
-        A restarted actor would otherwise read the state before its last submission, and then overwrite that one. While
-        the writer is down, the caller does the write, because the writer's restart may be waiting for the caller's.
+        The actor would otherwise read the state before its last submission, and then overwrite that one. While the
+        writer is down, the caller does the write, because the writer's restart may be waiting for the caller's.
+
+        Rejected: Waiting in every load. On a slow disk, the readers of a changing file would fall behind, and then fill
+        the thread pool all at once (`test_load_does_not_wait_for_a_write_that_no_restart_has_followed`).
         """
-        newest = entry.queued or entry.in_flight
-        while newest is not None and newest.own_outcome is None:
+        while any(write is not None and precedes_restart(write.serial) for write in (entry.in_flight, entry.queued)):
             if not self._running and (work := self._queue.take(entry)) is not None:
                 await self._write(work)
             else:

@@ -14,6 +14,7 @@ from actors._errors import EndedBeforeReady, NoReply
 from actors._mailbox._envelopes import is_abandoned, uncharge
 from actors._stopping._progress import limit_start
 from lifecycle._util._exceptions import split_failure
+from lifecycle._util._restarts import note_restart
 
 from ._cleanup import EXITS, FINISHED, discard_current, exit_failed_resources
 
@@ -99,6 +100,7 @@ def _record_start(cell: Cell) -> None:
         cell.supervision = "undecided"
     if cell.state == "restarting":
         cell.enter("starting")
+        note_restart()
         if cell.stop_requested:  # It restarts only to finish a drain, which must not wait for a lock forever.
             limit_start(cell)
     if cell.state == "starting":

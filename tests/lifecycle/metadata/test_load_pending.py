@@ -1,4 +1,4 @@
-"""`load` returns what was submitted before it, and waits for nothing else."""
+"""`load` returns what was submitted before a restart, and waits for nothing else."""
 
 from __future__ import annotations
 
@@ -6,8 +6,9 @@ import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from actors import Backoff, Child, one_for_all, one_for_one
+from actors import Actor, Backoff, Child, handles, one_for_all, one_for_one
 from actors.metadata_io import MetadataIo
+from lifecycle._util._restarts import note_restart
 from tests.lifecycle._metadata import Store, disk_full, running, target, write, writer
 
 
@@ -22,6 +23,8 @@ def slow_writer(store=None, **settings):
 
 
 async def generation(one, name="a"):
+    """Load as an actor that has just restarted."""
+    note_restart()
     with trio.fail_after(5):
         loaded = await one.load(name, target(name))
     return loaded and loaded.generation
@@ -46,6 +49,44 @@ async def test_restarted_actor_keeps_every_confirmed_change(actor_system, strate
     await trio.sleep(10)
     assert all(receipt.durable_now() for receipt in receipts)
     assert list(store.content("a").data) == [1, 2, 3, 4]
+
+
+@pytest.mark.parametrize("child", ["spawned", "supervised"])
+async def test_child_of_a_restarted_actor_keeps_every_confirmed_change(actor_system, child):
+    one = slow_writer(store := Store())
+
+    async def counter(inbox):
+        saved = await one.load("a", target("a"))
+        one.submit_next("a", target("a"), (saved.data if saved else b"") + b"+")
+        async for _ in inbox:
+            pass
+
+    class Parent(Actor):
+        async def started(self):
+            if child == "spawned":
+                await self.context.spawn(counter)
+            else:
+                await self.context.supervise(one_for_one(), Child(counter))
+
+        @handles(str)
+        def crash(self, text):
+            raise ValueError(text)
+
+    supervision = await actor_system.supervise(one_for_one(), Child(MetadataIo, one), Child(Parent, name="parent"))
+    await trio.sleep(0.1)
+    supervision.child("parent", Parent).tell("crash")
+    await trio.sleep(10)
+    assert store.content("a").data == b"++"
+
+
+async def test_load_does_not_wait_for_a_write_that_no_restart_has_followed(autojump_clock):
+    async with running(one := slow_writer()):
+        assert await generation(one) is None
+        await one.submit(write("a", 1)).durable()
+        one.submit(write("a", 2))
+        await wait_all_tasks_blocked()
+        loaded = await one.load("a", target("a"))
+        assert (loaded.generation, trio.current_time()) == (1, 1)
 
 
 async def test_load_ends_although_others_keep_submitting(autojump_clock):
@@ -84,6 +125,7 @@ async def test_frequent_loads_do_not_starve_another_resource(autojump_clock):
     async def update(name):
         while True:
             one.submit_next(name, target(name), b"changed")
+            note_restart()
             await one.load(name, target(name))
 
     async with running(one := slow_writer(max_concurrent_writes=1)), trio.open_nursery() as nursery:
