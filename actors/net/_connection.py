@@ -27,6 +27,8 @@ BYTES_LIKE = (bytes, bytearray, memoryview)
 class _PeerCertificate:
     """Like a property, but a subclass or a mixin may have its own attribute of this name, as released programs do."""
 
+    is_replaceable_ = True
+
     def __get__(self, connection: Connection[Any] | None, owner: type[Connection[Any]]) -> object:
         later_bases: Any = super(Connection, owner if connection is None else connection)
         if connection is None:

@@ -151,8 +151,13 @@ def _check_name(cls: type[object], one: Method[Any, Any]) -> None:
     """Refuse a method that replaces a part of one of Tenure's base classes, such as `Entity.delete` or a hook."""
     for base in cls.__mro__:
         is_own_class = base.__module__.startswith("actors.")
-        if is_own_class and one.name in vars(base) and type(vars(base)[one.name]) is not Method:
+        if is_own_class and one.name in vars(base) and not _is_replaceable(vars(base)[one.name]):
             raise TypeError(f"{one.title} would replace {base.__name__}.{one.name}. Give the method another name.")
+
+
+def _is_replaceable(attribute: object) -> bool:
+    """An attribute that was added to a released base class must yield to the methods of existing programs."""
+    return type(attribute) is Method or getattr(type(attribute), "is_replaceable_", False)
 
 
 def _check_options(one: Method[Any, Any], original: Method[Any, Any]) -> None:

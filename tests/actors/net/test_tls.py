@@ -10,6 +10,7 @@ import trio
 import trio.testing
 import trustme
 
+from actors import method
 from actors.net import listen
 from actors.testing import open_test_system, simulated
 from tests.actors.net._clients import Echo, assert_served, connect, read_all, warnings_of
@@ -129,7 +130,15 @@ async def test_subclass_keeps_its_own_peer_certificate(system):
     class Inherited(Identified, Mixin):
         pass
 
+    class Message(Echo):
+        @method
+        def peer_certificate(self) -> str:
+            return "method"
+
+        async def started(self):
+            self.refs.append(self.peer_certificate())
+
     seen = []
-    for arguments in [(Assigned, "assigned"), (Field, "field"), (Inherited,)]:
+    for arguments in [(Assigned, "assigned"), (Field, "field"), (Inherited,), (Message,)]:
         await assert_served(connect(await listen(system, [], *arguments, seen)))
-    assert seen == ["assigned", "field", "mixin"]
+    assert seen == ["assigned", "field", "mixin", "method"]
