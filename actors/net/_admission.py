@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 ClientFactory: TypeAlias = "Callable[[trio.abc.Stream, object, Slot, Cell, ServerParts], Client]"
 
-Handshake: TypeAlias = "Callable[[trio.abc.Stream, object, Slot, ServerParts], Awaitable[ClientFactory | None]]"
+Handshake: TypeAlias = "Callable[[trio.abc.Stream, object, ServerParts], Awaitable[ClientFactory | None]]"
 """The opening of a protocol, which precedes the actor. It returns None if it has refused the client."""
 
 
@@ -43,11 +43,11 @@ class Admission:
                 return None
             tls, within = as_tls(self.stream), server.limits.handshake_timeout
             if tls is None or await _complete_tls_handshake(tls, self.peer, within, server.log):
-                return Client if handshake is None else await handshake(self.stream, self.peer, self.slot, server)
+                return Client if handshake is None else await handshake(self.stream, self.peer, server)
         return None
 
     async def _acquire_slot(self, server: ServerParts) -> bool:
-        if await self.slot.try_acquire():
+        if self.slot.try_acquire():
             return True
         if not self.waits_if_full:
             server.log.too_many_clients(self.peer)

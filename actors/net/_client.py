@@ -162,7 +162,6 @@ class Client:
                 return
         except STREAM_ERRORS:
             self._on_lost()
-        self._slot.mark_closing()
         awaits_backlog_of_hub = self._actor.system.stopping.is_set() and not self.limits.one_way
         if not (self._is_disconnected or awaits_backlog_of_hub):
             self._actor.end("drain", explicit=False)
@@ -248,7 +247,6 @@ class Client:
     def _disconnect(self) -> None:
         """Drop the unsent output, and end `serve`. That stops the actor, which is not safe inside a sender's `tell`."""
         self._is_disconnected = True
-        self._slot.mark_closing()
         self._scope.cancel()
         self.output.discard()
 
@@ -264,7 +262,6 @@ class Client:
         if self._is_serving:
             if self._server.actor.ending is not None:  # The server's own call may come a turn later.
                 self.note_server_stopping()
-            self._slot.mark_closing()
             self._end_output()
             self._limit_wait()
         else:

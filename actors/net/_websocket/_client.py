@@ -113,7 +113,6 @@ class WebSocketClient(Client):
             if self._ping_timer is not None:
                 self._actor.system.timers.cancel(self._ping_timer)
                 self._ping_timer = None
-        self._slot.mark_closing()
         if close is not None:
             await self._answer_close(close)
 

@@ -18,21 +18,20 @@ from ._request import BadRequestError, RequestParser, refusal
 
 if TYPE_CHECKING:
     from actors.net._admission import ClientFactory
-    from actors.net._capacity import Slot
     from actors.net._client import ServerParts
 
     from ._request import UpgradeRequest
 
 
 async def begin_handshake(
-    origins: frozenset[str], stream: trio.abc.Stream, peer: object, slot: Slot, server: ServerParts
+    origins: frozenset[str], stream: trio.abc.Stream, peer: object, server: ServerParts
 ) -> ClientFactory | None:
     """Return what creates the client if its request is acceptable. That client then sends the response."""
     try:
         request = await _read_request(stream, peer, server)
     except BadRequestError as error:
         server.log.bad_request(peer, str(error))
-        await _refuse(stream, slot, refusal(error.status, str(error)))
+        await _refuse(stream, refusal(error.status, str(error)))
         return None
     if request is None:
         return None
@@ -40,7 +39,7 @@ async def begin_handshake(
     if origin is None or ANY_ORIGIN in origins or normalize(origin) in origins:
         return partial(WebSocketClient, request)
     server.log.origin_refused(peer, origin, how_to_admit(origin))
-    await _refuse(stream, slot, refusal(HTTPStatus.FORBIDDEN, "the origin is not allowed"))
+    await _refuse(stream, refusal(HTTPStatus.FORBIDDEN, "the origin is not allowed"))
     return None
 
 
@@ -56,8 +55,7 @@ async def _read_request(stream: trio.abc.Stream, peer: object, server: ServerPar
     return None
 
 
-async def _refuse(stream: trio.abc.Stream, slot: Slot, response: bytes) -> None:
-    slot.mark_closing()
+async def _refuse(stream: trio.abc.Stream, response: bytes) -> None:
     with trio.move_on_after(MAX_SILENCE), suppress(*STREAM_ERRORS):
         await stream.send_all(response)
         await linger(stream, MAX_SILENCE, lambda _: None)

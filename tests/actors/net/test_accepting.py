@@ -21,9 +21,7 @@ from tests.actors.net._clients import (
     assert_served,
     connect,
     read_all,
-    warnings_of,
 )
-from tests.actors.net.test_tls import connect_tls
 
 
 async def test_burst_of_clients_does_not_overflow_a_hub():
@@ -66,41 +64,11 @@ class SlowToStop(Recorder):
         await trio.sleep(self.seconds)
 
 
-@pytest.mark.parametrize("connect", [connect, connect_tls])
-@pytest.mark.parametrize("seconds", [0, 0.5])
-async def test_only_client_can_reconnect_at_once(system, caplog, connect, seconds):
-    server = await listen(system, [], SlowToStop, [], seconds, max_connections=1)
-    for _ in range(5):
-        async with connect(server) as client:
-            await assert_served(client)
-    assert not warnings_of(caplog)
-
-
-async def test_one_client_waits_for_each_closing_connection_and_only_for_a_second(system):
+async def test_full_server_keeps_no_further_client_open(system):
     server = await listen(system, [], SlowToStop, [], 3, max_connections=1)
     await connect(server).aclose()
     await trio.sleep(1)
-    waiting = connect(server)
-    await trio.sleep(0.5)
-    assert (await read_all(connect(server)), trio.current_time()) == (b"", 1.5)
-    assert (await read_all(waiting), trio.current_time()) == (b"", 2)
-
-
-async def test_full_server_keeps_only_a_few_further_clients_open(system):
-    server = await listen(system, [], SlowToStop, [], 3, max_connections=20)
-    for _ in range(20):
-        await connect(server).aclose()
-    await trio.sleep(1)
-    refused_at = []
-
-    async def wait_for_refusal():
-        await read_all(connect(server))
-        refused_at.append(trio.current_time())
-
-    async with trio.open_nursery() as nursery:
-        for _ in range(20):
-            nursery.start_soon(wait_for_refusal)
-    assert refused_at == [1] * 16 + [2] * 4
+    assert (await read_all(connect(server)), trio.current_time()) == (b"", 1)
 
 
 async def test_no_idle_timeout_enables_tcp_keepalive():
