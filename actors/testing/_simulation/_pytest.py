@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shlex
 from typing import Any
 
@@ -36,7 +37,8 @@ def simulate_test(request: Any) -> None:
             run_simulation(lambda each: main(simulation=each), faults=config.getoption("tenure_faults"), **options)
         except SimulationFailed as failure:
             seed, faults = failure.trace.seed, ",".join(map(str, failure.trace.faults))
-            test = shlex.quote(config.cwd_relative_nodeid(item.nodeid))
+            file = os.path.relpath(item.path, config.invocation_params.dir)
+            test = shlex.quote(f"{file}::{item.nodeid.partition('::')[2]}")
             failure.replay = f"pytest {test} --tenure-seed={seed} --tenure-faults={faults}"
             raise
 

@@ -93,9 +93,10 @@ def test_global_state_is_seeded_and_then_restored():
 
 
 @pytest.mark.system
-def test_the_how_to_finds_replays_and_fixes_its_bug(tmp_path):
+@pytest.mark.parametrize("rootdir", [".", ".."])
+def test_the_how_to_finds_replays_and_fixes_its_bug(tmp_path, rootdir):
     def run(*arguments):
-        command = [sys.executable, "-m", "pytest", *PLUGIN, "--tb=short", *arguments]
+        command = [sys.executable, "-m", "pytest", *PLUGIN, "--tb=short", f"--rootdir={rootdir}", *arguments]
         output = subprocess.run(command, cwd=tmp_path, env=PATHS, capture_output=True, text=True, check=False).stdout
         return re.search(r"Seed \d+ failed.*?Replay: pytest ([^\n]*)", output, re.DOTALL) or pytest.fail(output)
 
