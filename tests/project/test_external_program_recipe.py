@@ -7,6 +7,7 @@ import signal
 import subprocess
 import sys
 from contextlib import contextmanager, suppress
+from functools import partial
 
 import pytest
 
@@ -49,7 +50,8 @@ def supervised(folder, at_sigterm):
         started.extend(map(int, keeper.read_line().split()))
         return started[-2:]
 
-    with Child("-m", "actors.cli", "run", "keeper:serve", cwd=folder) as keeper:
+    restore_sighup = partial(signal.signal, signal.SIGHUP, signal.SIG_DFL)  # `nohup` ignores it.
+    with Child("-m", "actors.cli", "run", "keeper:serve", cwd=folder, prepare=restore_sighup) as keeper:
         try:
             yield keeper, next_pids
         finally:

@@ -59,7 +59,9 @@ async def test_tube_worker_retries_with_backoff_then_buries(actor_system, client
     assert times == [0, 2, 6, 100, 102, 106]
     stats = await client.stats_job(job)
     assert (stats["state"], stats["pri"]) == ("buried", 7)
-    assert caplog.text.count("OSError: handler failed") == 6
+    assert [repr(record.exc_info[1]) for record in caplog.records if record.exc_info] == [
+        "OSError('handler failed')"
+    ] * 6
 
 
 async def test_tube_worker_buries_a_job_that_killed_its_worker(actor_system, served, client):
