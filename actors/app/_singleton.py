@@ -18,6 +18,7 @@ from actors._supervision._backoff import Backoff
 from actors._supervision._policy import one_for_one
 from leases import Leases, LeasesError
 from lifecycle._util._rate_limited_log import RateLimitedLog
+from lifecycle._util._restarts import note_restart
 
 from ._queues import failover_time
 
@@ -83,6 +84,7 @@ class Singleton:
                 failures = 1 if trio.current_time() - began > _STABLE_AFTER else failures + 1
                 with trio.move_on_after(_RETRY.delay(failures, context.system.random)):
                     await self._stopping.wait()
+            note_restart()  # The next child must load the metadata that this one has submitted.
 
     async def _run_child(self, context: ActorContext[Never]) -> None:
         """Return when the child has terminated. It is killed if the lock is lost, which cancels this call."""

@@ -6,6 +6,8 @@ import pytest
 import trio
 
 from actors.app import App
+from actors.metadata_io import MetadataIo
+from tests.lifecycle._metadata import Store, target, writer
 
 from ._support import SIMULATED, start
 
@@ -56,3 +58,32 @@ async def test_singleton_stays_and_keeps_its_queued_messages_through_an_outage(s
     east.failing = None
     await trio.sleep(40)
     assert (east.handled, west.ref) == ([1], None)
+
+
+async def test_singleton_that_regains_its_lock_loads_the_metadata_that_it_has_submitted(simulation):
+    app, disk_works, loaded = App("imports", store=SIMULATED), trio.Event(), []
+
+    async def stalled_writes(function, *args):
+        await (trio.lowlevel.checkpoint() if args else disk_works.wait())  # Only a read has arguments.
+        return function(*args)
+
+    metadata = writer(Store(), run_blocking=stalled_writes)
+
+    async def counter(inbox):
+        saved = await metadata.load("a", target("a"))
+        loaded.append(saved.data if saved else b"")
+        metadata.submit_next("a", target("a"), loaded[-1] + b"+")
+        async for _ in inbox:
+            pass
+
+    app.actor(MetadataIo, metadata)
+    app.actor(counter, singleton=True)
+    await start(simulation, "east", app)
+    await trio.sleep(1)
+    simulation.stop_store()
+    await trio.sleep(60)
+    simulation.start_store()
+    await trio.sleep(60)
+    disk_works.set()
+    await trio.sleep(1)
+    assert loaded == [b"", b"+"]
