@@ -37,7 +37,7 @@ def simulate_test(request: Any) -> None:
             run_simulation(lambda each: main(simulation=each), faults=config.getoption("tenure_faults"), **options)
         except SimulationFailed as failure:
             seed, faults = failure.trace.seed, ",".join(map(str, failure.trace.faults))
-            file = os.path.relpath(item.path, config.invocation_params.dir)
+            file = os.path.relpath(str(item.path), str(config.invocation_params.dir))
             test = shlex.quote(f"{file}::{item.nodeid.partition('::')[2]}")
             failure.replay = f"pytest {test} --tenure-seed={seed} --tenure-faults={faults}"
             raise

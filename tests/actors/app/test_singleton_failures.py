@@ -64,7 +64,8 @@ async def test_singleton_that_regains_its_lock_loads_the_metadata_that_it_has_su
     app, disk_works, loaded = App("imports", store=SIMULATED), trio.Event(), []
 
     async def stalled_writes(function, *args):
-        await (trio.lowlevel.checkpoint() if args else disk_works.wait())  # Only a read has arguments.
+        if not args:  # Only a read has arguments.
+            await disk_works.wait()
         return function(*args)
 
     metadata = writer(Store(), run_blocking=stalled_writes)
