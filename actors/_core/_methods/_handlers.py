@@ -21,7 +21,7 @@ from ._decorator import Method, defined_in, methods_of
 from ._message_class import Call, read_signature
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Iterator, Sequence
 
     from actors._core._raises import ErrorClasses
 
@@ -50,7 +50,7 @@ def method_handlers(cls: type[object]) -> list[MethodHandler]:
     handlers: list[MethodHandler] = []
     defined = defined_in(cls.__mro__)
     for one in methods_of(cls):
-        found: Any = inspect.getattr_static(cls, one.name)
+        found: Any = next(_definitions_of(cls, one.name))
         fn: Any = found.fn if type(found) is Method else found
         original: Method[Any, Any] = _first_definition(cls, one)
         _check_name(cls, one)
@@ -74,6 +74,12 @@ def method_handlers(cls: type[object]) -> list[MethodHandler]:
             )
         )
     return handlers
+
+
+def _definitions_of(cls: type[object], name: str) -> Iterator[object]:
+    """Yield the attributes called `name` of `cls` and its bases, nearest first."""
+    attributes = (vars(base)[name] for base in cls.__mro__ if name in vars(base))
+    return (each for each in attributes if not _is_replaceable(each))
 
 
 def _raises_of(one: Method[Any, Any], overrides: Sequence[Method[Any, Any]]) -> ErrorClasses:
@@ -151,13 +157,14 @@ def _check_name(cls: type[object], one: Method[Any, Any]) -> None:
     """Refuse a method that replaces a part of one of Tenure's base classes, such as `Entity.delete` or a hook."""
     for base in cls.__mro__:
         is_own_class = base.__module__.startswith("actors.")
-        if is_own_class and one.name in vars(base) and not _is_replaceable(vars(base)[one.name]):
+        attribute = vars(base).get(one.name, one)
+        if is_own_class and type(attribute) is not Method and not _is_replaceable(attribute):
             raise TypeError(f"{one.title} would replace {base.__name__}.{one.name}. Give the method another name.")
 
 
 def _is_replaceable(attribute: object) -> bool:
     """An attribute that was added to a released base class must yield to the methods of existing programs."""
-    return type(attribute) is Method or getattr(type(attribute), "is_replaceable_", False)
+    return getattr(type(attribute), "is_replaceable_", False)
 
 
 def _check_options(one: Method[Any, Any], original: Method[Any, Any]) -> None:

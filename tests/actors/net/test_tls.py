@@ -130,15 +130,22 @@ async def test_subclass_keeps_its_own_peer_certificate(system):
     class Inherited(Identified, Mixin):
         pass
 
-    class Message(Echo):
+    class Calling(Echo):
+        async def started(self):
+            self.refs.append(self.peer_certificate())
+
+    class MethodMixin:
         @method
         def peer_certificate(self) -> str:
             return "method"
 
-        async def started(self):
-            self.refs.append(self.peer_certificate())
+    class Before(MethodMixin, Calling):
+        pass
+
+    class After(Calling, MethodMixin):
+        pass
 
     seen = []
-    for arguments in [(Assigned, "assigned"), (Field, "field"), (Inherited,), (Message,)]:
+    for arguments in [(Assigned, "assigned"), (Field, "field"), (Inherited,), (Before,), (After,)]:
         await assert_served(connect(await listen(system, [], *arguments, seen)))
-    assert seen == ["assigned", "field", "mixin", "method"]
+    assert seen == ["assigned", "field", "mixin", "method", "method"]
