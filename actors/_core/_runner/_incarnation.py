@@ -31,7 +31,7 @@ async def run_incarnation(cell: Cell, fresh: bool) -> Exit:
     The body is awaited here and not in a helper. Each further coroutine between the task and the body would cost memory
     in every idle actor, and time at every wakeup.
     """
-    _record_start(cell)
+    _record_start(cell, fresh)
     try:
         needs_scope = _prepare_body(cell, fresh)
         while True:
@@ -95,12 +95,13 @@ async def run_incarnation(cell: Cell, fresh: bool) -> Exit:
             crashed(cell, fault)
 
 
-def _record_start(cell: Cell) -> None:
+def _record_start(cell: Cell, fresh: bool) -> None:
     if cell.supervision == "decided":
         cell.supervision = "undecided"
     if cell.state == "restarting":
         cell.enter("starting")
-        note_restart()
+        if fresh:
+            note_restart()
         if cell.stop_requested:  # It restarts only to finish a drain, which must not wait for a lock forever.
             limit_start(cell)
     if cell.state == "starting":

@@ -89,6 +89,24 @@ async def test_load_does_not_wait_for_a_write_that_no_restart_has_followed(autoj
         assert (loaded.generation, trio.current_time()) == (1, 1)
 
 
+async def test_resumed_actor_does_not_wait_for_a_write(actor_system):
+    class Reader(Actor):
+        @handles(str)
+        async def read(self, name):
+            if not name:
+                raise ValueError("no name")
+            results.append(await one.load(name, target(name)))
+
+    one, results = slow_writer(), []
+    children = Child(MetadataIo, one), Child(Reader, name="reader")
+    supervision = await actor_system.supervise(one_for_one(on={ValueError: "resume"}), *children)
+    one.submit(write("a", 1))
+    for name in ("", "a"):
+        supervision.child("reader", Reader).tell(name)
+    await trio.sleep(10)
+    assert results == [None]  # The file did not exist yet.
+
+
 async def test_load_ends_although_others_keep_submitting(autojump_clock):
     async def submit():
         for number in range(1, 100):
