@@ -50,17 +50,15 @@ async def floors(table):
     return int((await table.jobs.pool.run("test", query, None)).get_value(0, 0))
 
 
-async def entries_read(table, index, call):
-    """Return the entries of an index that a call reads in the worker's server session."""
+async def entries_read(table, index):
+    """Return the entries that all server sessions have read in an index.
 
-    async def total():
-        await table.jobs.pool.run("test", "SELECT pg_stat_force_next_flush()", None)
-        query = f"SELECT pg_stat_get_tuples_returned('{index}'::regclass)"
-        return int((await table.jobs.pool.run("test", query, None)).get_value(0, 0))
-
-    before = await total()
-    await call()
-    return await total() - before
+    An idle session reports its count up to ten seconds late, and the pool may change sessions between two calls. So
+    the result can be too low, and the difference between two results would be too high.
+    """
+    await table.jobs.pool.run("test", "SELECT pg_stat_force_next_flush()", None)
+    query = f"SELECT pg_stat_get_tuples_returned('{index}'::regclass)"
+    return int((await table.jobs.pool.run("test", query, None)).get_value(0, 0))
 
 
 @pytest.mark.parametrize("priority", [0, 5])
@@ -69,11 +67,13 @@ async def test_a_job_does_not_read_the_entries_of_all_jobs_before_it(table, begi
     fields = {"lock_key": "k" * (option == "lock"), "priority": priority}
     await table.jobs.declare([QueueDeclaration("q", LARGE, 1 if option == "limit" else None, True)])
     worker, _ = await table.worker(), begin()
-    for number in range(4):
+    histories = 5
+    for number in range(histories):
         await run_history(table, worker, f"old{number}-", **fields)
     index = "tenure_jobs_by_lock_key" if option == "lock" else "tenure_jobs_by_queue"
-    entries = await entries_read(table, index, lambda: run_history(table, worker, "new", **fields))
-    assert entries / HISTORY < HISTORY
+    jobs = histories * HISTORY
+    average_jobs_before = jobs / 2  # Each of them has left several entries.
+    assert 0 < await entries_read(table, index) / jobs < average_jobs_before
 
 
 @pytest.mark.parametrize("is_admitted", [False, True])
