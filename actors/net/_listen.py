@@ -61,7 +61,8 @@ async def listen(
     - `name`: the name of the server's actor.
     - `needs`: every actor that the connections send to. A shutdown stops those only after the last request.
     - `max_connections`: the number of clients. A further one is closed at once. A client counts until its actor has
-      stopped, so leave room for those that reconnect. With `one_way`, further clients wait in the listener's backlog.
+      stopped or is overdue by `idle_timeout`, so leave room for those that reconnect. With `one_way`, further clients
+      wait in the listener's backlog.
     - `max_frame`: the bytes of one frame, including its delimiter or header, or of one WebSocket message.
     - `handshake_timeout`: seconds for a TLS handshake, and again for the HTTP request of a WebSocket.
     - `idle_timeout`: seconds without a complete frame and without output, or None for no limit. A pending request

@@ -21,7 +21,7 @@ from ._decorator import Method, defined_in, methods_of
 from ._message_class import Call, read_signature
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
+    from collections.abc import Callable, Sequence
 
     from actors._core._raises import ErrorClasses
 
@@ -50,7 +50,7 @@ def method_handlers(cls: type[object]) -> list[MethodHandler]:
     handlers: list[MethodHandler] = []
     defined = defined_in(cls.__mro__)
     for one in methods_of(cls):
-        found: Any = next(_definitions_of(cls, one.name))
+        found: Any = _nearest_definition(cls, one.name)
         fn: Any = found.fn if type(found) is Method else found
         original: Method[Any, Any] = _first_definition(cls, one)
         _check_name(cls, one)
@@ -76,10 +76,10 @@ def method_handlers(cls: type[object]) -> list[MethodHandler]:
     return handlers
 
 
-def _definitions_of(cls: type[object], name: str) -> Iterator[object]:
-    """Yield the attributes called `name` of `cls` and its bases, nearest first."""
+def _nearest_definition(cls: type[object], name: str) -> object:
+    """Return the first attribute called `name` of `cls` and its bases that is not replaceable."""
     attributes = (vars(base)[name] for base in cls.__mro__ if name in vars(base))
-    return (each for each in attributes if not _is_replaceable(each))
+    return next(each for each in attributes if not _is_replaceable(each))
 
 
 def _raises_of(one: Method[Any, Any], overrides: Sequence[Method[Any, Any]]) -> ErrorClasses:

@@ -219,7 +219,7 @@ class AsyncioLoops:
         return self.submit_and_wait(lambda: future)
 
     def submit_and_wait(self, submit: Callable[[], futures.Future[T]]) -> T:
-        """Like `wait`, for work that `submit` begins. On a paused loop, that work then stays in one thread."""
+        """Like `wait`, for work that `submit` begins. A paused loop runs it in one thread until `HANDOVER_AFTER`."""
         borrowed = self.borrowed
         if borrowed is not None and _is_current(borrowed.loop) and can_nest(borrowed.loop):
             future = submit()
