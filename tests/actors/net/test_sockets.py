@@ -8,7 +8,8 @@ import socket
 import sys
 import tempfile
 import tracemalloc
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
+from unittest import mock
 
 import pytest
 import trio
@@ -43,6 +44,22 @@ async def test_port_serves_until_the_server_ends(host):
             await assert_served(client)
     with pytest.raises(OSError):
         await trio.open_tcp_stream(host, port)
+
+
+@pytest.mark.parametrize("name", ["send_all", "receive_some"])
+@pytest.mark.parametrize("is_patched_at_first", [True, False])
+async def test_error_from_a_patched_stream_method_closes_the_connection(name, is_patched_at_first):
+    client, accepted = map(trio.SocketStream, trio.socket.socketpair())
+    async with client, open_test_system() as system:
+        server = await listen(system, [], Echo)
+        server.attach(accepted)
+        if not is_patched_at_first:
+            await assert_served(client)
+        with mock.patch.object(accepted, name, side_effect=trio.BrokenResourceError) as patched:
+            await client.send_all(b"hello\n")
+            with trio.fail_after(TIMEOUT), suppress(trio.BrokenResourceError):
+                await read_all(client)
+        patched.assert_awaited()
 
 
 async def test_one_server_listens_on_a_unix_socket_and_on_tls():
