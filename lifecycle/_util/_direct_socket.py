@@ -9,9 +9,6 @@ import trio
 
 DEFAULT_RECEIVE_BYTES: Final = 1 << 16
 
-_TRIO_SEND_ALL: Final = trio.SocketStream.send_all
-_TRIO_RECEIVE_SOME: Final = trio.SocketStream.receive_some
-
 
 def is_system_socket(socket: trio.socket.SocketType) -> bool:
     """Return False for the socket of a custom `SocketFactory`, as in the simulation, which must see all traffic."""
@@ -20,15 +17,11 @@ def is_system_socket(socket: trio.socket.SocketType) -> bool:
 
 @final
 class DirectSocket:
-    """Fast paths for a stream's socket, which the stream still owns.
+    """Fast paths for a stream's socket, which the stream still owns."""
 
-    They do not bypass a patched method of the stream, because tests inject errors that way.
-    """
-
-    __slots__ = ("_fileno", "_stream")
+    __slots__ = ("_fileno",)
 
     def __init__(self, stream: trio.SocketStream) -> None:
-        self._stream = stream
         self._fileno = stream.socket.fileno  # Not the number itself, which can be reused once the socket is closed.
 
     @classmethod
@@ -43,9 +36,6 @@ class DirectSocket:
 
         An error counts as 0 bytes. The caller passes the rest to `Stream.send_all`, which waits or raises.
         """
-        is_patched = getattr(self._stream.send_all, "__func__", None) is not _TRIO_SEND_ALL
-        if is_patched:
-            return 0
         try:
             return os.write(self._fileno(), data)
         except OSError:
@@ -53,9 +43,6 @@ class DirectSocket:
 
     async def receive_some(self, max_bytes: int | None = None) -> bytes:
         """See `Stream.receive_some`."""
-        is_patched = getattr(self._stream.receive_some, "__func__", None) is not _TRIO_RECEIVE_SOME
-        if is_patched:
-            return await self._stream.receive_some(max_bytes)
         while True:
             try:
                 await trio.lowlevel.wait_readable(self._descriptor())
