@@ -7,6 +7,8 @@ PYTHON ?= /usr/bin/python3 python3 python3.14 python3.13 python3.12 python3.11
 ARGS ?=
 # The sample of `make test-sample`. Consecutive commits get consecutive samples.
 SEED ?= $(shell git rev-list --count --first-parent HEAD)
+# A commit. If it is set, flake8-async skips the files that have not changed since then.
+SINCE ?=
 # What `make bench` runs, and the folder for its results.
 BENCHMARKS := actors savina lifecycle leases channels jobs postgres tubes connections links entities simulation start metrics page
 RESULTS := build/bench/$(shell date +%Y%m%d-%H%M%S)
@@ -28,11 +30,17 @@ TIMEOUT := --timeout=400
 PYTEST := $(BIN)/python -m pytest $(TIMEOUT)
 # The latest test run records its results here for `make rerun`.
 TEST_RESULTS := build/test-results.jsonl
+# The cases of the latest `make test` that do the same in a full run. `make test-sample SKIP_REPEATS=1` leaves them out.
+UNSCALED := build/unscaled-tests.txt
+# The tests of the actor model, `lifecycle` and `actors.net`.
+CORE := tests/lifecycle $(addprefix tests/actors/,core mailbox methods net routing stopping supervision telemetry)
 SCENARIOS := tests/acceptance/test_scenarios.py
 # Disabled rules: 9xx requires a checkpoint in every function, but the docstrings say which functions have one. 124 forbids
 # an async function without an await, which a handler may be. 114 needs a list of the functions that take a task_status.
 # 300 applies to asyncio, and Ruff already checks 100.
 FLAKE8 := $(BIN)/flake8 --isolated --select=ASYNC --disable=ASYNC9,ASYNC100,ASYNC114,ASYNC124,ASYNC300,ASYNC401
+# Without a file, flake8 would read the whole checkout.
+lint = $(if $(1),$(FLAKE8) $(1))
 PIP := $(BIN)/python -m pip --disable-pip-version-check --no-cache-dir -qq
 # flake8-async takes minutes for all sources, so it reads only the files that have changed since its last run. It leaves
 # the tests, which are most of the lines, to Ruff.
@@ -41,11 +49,12 @@ SOURCES := lifecycle leases transport actors _tenure examples benchmarks
 COMPILE := { $(BIN)/python -W ignore -m compileall -qq -j 0 $(VENV)/lib $(SOURCES) || true; }
 ASYNCHRONOUS := $(shell grep -rlwsE --include='*.py' 'async|await|trio|BaseException' $(SOURCES))
 
-.PHONY: help demo servers test test-system test-sample test-all rerun coverage check check-fast check-slow sql bench soak docs clean
+.PHONY: help demo servers test-core test test-system test-sample test-all rerun coverage check check-fast check-slow lint-changed sql bench soak docs clean
 .NOTPARALLEL:
 
 help:
 	@echo "make demo         run the demonstration"
+	@echo "make test-core    run the tests of the actor model, lifecycle and actors.net, which need no server"
 	@echo "make test         run the tests, with real etcd, Redis, PostgreSQL and beanstalkd"
 	@echo "make test-system  run the acceptance, browser, network namespace and long real-time tests"
 	@echo "make test-sample  run the scenarios, the compatibility tests, those that the mutation table names, and a tenth of the rest"
@@ -66,16 +75,19 @@ demo: $(VENV)/.core
 servers:
 	@.ci/servers || echo "Tests that need a missing server will be skipped." >&2
 
-test: SELECT := -m "not system and not consistency" --parameter-sets=4
+test-core: SELECT := -m "not system" --parameter-sets=4 $(CORE)
+test: SELECT := -m "not system and not consistency" --parameter-sets=4 --record-unscaled=$(UNSCALED)
 coverage: SELECT := -m "not system and not consistency" --cov --cov-report=term --cov-report=html
 test-system: SELECT := -m system
-test-sample: SELECT = --sample=$(SEED)
-test test-system test-sample test-all coverage: PYTEST += -p tools.rerun --record-results=$(TEST_RESULTS)
+test-sample: SELECT = --sample=$(SEED) $(if $(SKIP_REPEATS),--skip-unscaled=$(UNSCALED))
+test-core test test-system test-sample test-all coverage: PYTEST += -p tools.rerun --record-results=$(TEST_RESULTS)
 test-sample test-all rerun: export TENURE_TEST_FULL := 1
-test test-system test-sample test-all rerun coverage: export XDG_CACHE_HOME := $(CURDIR)/build/cache
+test-core test test-system test-sample test-all rerun coverage: export XDG_CACHE_HOME := $(CURDIR)/build/cache
 test test-system test-sample test-all rerun coverage: export npm_config_cache := $(CURDIR)/build/cache/npm
 test coverage: $(VENV)/.test servers
-	@rm -f $(TEST_RESULTS)
+test-core: $(VENV)/.test
+test-core test coverage:
+	@rm -f $(TEST_RESULTS) $(UNSCALED)
 	$(PYTEST) $(SELECT) $(WORKERS) $(ARGS)
 
 # The acceptance scenarios start about a hundred processes and check delays, so they do not run beside other tests.
@@ -100,10 +112,15 @@ check-fast: $(VENV)/.dev
 	$(BIN)/python -m tools.postgres_scripts --check
 	$(PYTEST) -q -m consistency tests/project
 
-check-slow: $(VENV)/.dev $(VENV)/.linted
+check-slow: $(VENV)/.dev $(if $(SINCE),lint-changed,$(VENV)/.linted)
 	$(BIN)/mypy
 	$(BIN)/basedpyright --pythonpath $(BIN)/python
 	$(BIN)/python -m tools.conformance
+
+# This leaves no stamp, so a later `make check` reads the other files. If Git lacks the commit, no file is skipped.
+lint-changed: UNCHANGED = $(filter-out $(shell git diff --name-only $(SINCE)),$(shell git ls-tree -r --name-only $(SINCE)))
+lint-changed: $(VENV)/.dev
+	$(call lint,$(filter-out $(UNCHANGED),$(ASYNCHRONOUS)))
 
 sql: $(VENV)/.test
 	$(BIN)/python -m tools.postgres_scripts
@@ -169,5 +186,5 @@ $(VENV)/.dev: $(VENV)/.made pyproject.toml
 	@$(PIP) install --no-compile -e '.[dev,test]' && $(COMPILE) && touch $(VENV)/.core $(VENV)/.test $@
 
 $(VENV)/.linted: $(VENV)/.dev $(ASYNCHRONOUS)
-	$(FLAKE8) $(filter %.py,$(if $(filter $<,$?),$^,$?))
+	$(call lint,$(filter %.py,$(if $(filter $<,$?),$^,$?)))
 	@touch $@

@@ -5,10 +5,13 @@ from __future__ import annotations
 import os
 import zlib
 from collections import Counter
+from collections.abc import Container
 from hashlib import sha256
 
 import pytest
 
+from tests._releases import RELEASES
+from tests._repeats import exact_repeats
 from tools import mutations
 
 # `make test-system` runs the tests in these paths, those that use these fixtures, and those marked `slow` or `system`.
@@ -64,19 +67,15 @@ COSTLY_PATHS = (
 # Parameters that repeat a test on a second etcd version; see tests/leases/_etcd.py.
 ALTERNATE_ETCD = frozenset({"alternate", "etcd-alternate", "etcd_alternate"})
 
-# The tests whose IDs begin with these open what an earlier release has stored, or run beside its code. Every sample
-# includes them.
+# The tests whose IDs begin with these open what an earlier release has stored, or check its API. Every sample includes
+# them, and each case that has the newest release as a parameter. The cases that run the code of an older release take
+# turns like any other, because each release would otherwise make every later run longer.
 COMPATIBILITY_PATHS = (
-    "tests/actors/app/procedures/test_exports.py::test_the_last_release_imports",
-    "tests/actors/app/released/",
-    "tests/actors/app/test_fatal_requests.py::test_beside_a_released_host",
-    "tests/actors/app/test_fatal_requests.py::test_the_fatal_request_of_a_released_caller",
+    *(f"tests/actors/app/released/test_{name}.py" for name in ("fixtures", "billing_fixtures", "crm_fixtures")),
     "tests/actors/app/test_format.py",
     "tests/actors/app/test_job_table_format.py",
     "tests/actors/app/test_workflow_format.py",
     "tests/actors/cli/test_copy.py::test_a_channel_of_the_first_release",
-    "tests/actors/cli/test_postgres.py::test_migrate_gives_the_job_tables_the_privileges",
-    "tests/actors/django/test_linked_database.py",
     "tests/actors/entities/stores/test_cli.py::test_format_",
     "tests/actors/entities/stores/test_cli.py::test_only_migrate_changes_the_format",
     "tests/actors/entities/stores/test_durability.py::test_no_partition_is_acquired_during_an_import",
@@ -88,27 +87,17 @@ COMPATIBILITY_PATHS = (
     "tests/actors/methods/test_entities.py::test_stored_calls",
     "tests/actors/mq/channel/test_records.py",
     "tests/actors/mq/payload/test_typed_messages.py::test_format_2_fixtures",
-    "tests/actors/mq/processes/test_configure_upgrade.py",
-    "tests/actors/mq/processes/test_dead_consumers.py::test_released_processes",
-    "tests/actors/mq/processes/test_etcd_authentication.py",
-    "tests/actors/mq/processes/test_upgrade.py",
     "tests/actors/node/test_released_names.py",
-    "tests/actors/node/test_rolling_upgrade.py",
     "tests/actors/tubes/datadir/test_topology_file.py::test_the_files_of_the_first_format",
     "tests/actors/tubes/wal/test_format.py",
-    "tests/actors/values/test_changed_types.py::test_releases_read",
-    "tests/actors/workers/test_rolling_deploy.py",
-    "tests/examples/test_shop_upgrade.py",
     "tests/leases/ids/test_block.py::test_counters_of_format_1",
     "tests/leases/ids/test_cache.py::test_a_file_of_format_1",
     "tests/leases/membership/test_member.py::test_records_of_the_first_format",
-    "tests/leases/postgres/test_cutover.py::test_a_release_without_the_check",
     "tests/leases/postgres/test_format.py",
     "tests/leases/postgres/test_server_settings.py::test_the_migration_script",
     "tests/leases/sqlite/test_format.py",
     "tests/lifecycle/files/test_envelope.py::test_version_1_envelope",
     "tests/project/test_api_compatibility.py",
-    "tests/project/test_guarantees.py::test_the_entities_package_tells_the_releases_apart",
     "tests/project/test_release_history.py",
     "tests/project/test_snapshot_merge.py",
     "tests/transport/link/test_handshake.py::test_released_hellos",
@@ -146,9 +135,9 @@ def pytest_itemcollected(item: pytest.Item) -> None:
         item.add_marker("system")
 
 
-def _repeats_on_alternate_etcd(item: pytest.Item) -> bool:
+def _has_parameter_in(item: pytest.Item, values: Container[str]) -> bool:
     parameters = item.callspec.params.values() if hasattr(item, "callspec") else ()
-    return any(isinstance(value, str) and value in ALTERNATE_ETCD for value in parameters)
+    return any(isinstance(value, str) and value in values for value in parameters)
 
 
 def _surplus_parameter_sets(items: list[pytest.Item], limit: int) -> set[pytest.Item]:
@@ -170,7 +159,8 @@ def _outside_sample(items: list[pytest.Item], seed: int, named: set[str]) -> set
     for item in items:
         function = _function_of(item)
         counts[function] += 1
-        is_required = item.nodeid.startswith(COMPATIBILITY_PATHS) or named & {item.nodeid, function}
+        checks_compatibility = item.nodeid.startswith(COMPATIBILITY_PATHS) or _has_parameter_in(item, RELEASES[-1:])
+        is_required = checks_compatibility or named & {item.nodeid, function}
         if not is_required and (zlib.crc32(function.encode()) + counts[function] - seed) % SAMPLES:
             outside.add(item)
     return outside
@@ -196,10 +186,11 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         items[:] = [item for item in items if item not in unwanted]
 
     if not os.environ.get("TENURE_TEST_ETCD_ALTERNATE"):
-        deselect(set(filter(_repeats_on_alternate_etcd, items)))
+        deselect({item for item in items if _has_parameter_in(item, ALTERNATE_ETCD)})
     # Before `-k` and `-m` apply, so that they select part of the same sample.
     if (seed := config.getoption("--sample")) is not None:
         deselect(_outside_sample(items, seed, _tests_of_mutations(config, items)))
+    deselect(exact_repeats(config, items))  # After the sample is drawn, which must not depend on them.
     yield
     if limit := config.getoption("--parameter-sets"):
         deselect(_surplus_parameter_sets(items, limit))

@@ -22,7 +22,7 @@ from typing import Any, Self
 import trio
 
 from tests._fork_server import ROOT, ForkedProcess, can_fork
-from tests._scale import FULL
+from tests._scale import scaled
 from tests._temp_dirs import quick_place
 
 TIMEOUT = 60.0
@@ -62,7 +62,7 @@ def start(
     needs_hook = prepare is not None or signal.getsignal(signal.SIGINT) == signal.SIG_IGN
     options = {"cwd": ROOT, "env": environment(), "stdout": PIPE, "stderr": PIPE, **options}
     command = [python, "-W", "error", *arguments]
-    wants_fork = not (FULL and "-c" in arguments) if fork is None else fork
+    wants_fork = ("-c" not in arguments or scaled(True, False)) if fork is None else fork
     if wants_fork and python == sys.executable and not needs_hook and can_fork(command[1:], options, preload):
         return ForkedProcess(command, preload, text=True, **options)
     return Popen(command, text=True, preexec_fn=before_exec if needs_hook else None, **options)

@@ -37,7 +37,7 @@ hypothesis.settings.load_profile("fixed")
 # Servers that `make test` unpacked are also found when pytest is run directly.
 os.environ["PATH"] += f"{os.pathsep}{ROOT / '.servers' / 'bin'}"
 
-pytest_plugins = ["tests._selection"]
+pytest_plugins = ["tests._repeats", "tests._selection"]
 
 
 def pytest_configure(config: pytest.Config) -> None:

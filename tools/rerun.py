@@ -1,6 +1,7 @@
 """Rerun the failed tests of a pytest run alone, to tell a regression from a race (a flaky test).
 
-`pytest -p tools.rerun --record-results=FILE` appends the results to FILE. `python -m tools.rerun FILE` then runs each
+`pytest -p tools.rerun --record-results=FILE` appends a line `[test, outcome, seconds]` to FILE when a test starts,
+fails or ends. A test's last line counts its setup and teardown too. `python -m tools.rerun FILE` then runs each
 failed test in a process of its own, passes its unknown options to pytest, and prints one label for each:
 
     repeatable    It failed in every rerun.
@@ -55,10 +56,12 @@ class _Recorder:
     def __init__(self, path: Path) -> None:
         path.parent.mkdir(parents=True, exist_ok=True)
         self._path = path
+        self._progress: dict[str, tuple[Outcome, float]] = {}
+        """The outcome and the seconds so far of each running test."""
 
-    def _write(self, test: str, outcome: Outcome) -> None:
+    def _write(self, test: str, outcome: Outcome, seconds: float = 0.0) -> None:
         with self._path.open("a", encoding="utf-8") as file:
-            file.write(json.dumps([test, outcome]) + "\n")
+            file.write(json.dumps([test, outcome, round(seconds, 3)]) + "\n")
 
     def pytest_collectreport(self, report: pytest.CollectReport) -> None:
         if report.failed:
@@ -68,20 +71,24 @@ class _Recorder:
         self._write(nodeid, "started")
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
-        if report.failed:
-            self._write(report.nodeid, "failed")
-        elif report.skipped:
-            self._write(report.nodeid, "skipped")
-        elif report.when == "teardown":
-            self._write(report.nodeid, "passed")
+        outcome, seconds = self._progress.pop(report.nodeid, ("passed", 0.0))
+        seconds += report.duration
+        if outcome != "failed" and report.outcome != "passed":  # A teardown that passes undoes no failure or skip.
+            outcome = report.outcome
+        if report.when == "teardown":
+            self._write(report.nodeid, outcome, seconds)
+            return
+        self._progress[report.nodeid] = outcome, seconds
+        if outcome != "passed":
+            self._write(report.nodeid, outcome, seconds)
 
 
 def read_results(path: Path) -> dict[str, Outcome]:
     """Return the outcome of each test in a file of `--record-results`, in the order in which they started."""
     results: dict[str, Outcome] = {}
     for line in path.read_text(encoding="utf-8").splitlines() if path.exists() else ():
-        test, outcome = json.loads(line)
-        # A teardown that passes does not undo a failure or a skip.
+        test, outcome, _ = json.loads(line)
+        # A file can hold several runs, and a later one does not undo a failure or a skip.
         if outcome == "failed" or results.get(test, "started") == "started":
             results[test] = outcome
     return results

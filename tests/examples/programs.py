@@ -14,7 +14,7 @@ from typing import Any
 
 from tests._polling import wait_for
 from tests._ports import free_port
-from tests._scale import FULL
+from tests._scale import scaled
 from tests._subprocess import TIMEOUT, collect, environment, start
 from tools.conformance import ROOT
 
@@ -52,7 +52,7 @@ def python(*arguments: str | Path, folder: Path = ROOT, fork: bool | None = None
 
 def example(*arguments: str | Path, folder: Path = ROOT) -> tuple[int, str, str]:
     """Run a program that users copy. A full run does not fork it, because that could hide a missing import."""
-    return python(*arguments, folder=folder, fork=not FULL)
+    return python(*arguments, folder=folder, fork=scaled(True, False))
 
 
 def demo(*arguments: str | Path, fork: bool | None = None) -> tuple[int, str, str]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 import sys
 
@@ -19,7 +20,8 @@ def is_first(name):
     return first
 """
 SUMMARY = r"=+ .+ in [0-9.]+s.* =+"
-CHECKS = ".ci/programs", ".ci/servers", "make .venv/.made", "make .venv/.dev", "make check-fast", "make check-slow"
+CHECKS = ".ci/programs", ".ci/servers", "make .venv/.made", "make .venv/.dev", "make check-fast"
+COMMIT = "git -c user.name=test -c user.email=test@example.com -c commit.gpgsign=false commit --allow-empty -m test"
 
 
 def write(path, text):
@@ -34,18 +36,21 @@ def project(tmp_path, monkeypatch):
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
     monkeypatch.setenv("PYTEST_PLUGINS", "xdist.plugin,pytest_timeout")
     monkeypatch.setenv("WORKERS", "-n 1 --dist worksteal --timeout-method=thread")
-    monkeypatch.delenv("ARGS", raising=False)
-    monkeypatch.delenv("TENURE_TEST_FULL", raising=False)
+    for name in "ARGS", "SKIP_REPEATS", "TENURE_TEST_FULL":
+        monkeypatch.delenv(name, raising=False)
     copy(tmp_path, "Makefile", ".ci/run", "tools/__init__.py", "tools/rerun.py")
     write(tmp_path / "pyproject.toml", '[tool.pytest.ini_options]\nmarkers = ["consistency"]\n')
     write(tmp_path / ".venv/bin/python", f'#!/bin/sh\nexec "{sys.executable}" "$@"\n')
     for name in "programs", "servers":
         write(tmp_path / ".ci" / name, "#!/bin/sh\n")
     write_smoke(tmp_path, 'touch "smoke-$1.ran"')
-    options = "for name in '--parameter-sets', '--sample': parser.addoption(name)"
-    write(tmp_path / "conftest.py", f"def pytest_addoption(parser):\n    {options}\n")
+    options = "--parameter-sets", "--sample", "--record-unscaled", "--skip-unscaled"
+    write(tmp_path / "conftest.py", f"def pytest_addoption(parser):\n  for name in {options}: parser.addoption(name)")
     for name in "ruff", "lint-imports", "mypy", "basedpyright":
         write(tmp_path / ".venv/bin" / name, f"#!/bin/sh\ntouch {name}.ran\n")
+    write(tmp_path / ".venv/bin/flake8", '#!/bin/sh\nprintf "%s\\n" "$@" >>flake8.log\n')
+    write(tmp_path / "tests/__init__.py", "")
+    write(tmp_path / "tests/_releases.py", "RELEASES = ('older', 'newest')\n")
     for name in "postgres_scripts", "conformance":
         write(tmp_path / "tools" / f"{name}.py", "")
     for name in "made", "test", "dev", "linted":
@@ -89,19 +94,20 @@ def test_a_run_that_passes_reruns_nothing(project):
     assert status == 0
     assert "Rerunning" not in output
     assert re.fullmatch(SUMMARY, output.splitlines()[-1])
-    assert stages(output) == {*CHECKS, ".ci/smoke newest", ".ci/smoke lowest", ".ci/smoke 3.12", "make test-all"}
+    smoke_tests = ".ci/smoke newest", ".ci/smoke lowest", ".ci/smoke 3.12"
+    assert stages(output) == {*CHECKS, "make check-slow", *smoke_tests, "make test-all"}
     assert len(list(project.glob("smoke-*.ran"))) == 3
 
 
 @pytest.mark.parametrize(("arguments", "seed", "smoke"), [("", 2, "3.12"), ("--seed 010", 10, "lowest")])
 def test_the_short_run_takes_its_sample_from_the_seed(project, arguments, seed, smoke):
-    commit = "git -c user.name=test -c user.email=test@example.com -c commit.gpgsign=false commit --allow-empty -m test"
-    assert run("sh", "-c", f"git init && {commit} && {commit}", cwd=project).returncode == 0
+    assert run("sh", "-c", f"git init && {COMMIT} && {COMMIT}", cwd=project).returncode == 0
     source = "def test_it(request): is_first(f\"{request.config.option.sample}-{os.getenv('TENURE_TEST_FULL')}\")"
     plant(project, "test_a.py", source)
     status, output = ci(project, arguments)
     assert status == 0
-    assert stages(output) == {*CHECKS, f".ci/smoke {smoke}", "make test", f"make test-sample SEED={seed}"}
+    tests = "make test", f"make test-sample SEED={seed} SKIP_REPEATS=1"
+    assert stages(output) == {*CHECKS, "make check-slow SINCE=newest", f".ci/smoke {smoke}", *tests}
     assert f"Repeat this run with: .ci/run --seed {seed}\n" in output
     assert {path.stem for path in project.glob("*.ran")} >= {"None-None", f"{seed}-1", "scenario", f"smoke-{smoke}"}
 
@@ -111,7 +117,44 @@ def test_a_failure_of_make_test_is_rerun_at_its_own_scale_and_fails_the_short_ru
     status, output = ci(project, "--seed=0")
     assert (status, labels(output)) == (1, {"tests/test_a.py::test_it": "repeatable"})
     assert re.findall(r"^Failed: .*", output, re.M) == ["Failed: make test"] * 2
-    assert "make test-sample SEED=0" in stages(output)
+    assert "make test-sample SEED=0 SKIP_REPEATS=1" in stages(output)
+
+
+def test_flake8_skips_only_the_files_that_have_not_changed_since_the_commit(project):
+    def linted(*variables):
+        (project / "flake8.log").write_text("")
+        assert run("make", "check-slow", *variables, cwd=project).returncode == 0
+        arguments = (project / "flake8.log").read_text().split()
+        return {name[7:-3] for name in arguments if name.endswith(".py")} if arguments else None
+
+    for name in "same", "committed", "edited", "deleted":
+        write(project / f"actors/{name}.py", "import trio\n")
+    assert run("sh", "-c", f"git init && git add actors && {COMMIT} && git tag release", cwd=project).returncode == 0
+    assert linted("SINCE=release") is None
+    write(project / "actors/committed.py", "import trio.abc\n")
+    assert run("sh", "-c", f"git rm actors/deleted.py && {COMMIT} -a", cwd=project).returncode == 0
+    for name in "edited", "untracked":
+        write(project / f"actors/{name}.py", "import trio.abc\n")
+    assert linted("SINCE=release") == {"committed", "edited", "untracked"}
+    assert linted("SINCE=unknown") == linted() == {"same", "committed", "edited", "untracked"}
+
+
+def test_the_results_have_the_duration_of_each_test_with_its_fixtures(project):
+    source = """
+@pytest.fixture
+def slow():
+    time.sleep(0.1)
+    yield
+    time.sleep(0.1)
+
+def test_passes(slow): time.sleep(0.1)
+def test_fails(slow): assert time.sleep(0.1)
+"""
+    plant(project, "test_a.py", source)
+    run("make", "test", "ARGS=tests/test_a.py", cwd=project)
+    lines = map(json.loads, (project / "build/test-results.jsonl").read_text().splitlines())
+    last = {test.partition("::")[2]: (outcome, seconds >= 0.3) for test, outcome, seconds in lines}
+    assert last == {"test_passes": ("passed", True), "test_fails": ("failed", True)}
 
 
 @pytest.mark.parametrize("arguments", ["--ful", "--seed", "--seed x", "--full --seed 1"])

@@ -162,13 +162,13 @@ def test_system_test_paths_exist() -> None:
 
 
 @pytest.mark.consistency
-def test_compatibility_paths_exist_and_cover_each_use_of_a_release() -> None:
+def test_compatibility_paths_exist_and_cover_each_use_of_a_format_fixture() -> None:
     for path, _, name in (each.partition("::") for each in COMPATIBILITY_PATHS):
         assert (ROOT / path).exists()
         assert not name or f"def {name}" in (ROOT / path).read_text()
     listed = tuple(each.partition("::")[0] for each in COMPATIBILITY_PATHS)
-    uses_release = re.compile(r"""_releases import|["/]formats["/]""")
-    users = {path for path in ROOT.glob("tests/**/test_*.py") if uses_release.search(path.read_text())}
+    uses_fixture = re.compile(r"""["/]formats["/]""")
+    users = {path for path in ROOT.glob("tests/**/test_*.py") if uses_fixture.search(path.read_text())}
     names = [str(path.relative_to(ROOT)) for path in users - {Path(__file__).resolve()}]
     assert [name for name in names if not name.startswith(listed)] == [], "add them to COMPATIBILITY_PATHS"
 
@@ -200,7 +200,8 @@ def with_test(place: Path, mark: str, body: str = "pass", complete: str = "") ->
     """Create a minimal project with one marked test. `complete` lists the suites that need full coverage."""
     copy(place, "pyproject.toml", "tests/__init__.py", "tests/conftest.py", "tools/__init__.py", "tools/conformance.py")
     copy(place, "tools/conformance.toml", "tests/_scale.py", "tests/_clocks.py")
-    copy(place, "tests/_selection.py", "tools/mutations.py")
+    copy(place, "tests/_selection.py", "tests/_repeats.py", "tools/mutations.py")
+    (place / "tests/_releases.py").write_text("RELEASES = ('oldest', 'older', 'newest')\n")
     script = place / "tools" / "conformance.py"
     text = script.read_text()
     declared = re.search(r"^COMPLETE: .* = (.*)$", text, re.MULTILINE)
@@ -268,10 +269,33 @@ def test_consecutive_samples_cover_each_test_once_and_all_have_the_required_test
     (place / "tests/test_many.py").write_text(many + "".join(f"def test_{n}(): pass\n" for n in range(25)))
     (place / "tests/transport/wire").mkdir(parents=True)
     (place / "tests/transport/wire/test_format.py").write_text("def test_format(): pass\n")
+    releases = "@pytest.mark.parametrize('release', ['oldest', 'older', 'newest'])\ndef test_beside(release): pass\n"
+    (place / "tests/test_releases.py").write_text(f"import pytest\n{releases}")
     program = f"import pytest\nfor n in range({SAMPLES}): pytest.main(['--collect-only', '-q', f'--sample={{n + 7}}'])"
     counts = Counter(re.findall(r"^tests/\S+::(\S+)$", run(sys.executable, "-c", program, cwd=place).stdout, re.M))
     sampled = ["test_it[1]", *(name for n in range(25) for name in (f"test_many[{n}]", f"test_{n}"))]
-    assert counts == dict.fromkeys(sampled, 1) | {"test_it[2]": SAMPLES, "test_format": SAMPLES}
+    sampled += ["test_beside[oldest]", "test_beside[older]"]
+    required = ["test_it[2]", "test_format", "test_beside[newest]"]
+    assert counts == dict.fromkeys(sampled, 1) | dict.fromkeys(required, SAMPLES)
+
+
+def test_only_cases_that_have_run_and_do_the_same_at_every_scale_are_skipped_as_repeats(tmp_path):
+    place = with_test(tmp_path, "system")
+    files = {
+        "helper.py": "from tests._scale import sample\ndef points(count): return sample(range(count), 2)",
+        "test_helper.py": "from .helper import points\ndef test_few(): points(2)\ndef test_many(): points(3)",
+        "test_constant.py": "from tests._scale import scaled\nCOUNT = scaled(1, 2)\ndef test_constant(): pass",
+        "examples.py": "from hypothesis import given, strategies as st\nnumbers = given(st.integers())",
+        "test_examples.py": "from .examples import numbers\n@numbers\ndef test_examples(n): pass",
+    }
+    for name, source in files.items():
+        (place / "tests" / name).write_text(source)
+    pytest_command = sys.executable, "-m", "pytest", "-q"
+    first = run(*pytest_command, "--record-unscaled=build/unscaled", "-k", "not test_it[2]", cwd=place)
+    assert first.returncode == 0, first.stdout
+    second = run(*pytest_command, "--skip-unscaled=build/unscaled", "--collect-only", cwd=place)
+    selected = set(re.findall(r"^tests/\S+::(\S+)$", second.stdout, re.M))
+    assert selected == {"test_it[2]", "test_many", "test_constant", "test_examples"}
 
 
 def test_a_sample_fails_if_it_lacks_a_test_of_the_mutation_table(tmp_path):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import threading
 import traceback
+from functools import partial
 from typing import TYPE_CHECKING
 
 import pytest
@@ -296,12 +297,16 @@ async def test_stream_breaks_between_receives(transport: Transport, data: bytes)
 
 
 @pytest.mark.parametrize("binary", ["default", "alternate"])
-async def test_tls_of_a_real_server(transport: Transport, binary: Binary, certificates: Certificates) -> None:
+async def test_tls_of_a_real_server(
+    transport: Transport, binary: Binary, certificates: Certificates, slow_clock: trio.testing.MockClock
+) -> None:
+    # No timeout should expire. The connection timeout of etcd3-py counts real seconds, whatever the clock.
+    patient = partial(transport, connect=30.0)
     ca, others = str(certificates.ca), Certificates()
     pair, wrong = certificates.client(), others.client()
     with EtcdServer(binary, tls=certificates, client_certificates=True) as server:
         endpoint = Endpoint("127.0.0.1", server.port, tls=True)
-        async with client(endpoint, transport(tls=TlsFiles(ca, str(pair.cert), str(pair.key)))) as talker:
+        async with client(endpoint, patient(tls=TlsFiles(ca, str(pair.cert), str(pair.key)))) as talker:
             for _ in range(5):
                 assert b"raft_term" in await talker.call()
             if transport is Gateway:
@@ -315,13 +320,13 @@ async def test_tls_of_a_real_server(transport: Transport, binary: Binary, certif
             TlsFiles(str(others.ca), str(pair.cert), str(pair.key)),
             TlsFiles("/no/such"),
         ):
-            async with client(endpoint, transport(tls=files)) as talker:
+            async with client(endpoint, patient(tls=files)) as talker:
                 error = await talker.fails()
                 assert isinstance(error, NotSent), files
                 assert isinstance(error.error, _errors.CertificateRefused)
                 assert error.error.endpoint == str(endpoint)
         if transport is Gateway:  # A TLS server does not respond to plaintext.
-            async with client(Endpoint("127.0.0.1", server.port), transport()) as talker:
+            async with client(Endpoint("127.0.0.1", server.port), patient()) as talker:
                 error = await talker.fails()
                 assert isinstance(error, SentUnanswered)
                 assert "TLS" in error.problem

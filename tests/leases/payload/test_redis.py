@@ -11,7 +11,6 @@ from functools import partial
 from random import Random
 from typing import TYPE_CHECKING
 
-import attrs
 import pytest
 import trio
 
@@ -32,7 +31,6 @@ from leases import (
     StoreFull,
     StoreUnavailable,
 )
-from leases.payload import REDIS_LIMITS
 from lifecycle._util._background import running
 from tests._clocks import real_time
 from tests._ports import free_port
@@ -46,7 +44,6 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 PASSWORD = "a secret, and a good one"
-LIMITS = attrs.evolve(REDIS_LIMITS, min_ttl=1)
 
 
 # ---------------------------------------------------------------- outages and restarts
@@ -449,12 +446,14 @@ async def test_large_values_are_copied_one_piece_at_a_time(redis_server: RedisSe
 # ---------------------------------------------------------------- leases
 
 
+@pytest.mark.system
 async def test_a_manager_keeps_leases_of_a_redis(redis_server: RedisServer) -> None:
     manager = LeaseManager()
-    async with RedisPayloads(redis_server.url, limits=LIMITS) as payloads, running(manager.run):
-        handle = await manager.grant(payloads, 1)
+    ttl = 5  # Redis counts real seconds, so this is the margin for a pause of this process.
+    async with RedisPayloads(redis_server.url) as payloads, running(manager.run):
+        handle = await manager.grant(payloads, ttl)
         await payloads.put(handle.lease_id, {"a": (b"1",)})
-        await trio.sleep(2.5)
+        await trio.sleep(2.5 * ttl)
         assert await payloads.get(handle.lease_id, ["a"]) == {"a": (b"1",)}
         handle.release()
 
