@@ -33,7 +33,7 @@ TEST_RESULTS := build/test-results.jsonl
 # The cases of the latest `make test` that do the same in a full run. `make test-sample SKIP_REPEATS=1` leaves them out.
 UNSCALED := build/unscaled-tests.txt
 # The tests of the actor model, `lifecycle` and `actors.net`.
-CORE := tests/lifecycle $(addprefix tests/actors/,core mailbox methods net routing stopping supervision telemetry)
+CORE := tests/lifecycle $(addprefix tests/actors/,core mailbox methods net program routing stopping supervision telemetry)
 SCENARIOS := tests/acceptance/test_scenarios.py
 # Disabled rules: 9xx requires a checkpoint in every function, but the docstrings say which functions have one. 124 forbids
 # an async function without an await, which a handler may be. 114 needs a list of the functions that take a task_status.

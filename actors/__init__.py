@@ -1,7 +1,7 @@
 """Actors on Trio: typed refs, bounded mailboxes, supervision and graceful shutdown.
 
-Start with `open_system`, `Actor` and `method`. Subpackages add message channels (`mq`), job queues (`tubes`), remoting
-and clusters (`node`), a dashboard (`page`) and a test kit (`testing`). Names are imported on first use.
+Start with `run`, `Actor` and `method`. Subpackages add message channels (`mq`), job queues (`tubes`), remoting and
+clusters (`node`), a dashboard (`page`) and a test kit (`testing`). Names are imported on first use.
 """
 
 from __future__ import annotations
@@ -71,6 +71,7 @@ if TYPE_CHECKING:
         WrongThread as WrongThread,
     )
     from ._mailbox._settings import Mailbox as Mailbox, coalesce as coalesce, drop_stale as drop_stale
+    from ._program._run import run as run
     from ._routing._group import Group as Group, Router as Router
     from ._routing._pool import Pool as Pool
     from ._routing._topic import Topic as Topic
@@ -93,4 +94,4 @@ else:
     with explain_shadowing():
         from lifecycle._util._lazy import export_lazily
 
-    export_lazily(recent=("Call", "method"))
+    export_lazily(recent=("Call", "method", "run"))

@@ -422,14 +422,14 @@ class NotABody(ActorError, ValueError):
 
 @attrs.define(eq=False)
 class SystemStopped(ActorError):
-    """The system cannot spawn actors or become idle, because it is shutting down or has stopped."""
+    """The system cannot spawn actors, become idle or finish a batch, because it is shutting down or has stopped."""
 
     name: str
 
     def __str__(self) -> str:
         return (
-            f"Cannot spawn or wait for idle actors: system {self.name!r} is shutting down or has stopped. Do that "
-            "inside its open_system() block, before the shutdown."
+            f"System {self.name!r} is shutting down or has stopped, so it cannot spawn actors, become idle or finish a "
+            "batch. Do that before the shutdown. If a signal has interrupted it, let this error end the main function."
         )
 
 

@@ -21,16 +21,16 @@ from uuid import uuid4
 import attrs
 import trio
 
-from actors import Backoff, Child, Inbox, one_for_one, open_system
+import actors
+from actors import Backoff, Child, Inbox, one_for_one
 from actors.mq import ChannelClient, ChannelNotFound, ChannelWorker, open_channels
 from examples._etcd import NoEtcd, etcd_program, etcd_server
 from examples._redis import NoRedis, redis_program, redis_server
 from leases import StoreLimits, StoreUnavailable, StoreUrlInvalid
-from lifecycle import Runtime, RuntimeConfig
 
 if TYPE_CHECKING:
+    from actors import System
     from actors.mq import ChannelSnapshot, Message
-    from lifecycle import ServiceContext
 
 RETENTION = 3600  # seconds that messages are kept with no producer or consumer
 TTL = 3
@@ -60,14 +60,11 @@ async def consume(message: Message) -> None:
     print("done", message.headers["id"], flush=True)
 
 
-async def work(context: ServiceContext, options: argparse.Namespace) -> None:
+async def work(system: System, options: argparse.Namespace) -> None:
     """Run a producer or consumer process until SIGTERM."""
-    async with (
-        open_system(context, name=options.name) as system,
-        open_channels(
-            options.store, payload=options.payload, instance=options.name, limits=LIMITS, system=system
-        ) as client,
-    ):
+    async with open_channels(
+        options.store, payload=options.payload, instance=options.name, limits=LIMITS, system=system
+    ) as client:
         if options.role == "producer":
             await system.supervise(RETRY, Child(produce, client, options.name, name="producer"), name="frames")
         else:
@@ -222,7 +219,7 @@ def main() -> None:
     parser.add_argument("--name", help=argparse.SUPPRESS)
     options = parser.parse_args()
     if options.role:
-        Runtime.plan(RuntimeConfig(name=options.name)).build().run(work, options)
+        actors.run(work, options, service=True)
         return
     store, payload = options.store, options.payload
     if payload is None and store is not None and store.startswith(("sqlite:", "postgres")):

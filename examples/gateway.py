@@ -11,18 +11,16 @@ others. At SIGTERM or Ctrl-C, the gateway takes no new lines, and delivers those
 from __future__ import annotations
 
 import argparse
-import sys
 from typing import TYPE_CHECKING
 
-from actors import Actor, Call, Child, Terminated, handles, method, one_for_one, open_system
+import actors
+from actors import Actor, Call, Child, Terminated, handles, method, one_for_one
 from actors.net import Connection, listen
-from lifecycle import Runtime, RuntimeConfig
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
     from actors import AnyRef, Ref, System
-    from lifecycle import ServiceContext
 
 MAX_LINE = 4096
 """Bytes, including the line feed."""
@@ -115,21 +113,18 @@ async def start_hub(system: System) -> Ref[Call[Hub]]:
     return await supervision.start(Child(Hub, name="hub"))
 
 
-async def serve(context: ServiceContext, port: int) -> None:
-    async with open_system(context, name="gateway") as system:
-        hub = await start_hub(system)
-        server = await listen(system, port, Client, hub, name="server", needs=[hub], max_frame=MAX_LINE)
-        print("listening on {}:{}".format(*server.addresses[0]), flush=True)
-        await system.wait_stopped()
+async def serve(system: System, port: int) -> None:
+    hub = await start_hub(system)
+    server = await listen(system, port, Client, hub, name="server", needs=[hub], max_frame=MAX_LINE)
+    print("listening on {}:{}".format(*server.addresses[0]), flush=True)
+    await system.wait_stopped()
 
 
-def main(serve: Callable[[ServiceContext, int], Awaitable[None]] = serve) -> int:
+def main(serve: Callable[[System, int], Awaitable[None]] = serve) -> None:
     parser = argparse.ArgumentParser(description="Relay lines between clients.")
     parser.add_argument("--port", type=int, default=0, help="loopback port (default: any free port)")
-    report = Runtime.plan(RuntimeConfig(name="gateway")).build().run(serve, parser.parse_args().port)
-    print(report)
-    return 0 if report.is_healthy() else 1
+    actors.run(serve, parser.parse_args().port, service=True)
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    main()

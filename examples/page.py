@@ -12,23 +12,22 @@ import argparse
 import logging
 import math
 import random
-import sys
 from itertools import count
 from typing import TYPE_CHECKING, Never
 
 import trio
 
-from actors import Actor, ActorError, Backoff, Call, Child, Mailbox, Supervisor, method, one_for_one, open_system
+import actors
+from actors import Actor, ActorError, Backoff, Call, Child, Mailbox, Supervisor, method, one_for_one
 from actors.keepalive import LeaseKeepalive
 from actors.page import GetAddress, LivePage, PageSettings
 from actors.scheduled import ScheduledTask
 from actors.tubes import TubeServer
 from leases import LeaseManager, MemoryStore
-from lifecycle import FixedRate, Runtime, RuntimeConfig, Schedule
+from lifecycle import FixedRate, Schedule
 
 if TYPE_CHECKING:
     from actors import AnyChild, AnyRef, System
-    from lifecycle import ServiceContext
 
 
 class PaymentTimeout(Exception):
@@ -161,29 +160,26 @@ class Shop:
                 random.choice(resizers).tell(Resizer.resize(random.uniform(0.03, 0.2) * crowd))
 
 
-async def open_shop(context: ServiceContext, options: argparse.Namespace) -> None:
-    async with open_system(context, name="corner-shop") as system:
-        settings = PageSettings(port=options.port, admin_token_file=options.admin_token)
-        await system.supervise(one_for_one(), Child(LivePage, settings, name="page"), name="web")
-        shop = Shop(system)
-        await shop.open()
-        host, port = await system.find("/web/page", LivePage).ask(GetAddress())
-        print(f"The shop is open at http://{host}:{port}", flush=True)
-        with trio.move_on_after(options.seconds):
-            await shop.serve_customers()
-        system.stop()
+async def open_shop(system: System, options: argparse.Namespace) -> None:
+    settings = PageSettings(port=options.port, admin_token_file=options.admin_token)
+    await system.supervise(one_for_one(), Child(LivePage, settings, name="page"), name="web")
+    shop = Shop(system)
+    await shop.open()
+    host, port = await system.find("/web/page", LivePage).ask(GetAddress())
+    print(f"The shop is open at http://{host}:{port}", flush=True)
+    with trio.move_on_after(options.seconds):
+        await shop.serve_customers()
+    system.stop()
 
 
-def main() -> int:
+def main() -> None:
     logging.getLogger("tenure.actors").setLevel(logging.CRITICAL)  # the dashboard shows the crashes
     parser = argparse.ArgumentParser(prog="python -m examples.page", description="Serve a dashboard with sample load.")
     parser.add_argument("--port", type=int, default=0, help="dashboard port (default: any free port)")
     parser.add_argument("--seconds", type=float, default=math.inf, help="run time (default: until Ctrl-C)")
     parser.add_argument("--admin-token", metavar="FILE", help="file with the token for stopping and restarting actors")
-    options = parser.parse_args()
-    report = Runtime.plan(RuntimeConfig(name="page", shutdown_within=5)).build().run(open_shop, options)
-    return 0 if report.is_healthy() else 1
+    actors.run(open_shop, parser.parse_args(), service=True, shutdown_within=5)
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    main()

@@ -7,20 +7,18 @@ Other clients connect to ws://127.0.0.1:7000/. Pages of other sites are refused.
 
 from __future__ import annotations
 
-import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, Never
 
 import trio
 
-from actors import Mailbox, handles, open_system
+from actors import Mailbox, handles
 from actors.net import Connection, WebSocketConnection, listen
 from examples.gateway import MAX_LINE, Hub, main, run_command, start_hub
 from lifecycle import Budget
 
 if TYPE_CHECKING:
-    from actors import Call, Ref
-    from lifecycle import ServiceContext
+    from actors import Call, Ref, System
 
 MAX_MESSAGE = 65536
 """Bytes."""
@@ -64,19 +62,18 @@ class Page(Connection[Never]):
             self.context.stop()
 
 
-async def serve(context: ServiceContext, port: int) -> None:
-    async with open_system(context, name="gateway") as system:
-        hub = await start_hub(system)
-        listeners = await trio.open_tcp_listeners(port, host="127.0.0.1")
-        page_listeners = await trio.open_tcp_listeners(0, host="127.0.0.1")
-        port, page_port = listeners[0].socket.getsockname()[1], page_listeners[0].socket.getsockname()[1]
-        # Some client libraries send the server's own address as their origin.
-        origins = [f"http://{host}:{each}" for host in ("127.0.0.1", "localhost") for each in (page_port, port)]
-        await listen(system, listeners, Client, hub, name="server", needs=[hub], max_frame=MAX_MESSAGE, origins=origins)
-        await listen(system, page_listeners, Page, PAGE.replace(b"GATEWAY_PORT", b"%d" % port), name="page")
-        print(f"listening on 127.0.0.1:{port}\nchat page: http://127.0.0.1:{page_port}/", flush=True)
-        await system.wait_stopped()
+async def serve(system: System, port: int) -> None:
+    hub = await start_hub(system)
+    listeners = await trio.open_tcp_listeners(port, host="127.0.0.1")
+    page_listeners = await trio.open_tcp_listeners(0, host="127.0.0.1")
+    port, page_port = listeners[0].socket.getsockname()[1], page_listeners[0].socket.getsockname()[1]
+    # Some client libraries send the server's own address as their origin.
+    origins = [f"http://{host}:{each}" for host in ("127.0.0.1", "localhost") for each in (page_port, port)]
+    await listen(system, listeners, Client, hub, name="server", needs=[hub], max_frame=MAX_MESSAGE, origins=origins)
+    await listen(system, page_listeners, Page, PAGE.replace(b"GATEWAY_PORT", b"%d" % port), name="page")
+    print(f"listening on 127.0.0.1:{port}\nchat page: http://127.0.0.1:{page_port}/", flush=True)
+    await system.wait_stopped()
 
 
 if __name__ == "__main__":
-    sys.exit(main(serve))
+    main(serve)

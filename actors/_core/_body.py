@@ -68,6 +68,11 @@ class Body:
         """The name of the class or function that implements the actor, if known. Used as a metric label."""
         return self.name
 
+    @property
+    def ahead(self) -> int:
+        """The number of messages that the actor can have in flight. That is more than one only for a proxy."""
+        return getattr(self.factory, "ahead_", 1) if is_proxy(self.factory) else 1
+
     def without_state(self) -> Body:
         """Return the body of a terminated actor. Its arguments and instance may refer to the actor, and are dropped."""
         self.args, factory = (), self.factory

@@ -38,8 +38,8 @@ BEYOND_NEEDS: Final = (
 )
 
 WAIT_FIRST: Final = (
-    "The shutdown began because the program left its block. If it is a batch whose work needed more time, end that"
-    " block with `await system.wait_idle()`"
+    "The shutdown began because the program left its block or its main function. If it is a batch whose work needed"
+    " more time, end that with `await system.wait_idle()`"
 )
 
 PAUSED_TIMER: Final = (

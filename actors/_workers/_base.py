@@ -13,12 +13,12 @@ import trio
 import lifecycle
 from actors._core._recovery import record_crash
 from actors._supervision._backoff import Backoff
-from lifecycle._util._exceptions import clear_locals, leaves
+from lifecycle._util._exceptions import clear_locals
 from lifecycle._util._rate_limited_log import RateLimitedLog
 from lifecycle._util._struct import Struct
 from lifecycle._util._text import MAX_DESCRIPTION, describe_error
 
-from ._failures import is_refusal_by_shutdown
+from ._failures import has_only_refusals
 from ._process import process_jobs
 
 if TYPE_CHECKING:
@@ -93,7 +93,7 @@ class WorkerRun:
 
     def is_refused_by_shutdown(self, error: BaseException) -> bool:
         """Return whether the shutdown has caused a handler's `error`, which must then not be its job's last failure."""
-        return self.context.system.stopping.is_set() and all(map(is_refusal_by_shutdown, leaves(error)))
+        return self.context.system.stopping.is_set() and has_only_refusals(error)
 
     def is_cut_short(self, error: BaseException) -> bool:
         """Return whether the job can return to its queue at once, because the shutdown has also stopped this worker."""

@@ -45,6 +45,11 @@ def is_refusal_by_shutdown(error: BaseException) -> bool:
             return (mark.__get__(error) if isinstance(mark, property) else mark) is True
 
 
+def has_only_refusals(error: BaseException) -> bool:
+    """Return whether a shutdown can cause every part of an exception, which may be a group."""
+    return all(map(is_refusal_by_shutdown, leaves(error)))
+
+
 def is_permanent(error: BaseException) -> bool:
     """Return whether a failure is, or contains, a `DoNotRetry`."""
     return any(isinstance(one, DoNotRetry) for one in leaves(error))

@@ -118,6 +118,12 @@ class RuntimeHandle:
         """Turn readiness off now, and request the shutdown after `RuntimeConfig.drain_delay`."""
         self._coordinator.shutdown_after_delay(reason, within)
 
+    def on_first_signal_(self, callback: Callable[[int], object]) -> None:
+        """Call `callback` with the first SIGINT or SIGTERM, before the shutdown begins, or now if that has arrived."""
+        self._coordinator.on_first_signal = callback
+        if self._coordinator.first_signal is not None:
+            callback(self._coordinator.first_signal)
+
 
 @attrs.frozen
 class _DelayedShutdown:
@@ -165,6 +171,8 @@ class RuntimeCoordinator:
         self.context: ServiceContext = ServiceContext(self.root, RuntimeHandle(self))
         self.report: ShutdownReport | None = None
         self.degraded: bool = False
+        self.first_signal: int | None = None
+        self.on_first_signal: Callable[[int], object] | None = None
         # A simulated host shares the real process and its clock is virtual, so it can neither exit nor use a watchdog.
         is_real = simulated_environment() is None
         self._on_overrun = on_overrun if is_real else "wait"
@@ -198,10 +206,11 @@ class RuntimeCoordinator:
             self._requested_at = now - elapsed
             _log.log(
                 logging.DEBUG if is_setup_error(self._body.error) else logging.INFO,
-                "runtime %s: shutdown requested (%s), timeout %.3g s",
+                "runtime %s: shutdown requested (%s), timeout %.3g s%s",
                 self.config.name,
                 reason,
                 given,
+                ". Waiting for the accepted work; a second signal (Ctrl-C) cancels it." if reason == "signal" else "",
                 extra=place("/"),
             )
         self._requested.set()
@@ -221,8 +230,9 @@ class RuntimeCoordinator:
             self.delayed = _DelayedShutdown(reason, start + given)
             self._drain_timer.deadline = start + delay
             self._enforce(self.delayed.end)
-            text = "runtime %s: no longer ready (%s), draining starts in %.3g s"
-            _log.info(text, self.config.name, reason, delay - elapsed, extra=place("/"))
+            text = "runtime %s: no longer ready (%s), draining starts in %.3g s%s"
+            hint = ". A second signal ends it at once." if reason == "signal" else ""
+            _log.info(text, self.config.name, reason, delay - elapsed, hint, extra=place("/"))
 
     def _deadline_moved(self) -> None:
         # Tightening an unfrozen deadline does not request a shutdown.
@@ -239,7 +249,10 @@ class RuntimeCoordinator:
         if self._watchdog is not None:
             self._watchdog.postpone(seconds)
 
-    def _drain_by_signal(self) -> None:
+    def _drain_by_signal(self, number: int) -> None:
+        self.first_signal = number
+        if self.on_first_signal is not None:
+            self.on_first_signal(number)
         # The deadline counts from the signal's arrival, even if the event loop was blocked at the time.
         self.shutdown_after_delay("signal", elapsed=0.0 if self._watchdog is None else self._watchdog.since_signal())
 

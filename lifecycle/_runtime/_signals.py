@@ -53,13 +53,13 @@ def take_signals(stack: ExitStack, runtime: str, watchdog: DeadlineWatchdog | No
 
 async def watch_signals(
     runtime: str,
-    drain: Callable[[], object],
+    drain: Callable[[int], object],
     now: Callable[[], object],
     watchdog: DeadlineWatchdog | None,
     *,
     task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
 ) -> None:
-    """Call `drain` on the first signal and `now` on each later one, until cancelled.
+    """Call `drain` with the first signal and `now` on each later one, until cancelled.
 
     Calls `task_status.started` once the handlers are installed. Raises `SignalsUnavailable`.
     """
@@ -67,8 +67,8 @@ async def watch_signals(
     with ExitStack() as stack:
         signals = take_signals(stack, runtime, watchdog)
         task_status.started()
-        async for _ in signals:
+        async for number in signals:
             if policy.receive() == "drain":
-                drain()
+                drain(number)
             else:
                 now()

@@ -22,9 +22,14 @@ def is_setup_error(error: BaseException | None) -> bool:
 
 def only_repeats(report: Any, error: BaseException | None) -> bool:
     """Return whether a runtime's body raised the setup error `error`, and its `ShutdownReport` shows nothing else."""
+    return is_setup_error(error) and shows_only_error(report)
+
+
+def shows_only_error(report: Any) -> bool:
+    """Return whether the `ShutdownReport` of a runtime whose body has raised an exception shows nothing else."""
     totals, notes = report.totals(), sum(len(node.annotations) for node in report.walk())
     problems = totals.panicked + totals.failed + totals.timed_out + totals.leaked + len(report.blocking)
-    return is_setup_error(error) and problems == notes == 1
+    return problems == notes == 1
 
 
 @asynccontextmanager

@@ -87,7 +87,7 @@ EXAMPLES: list[tuple[ActorError, list[str]]] = [
     (NoSuchActor("/a", ending=True), ["/a", "the system is shutting down", "needs="]),
     (WrongSpecimen("/a", "Till", "Account"), ["/a", "Till", "Account", "must name the class"]),
     (StartFailed("/a", ValueError("bad")), ["/a", "ValueError: bad", "failed to start"]),
-    (SystemStopped("shop"), ["shop", "inside its open_system() block"]),
+    (SystemStopped("shop"), ["shop", "before the shutdown", "let this error end the main function"]),
     (HandlerMissing(UnprintableError, (Get, Add)), ["UnprintableError", "Get, Add", "@handles"]),
     (HandlerDoubled(UnprintableError, Get, ("one", "two")), ["UnprintableError", "Get", "one and two", "Remove one"]),
     (ChildEnded("till"), ["till", "transient"]),

@@ -86,7 +86,9 @@ def test_dashboard_example_ends_without_a_warning_at_sigint() -> None:
     with Child("-m", "examples.page") as process:
         process.read_line()
         process.signal(signal.SIGINT)
-        assert process.finish() == (0, "", "")
+        status, output, errors = process.finish()
+    assert (status, output) == (0, "")
+    assert re.fullmatch(r"Interrupted\. Waiting at most 5 s for .*\n", errors)
 
 
 def test_remote_asks_watches_and_finds_again() -> None:

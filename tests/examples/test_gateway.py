@@ -47,8 +47,7 @@ def shut_down(gateway):
     """Stop the gateway, assert that its shutdown is healthy, and return its log."""
     gateway.signal(signal.SIGTERM)
     status, output, errors = gateway.finish()
-    assert status == 0, errors
-    assert "shutdown of gateway: healthy" in output
+    assert status == 0, errors  # An unhealthy shutdown gives 1.
     assert "listening on" not in output  # the listener was never restarted
     return errors
 

@@ -1,11 +1,10 @@
-"""The manual's batch programs deliver everything at real size, and do not hide an interruption."""
+"""The manual's batch programs deliver everything at real size. `test_run_a_batch.py` interrupts them."""
 
 from __future__ import annotations
 
 import re
 
 import pytest
-import trio
 
 from actors import open_system
 from actors.testing import run_virtual
@@ -46,41 +45,4 @@ def crawl(monkeypatch):
 async def test_crawler_finishes_with_slow_downloads(autojump_clock, crawl, capsys):
     async with open_system() as system:
         await crawl(system)
-    assert capsys.readouterr().out.endswith("the crawl is complete\nvisited 30 of 30 pages\n")
-
-
-async def test_interrupted_crawl_is_not_complete(autojump_clock, crawl, capsys):
-    async def interrupt():
-        await trio.sleep(50)
-        system.drain()
-
-    with pytest.raises(SystemExit, match="interrupted"):
-        async with open_system() as system:
-            system.service.spawner.spawn(interrupt)
-            await crawl(system)
-    assert "complete" not in capsys.readouterr().out
-
-
-async def test_pool_finishes_its_accepted_files_if_a_shutdown_interrupts_the_sends(
-    autojump_clock, tmp_path, monkeypatch
-):
-    async def interrupt():
-        await trio.sleep(1)
-        system.drain()
-
-    slow = {
-        "in_process(Compressor)": "Compressor",
-        "def compress": "async def compress",
-        "import sys": "import sys, trio",
-    }
-    recipe = import_program(
-        program_with("class Compressor("), monkeypatch, slow | {"Path(f": "await trio.sleep(5); Path(f"}
-    )
-    monkeypatch.chdir(tmp_path)
-    for number in range(20):
-        (tmp_path / f"{number}.py").touch()
-    with pytest.raises(SystemExit, match="interrupted"):
-        async with open_system() as system:
-            system.service.spawner.spawn(interrupt)
-            await recipe.main(system)
-    assert len(list(tmp_path.glob("*.gz"))) == 6  # Each of the two members had one in progress, and two queued.
+    assert capsys.readouterr().out.endswith("visited 30 of 30 pages\n")

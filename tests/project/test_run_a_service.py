@@ -43,10 +43,11 @@ def square(request):
 
 
 @pytest.mark.system
-def test_ten_failures_an_outage_and_sigterm_with_a_backlog_lose_nothing(tmp_path) -> None:
+@pytest.mark.parametrize("command", [["squares.py"], ["-m", "actors.cli", "run", "squares:serve"]], ids=" ".join)
+def test_ten_failures_an_outage_and_sigterm_with_a_backlog_lose_nothing(tmp_path, command) -> None:
     write_files(ROOT / "docs/howto/run-a-service.md", tmp_path)
     (tmp_path / "outside.py").write_text(OUTSIDE)
-    with Child("-m", "actors.cli", "run", "squares:serve", cwd=tmp_path) as service:
+    with Child(*command, cwd=tmp_path) as service:
         while service.read_line() != "22":  # The worker is retrying request 1, and its mailbox is full.
             pass
         service.signal(signal.SIGTERM)
@@ -57,6 +58,20 @@ def test_ten_failures_an_outage_and_sigterm_with_a_backlog_lose_nothing(tmp_path
     last = int(service.lines[-1])
     squares = [str(number**2) for number in range(last + 1)]
     assert (tmp_path / "squares.txt").read_text().split() in (squares, squares[:-1])
+
+
+@pytest.mark.system
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
+def test_a_signal_during_startup_is_a_normal_end(tmp_path, number) -> None:
+    write_files(ROOT / "docs/howto/run-a-service.md", tmp_path)
+    script, line = tmp_path / "squares.py", "        worker = await stages.start("
+    pause = "        print('starting', flush=True); await system.stopping.wait()\n"
+    script.write_text(script.read_text().replace(line, pause + line))
+    with Child("squares.py", cwd=tmp_path) as service:
+        service.expect("starting")
+        service.signal(number)
+        status, _, errors = service.finish()
+    assert (status, "Traceback" in errors) == (0, False), errors
 
 
 async def test_an_outage_for_most_of_the_shutdown_loses_nothing(autojump_clock, tmp_path, monkeypatch) -> None:

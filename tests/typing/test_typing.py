@@ -19,6 +19,7 @@ FILES = (
     "surface.py",
     "planted.py",
     "methods_planted.py",
+    "scripts_planted.py",
     "runtime_surface.py",
     "runtime_planted.py",
     "leases_surface.py",

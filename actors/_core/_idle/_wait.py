@@ -22,7 +22,7 @@ import trio
 
 from actors._core._cell import Cell
 from actors._core._current import CURRENT, current_cell
-from actors._errors import WAIT_IDLE, SystemStopped, WouldDeadlock
+from actors._errors import WAIT_IDLE, WouldDeadlock
 from lifecycle._util._logs import get_logger
 
 from ._work import describe_work, is_busy, is_caller_work, runners_of
@@ -61,9 +61,7 @@ async def wait_idle(system: System) -> None:
         raise WouldDeadlock(here.path, WAIT_IDLE)
     await IdleWait(system, logs=True).run()
     if system.is_shutting_down_:
-        if not system.stopping.is_set():  # The block ends normally only once the runtime has set it.
-            await system.stopping.wait()
-        raise SystemStopped(system.name)
+        raise await system.stopped_error_()
 
 
 @final

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 import trio
 
+from actors._program._console import configure_handler, is_not_report
 from actors.cli._help import UsageError
 from lifecycle._util._fork import save_signal_handlers
 from lifecycle._util._logs import get_logger
@@ -33,17 +34,11 @@ def configure_logging(level: str | None) -> None:
     root = logging.getLogger()
     if not root.handlers:
         handler = logging.StreamHandler()
-        handler.setFormatter(logging.Formatter("%(asctime)s %(levelname)s %(name)s: %(message)s"))
-        handler.addFilter(_is_not_report)
+        configure_handler(handler)
         root.addHandler(handler)
         root.setLevel(logging.INFO)
     if level is not None:
         root.setLevel(level.upper())
-
-
-def _is_not_report(record: logging.LogRecord) -> bool:
-    """Filter out shutdown reports, which the command prints itself."""
-    return not hasattr(record, "healthy")
 
 
 def prints_healthy_report(*, has_log_level: bool) -> bool:
@@ -53,7 +48,7 @@ def prints_healthy_report(*, has_log_level: bool) -> bool:
     """
     if not logging.getLogger("tenure.lifecycle").isEnabledFor(logging.INFO):
         return not has_log_level
-    own = [each for each in logging.getLogger().handlers if _is_not_report not in each.filters]
+    own = [each for each in logging.getLogger().handlers if is_not_report not in each.filters]
     streams = [getattr(each, "stream", None) for each in own if each.level <= logging.INFO]
     return sys.stderr not in streams and sys.stdout not in streams
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 import traceback
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -216,6 +215,7 @@ class _Reporter:
 
     def emit(self, report: ShutdownReport) -> None:
         """Output the report. Called exactly once, even before a forced exit."""
+        from actors._program._console import print_report
         from lifecycle._util._setup_errors import only_repeats
 
         from ._log_level import prints_healthy_report
@@ -226,7 +226,7 @@ class _Reporter:
         elif is_written or only_repeats(report, self.error):
             return
         elif not report.is_healthy() or prints_healthy_report(has_log_level=self._has_log_level):
-            print(report.for_console_(), file=sys.stderr, flush=True)
+            print_report(report)
 
     def _write(self, file: Path, report: ShutdownReport) -> bool:
         try:

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from actors._errors import NotABody
+from lifecycle import AlreadyInTrio
 from lifecycle._util._callables import call_target
 from lifecycle._util._error_classes import defining_module
 
@@ -111,8 +112,9 @@ def _import(path: str) -> Any:
             if error.name is not None and path.startswith(f"{error.name}."):
                 continue
             raise
-        except RuntimeError as error:
-            if "from inside a run()" in str(error):  # Trio has no class for this error.
+        except (RuntimeError, AlreadyInTrio) as error:
+            # The module has called `actors.run` or `trio.run`. Trio has no class for its error.
+            if isinstance(error, AlreadyInTrio) or "from inside a run()" in str(error):
                 _unguarded_modules.add(path.rpartition(".")[0])
                 raise NotABody(path, UNGUARDED) from error
             raise
