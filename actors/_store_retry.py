@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final, Protocol, TypeVar
 import trio
 
 from leases import LeasesError
+from lifecycle._util._exceptions import mark_handled
 
 from ._supervision._backoff import Backoff
 
@@ -67,6 +68,7 @@ class CallRetry:
     async def wait(self, error: Exception) -> None:
         """Log the error and back off."""
         self.warn(error)
+        mark_handled(error)
         await self.sleep()
 
     async def sleep(self) -> None:

@@ -12,7 +12,7 @@ from lifecycle import RuntimeConfig, open_runtime
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._error_observers import report_interrupted, report_received
 from lifecycle._util._event_loop import require_trio
-from lifecycle._util._exceptions import split_cancelled
+from lifecycle._util._exceptions import interrupted_exit, split_cancelled
 from lifecycle._util._logs import get_logger
 
 from ._system import System
@@ -177,6 +177,8 @@ async def open_system(
     if leaving is not None:
         leaving.system.log_dropped_()
         stray = leaving.failure(stray)
+        if stray is None:
+            stray = interrupted_exit(leaving.ended_by)
         if stray is None:
             report_interrupted(leaving.ended_by)
     if stray is not None:

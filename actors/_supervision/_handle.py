@@ -26,6 +26,11 @@ if TYPE_CHECKING:
 
     from ._child import AnyChild, Child
 
+LATE_START = (
+    "The system is shutting down, so it starts no more children. If a signal may end this program during its startup,"
+    " use actors.run(..., service=True), pass the children to supervise(), or catch ActorStopped."
+)
+
 M = TypeVar("M")
 ActorType: TypeAlias = "type[Actor[M]] | Callable[Concatenate[Inbox[M], ...], Awaitable[None]]"
 
@@ -74,12 +79,20 @@ class Supervision:
 
         Raises `StartFailed`, or `ActorStopped` if the supervisor is stopping or restarting. This is a checkpoint.
 
+        Unlike the `SystemStopped` of `spawn`, that error fails an `open_system` block, so that an interrupted batch
+        does not look complete. A service can use `actors.run(..., service=True)`, or pass its children to `supervise`.
+
         While a shutdown keeps temporary children open, that `ActorStopped` ends only the background task of an earlier
         sibling, such as a listener. Anywhere else, it crashes the listener. Catch it if the task owns the sockets of
         the open connections, as it does with `trio.serve_listeners`, or those sockets close too.
         """
         await trio.lowlevel.checkpoint_if_cancelled()
-        return await self._running_supervisor().start_child(child)
+        try:
+            return await self._running_supervisor().start_child(child)
+        except ActorStopped as error:
+            if self._cell.system.is_shutting_down_ and error.failure_() is None:
+                error.remedy_ = LATE_START
+            raise
 
     def start_soon_(self, child: Child[M], /) -> Cell:
         """Like `start`, but return immediately. Only for a child whose start cannot fail."""

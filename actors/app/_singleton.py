@@ -17,6 +17,7 @@ from actors._stopping._slow_stop import internal_stop
 from actors._supervision._backoff import Backoff
 from actors._supervision._policy import one_for_one
 from leases import Leases, LeasesError
+from lifecycle._util._exceptions import mark_handled
 from lifecycle._util._rate_limited_log import RateLimitedLog
 from lifecycle._util._restarts import note_restart
 
@@ -82,6 +83,7 @@ class Singleton:
                 )
                 record_crash(context.cell_, error if cause is None else cause)
                 failures = 1 if trio.current_time() - began > _STABLE_AFTER else failures + 1
+                mark_handled(error)
                 with trio.move_on_after(_RETRY.delay(failures, context.system.random)):
                     await self._stopping.wait()
             note_restart()  # The next child must load the metadata that this one has submitted.

@@ -16,6 +16,7 @@ from actors._workers._handler import JobHandler
 from actors._workers._process import Attempt
 from leases import LeasesError
 from lifecycle._util._durations import to_optional_seconds
+from lifecycle._util._exceptions import mark_handled
 from lifecycle._util._validation import is_number
 
 from ._channel._keys import ChannelKeys
@@ -158,6 +159,7 @@ class ChannelWorker(QueueWorkerBase[Message]):
                 except (LeasesError, ChannelBroken, ChannelClosed, ConsumerPresent) as error:
                     if run.context.system.stopping.is_set():
                         return
+                    mark_handled(error)
                     with run.until_stopping():
                         if isinstance(error, ConsumerPresent):
                             await self._stand_by(error, retry)

@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from actors._mailbox._settings import Mailbox
 
     from ._admission import Handshake
+    from ._limits import Limits
 
 DEFAULT_HOST: Final = "127.0.0.1"
 MAX_PORT: Final = 65535
@@ -105,6 +106,13 @@ def declared_handshake(connection: object, origins: object) -> Handshake | None:
     if inspect.isclass(target) and issubclass(target, Connection):
         return target.handshake_(origins)
     return Connection.handshake_(origins)
+
+
+def check_websocket_settings(handshake: Handshake | None, limits: Limits) -> None:
+    """Raise `InvalidSetting` if a setting for WebSockets would have no effect."""
+    if handshake is None and (limits.health_path is not None or not limits.pings):
+        name = "pings" if limits.health_path is None else "health_path"
+        raise InvalidSetting(f"{name} applies only to a WebSocketConnection class, or a partial of one. Remove it.")
 
 
 def declared_mailbox(connection: object) -> Mailbox:

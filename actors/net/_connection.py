@@ -144,6 +144,7 @@ class Connection(Actor[M_contra], ABC):
         if not isinstance(data, BYTES_LIKE):  # pyright: ignore[reportUnnecessaryIsInstance]
             raise _not_bytes_error(data)
         client = self.client_ or find_client(self)
+        client.log.has_output = True
         if not client.output.append(data):  # The usual case saves a coroutine.
             await client.write(data)
 

@@ -13,6 +13,7 @@ from ._arguments import (
     check_connection,
     check_host,
     check_system,
+    check_websocket_settings,
     declared_handshake,
     declared_mailbox,
     given_listeners,
@@ -42,7 +43,7 @@ async def listen(
     *args: *Ts, host: str | None = "127.0.0.1", name: str | None = None, needs: Iterable[AnyRef] = (),
     max_connections: int = 1000, max_frame: int = 65536, handshake_timeout: float | timedelta = 10,
     idle_timeout: float | timedelta | None = 300, write_timeout: float | timedelta = 10, one_way: bool = False,
-    origins: Iterable[str] = (),
+    origins: Iterable[str] = (), pings: bool = True, health_path: str | None = None,
 ) -> Server:  # fmt: skip
     """Accept clients, and start the actor `connection(*args)` for each. Return when the server is listening.
 
@@ -78,6 +79,13 @@ async def listen(
     - `origins`: the sites whose pages may connect to a `WebSocketConnection`, such as `["https://example.com"]`, or
       `["*"]` for all. Any other page gets status 403. A client that sends no `Origin` header is always admitted.
       Do not list `"null"`, the origin of a page without a site, because that also admits pages that are not yours.
+    - `pings`: False keeps a WebSocket server from sending pings. With `one_way`, set it if senders close without
+      waiting for the server, because a ping makes a closed socket drop the input that it still holds. A quiet client
+      is then closed after `idle_timeout`, and a proxy may close a connection on which nothing moves.
+    - `health_path`: a path such as `"/healthz"`, at which a WebSocket server answers a load balancer's GET, HEAD or
+      OPTIONS, without an actor or a log line. The status is 200, or 503 while `RuntimeHandle.ready` is false, as in a
+      drain delay. A full server treats a check like any client, so do not use this as a liveness probe. A request for
+      a WebSocket at this path still gets one.
 
     A client that exceeds a limit is disconnected, with a warning that names the limit. That warning appears at most
     once in 30 s for each limit. The client may go on sending until `write_timeout`, and that input is discarded. If the
@@ -109,10 +117,17 @@ async def listen(
         check_connection(connection, args)
         mailbox = declared_mailbox(connection)
         handshake = declared_handshake(connection, origins)
-        idle_seconds = inf if idle_timeout is None else to_seconds(idle_timeout)
         limits = Limits(
-            max_connections, max_frame, to_seconds(handshake_timeout), idle_seconds, to_seconds(write_timeout), one_way
+            max_connections=max_connections,
+            max_frame=max_frame,
+            handshake_timeout=to_seconds(handshake_timeout),
+            idle_timeout=inf if idle_timeout is None else to_seconds(idle_timeout),
+            write_timeout=to_seconds(write_timeout),
+            one_way=one_way,
+            pings=pings,
+            health_path=health_path,
         )
+        check_websocket_settings(handshake, limits)
         if isinstance(on, int):
             listeners += await trio.open_tcp_listeners(on, host=host)
         addresses = tuple(map(bound_address, listeners))

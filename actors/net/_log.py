@@ -17,11 +17,15 @@ if TYPE_CHECKING:
 _log = get_logger("tenure.actors")
 
 _USE_ONE_WAY: Final = "If the clients need no answers and never resend, pass one_way=True to listen()"
+_RESEND: Final = "A client must read its answers before it closes, and resend the requests that got none"
 
 
 @final
 class ServerLog:
-    """Logs one warning for each cause in `INTERVAL` seconds, and every occurrence at the level DEBUG."""
+    """Logs one warning for each cause in `INTERVAL` seconds, and every occurrence at the level DEBUG.
+
+    A cause contains no text of a client, so their number is bounded.
+    """
 
     def __init__(self, path: str, limits: Limits) -> None:
         self._path = path
@@ -30,6 +34,8 @@ class ServerLog:
         self._lost_bytes = 0
         self._discarded_bytes = 0
         self._discarded_clients = 0
+        self.has_output: bool = False
+        """Whether any connection has written to its client."""
 
     def cannot_accept(self, error: OSError) -> None:
         remedy = ". Raise ulimit -n, or lower max_connections" if error.errno == errno.EMFILE else ""
@@ -46,11 +52,16 @@ class ServerLog:
         self._warn("full", f"has reached max_connections={self._limits.max_connections}, so new clients have to wait")
 
     def handshake_failed(self, peer: object, error: Exception) -> None:
-        self._disconnected("handshake", peer, f"its TLS handshake failed with {error.__cause__ or error!r}")
+        kind = getattr(error.__cause__, "reason", None)  # one of OpenSSL's names, such as HTTP_REQUEST
+        self._disconnected(
+            f"handshake {kind}" if kind else "handshake",
+            peer,
+            f"its TLS handshake failed with {error.__cause__ or error!r}",
+        )
 
     def handshake_timed_out(self, peer: object, protocol: str) -> None:
         reason = f"its {protocol} handshake took longer than handshake_timeout={self._limits.handshake_timeout:g} s"
-        self._disconnected("handshake_timeout", peer, reason)
+        self._disconnected(f"{protocol} handshake_timeout", peer, reason)
 
     def frame_too_long(self, peer: object) -> None:
         self._disconnected("max_frame", peer, f"it sent a frame longer than max_frame={self._limits.max_frame} bytes")
@@ -83,7 +94,7 @@ class ServerLog:
     # -- WebSocket
 
     def bad_request(self, peer: object, reason: str) -> None:
-        self._warn("request", f"refused {_describe(peer)}: {reason}")
+        self._warn(reason, f"refused {_describe(peer)}: {reason}")
 
     def origin_refused(self, peer: object, origin: str, remedy: str) -> None:
         self._warn("origins", f"refused {_describe(peer)}: its Origin {origin[:200]!a} is not allowed. {remedy}")
@@ -96,16 +107,20 @@ class ServerLog:
             "idle_timeout", peer, f"it answered no ping for idle_timeout={self._limits.idle_timeout:g} s"
         )
 
-    # -- input that is not handled
+    # -- input that is not handled. Its size is a lower bound, because the client's kernel may hold much more.
 
     def lost_with_input(self, peer: object, size: int) -> None:
-        event = f"lost {_describe(peer)}, and discarded about {_bytes(size)} of its input{self._add_to_total(size)}"
-        self._warn("input", f"{event}. {_USE_ONE_WAY}")
+        event = f"lost {_describe(peer)}, and discarded at least {_bytes(size)} of its input{self._add_to_total(size)}"
+        self._warn("input", f"{event}. {self._remedy_for_lost_input}")
 
     def ended_with_input(self, peer: object, size: int, *, is_incomplete: bool) -> None:
         reason = "it ended with an incomplete frame" if is_incomplete else "the connection ended early"
-        event = f"discarded about {_bytes(size)} of the input of {_describe(peer)}{self._add_to_total(size)}"
+        event = f"discarded at least {_bytes(size)} of the input of {_describe(peer)}{self._add_to_total(size)}"
         self._warn(reason, f"{event}: {reason}")
+
+    @property
+    def _remedy_for_lost_input(self) -> str:
+        return _RESEND if self.has_output else _USE_ONE_WAY  # With `one_way`, a stopping server sends no answers.
 
     def _add_to_total(self, size: int) -> str:
         """Return the total as a remark, because the rate limit hides most of the single sizes."""
@@ -126,9 +141,9 @@ class ServerLog:
     def stopped(self) -> None:
         """Log the total of `count_discarded_by_stop`."""
         if self._discarded_clients:
-            text = "actor %s stopped, and discarded about %s of input from %s.%s"
+            text = "actor %s stopped, and discarded at least %s of input from %s.%s"
             amounts = _bytes(self._discarded_bytes), counted(self._discarded_clients, "client")
-            remedy = "" if self._limits.one_way else f" {_USE_ONE_WAY}."
+            remedy = "" if self._limits.one_way else f" {self._remedy_for_lost_input}."
             _log.warning(text, self._path, *amounts, remedy, extra={"actor": self._path})
 
     # -- rate limiting

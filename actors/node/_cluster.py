@@ -25,6 +25,7 @@ from actors._supervision._child import Child
 from leases import HoldingError, MemberInfo, StoreError
 from lifecycle._util._callables import synchronous
 from lifecycle._util._durations import to_whole_seconds
+from lifecycle._util._exceptions import mark_handled
 from lifecycle._util._logs import get_logger
 from lifecycle._util._recovery_log import RecoveryLog
 from lifecycle._util._released_name import released_as
@@ -229,6 +230,7 @@ class Cluster:
                     "Node %r is not a member of cluster %r. Rejoining after error: %s", self.node.name, self.name, error
                 )
                 recovery.failed("join")
+                mark_handled(error)
                 await trio.sleep(redial.failed(trio.current_time() - began))
 
     async def _run_membership(self, seen: Members, ready: Callable[[], None]) -> None:

@@ -39,7 +39,8 @@ class UncleanSystem(AssertionError):
         if self.interrupted_at is not None:
             parts.append(
                 f"The system shut down and ended the test's block at {self.interrupted_at}, so the rest of it did not "
-                "run. If the shutdown is intended, move the rest after the block, or pass interrupted=True."
+                "run. If the shutdown is intended, move the rest after an `async with open_test_system()` block, or "
+                "pass interrupted=True to that call. A test that uses a fixture must open such a block instead."
             )
         if self.report is not None:
             if self.report.totals().leaked:

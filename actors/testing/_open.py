@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
 
     from actors import System, Tracer
+    from lifecycle import ShutdownReport
 
 SHUTDOWN_WITHIN = 5.0
 """The default shutdown timeout of a test system, in seconds."""
@@ -94,7 +95,7 @@ async def open_test_system(
                             interrupted_at = interruption_site(exc)
                         raise
             unread = () if unread_failures else _unread_failures(system, assertions)
-            report = None if unhealthy or system.report is None or system.report.is_healthy() else system.report
+            report = None if unhealthy or system.report is None or _is_clean(system.report) else system.report
             if unread or report is not None or interrupted_at is not None:
                 raise UncleanSystem(report, unread, interrupted_at) from unread[0][1] if unread else None
         except BaseException as exc:  # noqa: ASYNC103 (raised below, outside the nursery, which would wrap it)
@@ -107,6 +108,11 @@ async def open_test_system(
             raise caught
         finally:
             del caught  # avoid a reference cycle between the frame and the exception
+
+
+def _is_clean(report: ShutdownReport) -> bool:
+    """A test answers for every run of a schedule, even if it stops its system as a service is stopped."""
+    return report.is_healthy() and not any(node.has_recovered_ for node in report.walk())
 
 
 def _unread_failures(system: System, assertions: UnseenAssertions) -> tuple[tuple[str, BaseException], ...]:

@@ -44,6 +44,7 @@ from leases._errors import (
 )
 from leases._store._direct_watch import DirectStream
 from leases.memory import MemoryStore
+from lifecycle._util._exceptions import mark_handled
 
 from ._prefix_cache import PrefixCache, PrefixListing
 
@@ -176,6 +177,7 @@ class PrefixWatcher:
                 self.initialized.set()
                 return
             self._warn(error, "the store rejected the request")
+            mark_handled(error)
             await trio.sleep(settings.refused_delay(rng))
         except StoreError as error:
             self.failure = error
@@ -184,6 +186,7 @@ class PrefixWatcher:
             self._shared.counts.lost += 1
             if self._failures >= WARN_AFTER_FAILURES:
                 self._warn(error, f"{self._failures} attempts failed")
+            mark_handled(error)
             await trio.sleep(settings.delay(self._failures, rng))
         else:
             self._failures = self._lists = 0

@@ -235,6 +235,9 @@ class LaneSet:
         promptly. `wake` is called in the Trio thread at the same time, for example to close a socket that the thread is
         blocked on. It must not block or raise.
 
+        An exception from `fn` fails the whole service, as that of a plain task does. To crash only an actor, use
+        `actors.ActorContext.start_thread`.
+
         A thread that outlasts the shutdown deadline appears in the report with its stack. Raises
         `DedicatedThreadsExhausted`, `GroupClosed` or `GroupPoisoned`.
         """

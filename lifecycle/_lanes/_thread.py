@@ -87,7 +87,7 @@ class DedicatedThread(TaskHandle[T]):
     stop but cannot force one.
     """
 
-    __slots__ = ("_on_end", "_wake", "stop")
+    __slots__ = ("_on_end", "_wake", "on_error_", "stop")
 
     def __init__(
         self, name: str, group: TaskGroup, wake: Callable[[], object] | None, on_end: Callable[[], object]
@@ -97,6 +97,8 @@ class DedicatedThread(TaskHandle[T]):
         """The stop flag passed to the thread."""
         self._wake = wake
         self._on_end = on_end
+        self.on_error_: Callable[[Exception], None] | None = None
+        """If set, this takes the function's exception, which then does not poison the group."""
         if group.stop_requested:
             self.stop.request()  # spawned after group.cancel()
 
@@ -133,6 +135,13 @@ class DedicatedThread(TaskHandle[T]):
     def settled(self, outcome: Outcome) -> Outcome:
         self._on_end()
         return outcome
+
+    def _panicked(self, exc: Exception) -> Outcome:
+        if self.on_error_ is None:
+            return super()._panicked(exc)
+        self.exception = exc
+        self.on_error_(exc)
+        return "completed"  # The actor accounts for the failure, as it does for its background tasks.
 
     def _request(self) -> None:
         if self.stop.requested or self.ended:

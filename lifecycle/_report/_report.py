@@ -15,6 +15,9 @@ MAX_REMAINING = 64
 CAUSE = "cause: "
 """The prefix of a note that says why its node is not healthy."""
 
+RECOVERED = "recovered"
+"""The outcome of the node for a schedule's failed runs, if they do not make the report unhealthy."""
+
 
 @attrs.frozen
 class RemainingTask:
@@ -114,6 +117,11 @@ class ShutdownReport:
         """Return whether the subtree has no failed, panicked, timed-out or leaked tasks and no unfinished blocking
         calls."""
         return self._totals.is_healthy() and not self._still_blocking
+
+    @property
+    def has_recovered_(self) -> bool:
+        """Whether this node stands for failed runs that do not count."""
+        return self.outcome == RECOVERED
 
     def walk(self) -> Iterator[ShutdownReport]:
         """Yield this node and its descendants in preorder."""

@@ -29,7 +29,7 @@ from lifecycle._tasks._stack import task_stack
 from lifecycle._util._durations import to_optional_seconds
 from lifecycle._util._environment import simulated_environment
 from lifecycle._util._error_observers import report_interrupted, report_received
-from lifecycle._util._exceptions import clear_locals, leaves, split_cancelled
+from lifecycle._util._exceptions import clear_locals, interrupted_exit, leaves, split_cancelled
 from lifecycle._util._inherited_run import register_run
 from lifecycle._util._logs import get_logger, place
 from lifecycle._util._setup_errors import is_setup_error
@@ -317,6 +317,8 @@ class RuntimeCoordinator:
         except BaseException as exc:  # noqa: ASYNC103 (raised below, with what else there is)
             stray = exc
         leaving = self._exit_exception(stray)
+        if leaving is None:
+            leaving = interrupted_exit(ended_by)
         if leaving is not None:
             report_received(leaving)
             raise leaving

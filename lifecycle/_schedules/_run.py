@@ -152,15 +152,22 @@ class ScheduledRun:
 class RunTask(TaskHandle[None]):
     """The task of a run in a task group. It closes the run, and fails if the run has."""
 
-    __slots__ = ("_run",)
+    __slots__ = ("_run", "_schedule")
 
-    def __init__(self, name: str, group: TaskGroup, run: ScheduledRun) -> None:
+    def __init__(self, name: str, group: TaskGroup, run: ScheduledRun, schedule: object) -> None:
         super().__init__(name, group, "scheduled_run")
         self._run = run
+        self._schedule = schedule
 
     def settled(self, outcome: Outcome) -> Outcome:
         self._run.close()
-        return "failed" if self._run.result in _FAILURES else outcome
+        tree = self.group.tree
+        if self._run.result in _FAILURES:
+            tree.failed_runs.record_failure(self._schedule, is_in_shutdown=tree.deadline.frozen)
+            return "failed"
+        if self._run.result == "completed":
+            tree.failed_runs.record_success(self._schedule)
+        return outcome
 
     def causes_(self) -> list[str]:
         failure = _FAILURES.get(self._run.result)

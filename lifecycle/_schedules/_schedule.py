@@ -11,6 +11,7 @@ import trio
 
 from lifecycle._errors import InvalidSchedule, OperationalError, ScheduleInUse, ScheduleNotRunning
 from lifecycle._metrics._discovery import observed
+from lifecycle._tasks._failed_runs import RUN_PREFIX
 from lifecycle._tasks._task import TaskHandle, enclosing_tasks
 from lifecycle._util._durations import to_optional_seconds
 from lifecycle._util._environment import wall_time
@@ -68,6 +69,7 @@ class Schedule:
         "_counters",
         "_driven",
         "_failure",
+        "_identity",
         "_job",
         "_last",
         "_paused",
@@ -105,6 +107,7 @@ class Schedule:
         _check_name_and_job(name, job)
         self.name: str = name
         self._job = job
+        self._identity = object()  # The task tree remembers a failing schedule, but must not keep its job in memory.
         self._settings = ScheduleSettings(trigger, max_active, missed, max_run_time, on_failure)
         self._wall_clock = wall_clock
         self._backlog = RunBacklog(max_active, missed)
@@ -256,7 +259,7 @@ class Schedule:
                 unsubscribe = group.at_stop(self.stop)
                 try:
                     with observed("schedule", self):
-                        await self._drive(lambda run: _start_in(group, run))
+                        await self._drive(lambda run: _start_in(group, run, self._identity))
                 finally:
                     unsubscribe()
         except BaseException:
@@ -378,8 +381,8 @@ def _check_name_and_job(name: object, job: object) -> None:
 
 
 def _task_name(run: ScheduledRun) -> str:
-    return f"scheduled-run:{run.name}"
+    return f"{RUN_PREFIX}{run.name}"
 
 
-def _start_in(group: TaskGroup, run: ScheduledRun) -> None:
-    group.launch(RunTask(_task_name(run), group, run), run.perform)
+def _start_in(group: TaskGroup, run: ScheduledRun, identity: object) -> None:
+    group.launch(RunTask(_task_name(run), group, run, identity), run.perform)

@@ -143,7 +143,7 @@ def build_report(top: TaskGroup, reason: str | None) -> ShutdownReport:
     for group in reversed(list(top.walk())):
         below = [built.pop(child) for child in group.scan_components()]
         built[group] = _node(group, below, reason if group is top else None)
-    return built[top]
+    return top.tree.failed_runs.applied_to(built[top])
 
 
 def _node(group: TaskGroup, below: list[ShutdownReport], reason: str | None) -> ShutdownReport:

@@ -13,6 +13,7 @@ from lifecycle._util._exceptions import interrupted_error
 from lifecycle._util._logs import get_logger, place
 
 from ._deadline import ShutdownDeadline, cleanup_reserve
+from ._failed_runs import FailedRuns
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator
@@ -34,6 +35,7 @@ class TaskTreeState:
         "_last_id",
         "closed_component_requests",
         "deadline",
+        "failed_runs",
         "interrupted_errors",
         "on_failure",
         "owner_of_call",
@@ -51,6 +53,7 @@ class TaskTreeState:
         self.on_failure: Callable[[TaskRecord, Exception], None] = on_failure
         self.closed_component_requests: int = 0
         self.interrupted_errors: int = 0
+        self.failed_runs: FailedRuns = FailedRuns()
         self.owner_of_call: Callable[[], CallOwner | None] = lambda: None
         """Returns the owner of a lane call that the running task makes. An actor system sets this."""
         self._last_id = 0

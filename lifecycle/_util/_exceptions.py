@@ -130,22 +130,42 @@ def split_failure(exc: BaseException) -> tuple[Exception | None, BaseException |
     return None, exc
 
 
+def mark_handled(error: Exception) -> None:
+    """Call this before a long wait in an `except` block, whose cancellation would otherwise report `error` as lost."""
+    error.is_handled_ = True  # type: ignore[attr-defined]
+
+
 def interrupted_error(cancelled: BaseException) -> Exception | None:
     """Return the exception that was being handled when `cancelled` was raised, if any.
 
     Cancelling an `await` in a `finally` or `except` block replaces that exception, and Trio then discards both.
     """
+    for error in _replaced_by(cancelled):
+        if isinstance(error, Exception) and not isinstance(error, trio.WouldBlock) and "is_handled_" not in vars(error):
+            return error
+    return None
+
+
+def interrupted_exit(cancelled: BaseException | None) -> SystemExit | None:
+    """Return the `sys.exit` that `cancelled` has replaced, as it does at the end of an `async with` block.
+
+    Status 0 does not count, because it would hide the status of an unhealthy or interrupted program.
+    """
+    replaced = () if cancelled is None else _replaced_by(cancelled)
+    return next((error for error in replaced if isinstance(error, SystemExit) and error.code), None)
+
+
+def _replaced_by(cancelled: BaseException) -> Iterator[BaseException]:
     for leaf in leaves(cancelled):
         error = leaf.__context__ if isinstance(leaf, trio.Cancelled) else None
         unwound = [cancelled, leaf]
         while isinstance(error, trio.Cancelled):
             unwound.append(error)
             error = error.__context__
-        if isinstance(error, Exception) and not isinstance(error, trio.WouldBlock) and error.__traceback__:
+        if error is not None and error.__traceback__:
             handler = error.__traceback__.tb_frame
             # Skip Trio's own control flow, and exceptions of other code: Trio creates `Cancelled` on the stack of
             # the task that cancels, so the context may be whatever that task was handling.
             in_task = any(frame is handler for exc in unwound for frame, _ in walk_tb(exc.__traceback__))
             if in_task and not handler.f_globals.get("__name__", "").startswith("trio."):
-                return error
-    return None
+                yield error

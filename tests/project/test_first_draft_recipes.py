@@ -158,10 +158,12 @@ async def test_a_client_that_connects_on_demand_survives_an_outage_in_a_shutdown
         await connections[-1].send_all(b"after the shutdown")
 
 
-async def test_the_batches_survive_bad_lines_and_an_outage_of_most_of_the_shutdown(autojump_clock, capsys):
+@pytest.mark.parametrize(("outage", "end"), [(19, "system.drain()"), (600, "await system.wait_idle()")])
+async def test_the_batches_survive_bad_lines_and_an_outage_of_most_of_the_shutdown(autojump_clock, capsys, outage, end):
     backlog = {'["1", "2", "oops", "3", "4", "5"]': '["oops"] * 10 + [str(row) for row in range(150)]'}
+    backlog["await system.wait_idle()"] = end
     recipe, written = definitions("class Parser(Actor[Call", replacing=backlog), []
-    down_until = trio.current_time() + 19
+    down_until = trio.current_time() + outage
 
     async def insert(rows):
         await trio.sleep(0.1)

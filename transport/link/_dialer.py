@@ -11,6 +11,7 @@ import trio
 
 from lifecycle._util._backoff import backoff_delay
 from lifecycle._util._durations import to_seconds
+from lifecycle._util._exceptions import mark_handled
 from lifecycle._util._logs import get_logger
 
 from ._address import UnixAddress, check_protection, connect, is_open
@@ -164,7 +165,8 @@ class Dialer:
         """Run the link and return its uptime in seconds. If another link replaced it, wait for that to close too."""
         try:
             await self._links.carry(link)
-        except AlreadyLinked:
+        except AlreadyLinked as duplicate:
+            mark_handled(duplicate)
             if link.claimed is not None:
                 await self._links.gone(link.claimed)
             return 0.0

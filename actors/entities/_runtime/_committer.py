@@ -41,6 +41,7 @@ import trio
 from actors.entities._errors import path_of
 from actors.entities._stores._protocol import WriteBatch
 from leases import OutcomeUnknown, StoreError
+from lifecycle._util._exceptions import mark_handled
 from lifecycle._util._logs import get_logger
 from lifecycle._util._struct import Struct
 
@@ -214,6 +215,7 @@ class GroupCommitter:
             except StoreError as error:
                 is_unknown, self._is_in_flight = is_unknown or isinstance(error, OutcomeUnknown), False
                 self._failed(error, is_unknown)
+                mark_handled(error)
                 await context.back_off(self._failures)
                 continue
             self._is_in_flight = False

@@ -103,7 +103,8 @@ class WebSocketClient(Client):
         return self._handled_at_failed_write == self._actor.handled
 
     async def _read(self) -> None:
-        self._schedule_ping()
+        if self.limits.pings:
+            self._schedule_ping()
         try:
             close = await self._messages.read()
         except STREAM_ERRORS:

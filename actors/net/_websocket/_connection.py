@@ -52,7 +52,8 @@ class WebSocketConnection(Connection[M_contra]):
     so a client that disconnects before its close frame has been read counts as lost.
 
     The server pings every 20 s, or at half of `idle_timeout` if that is sooner. It disconnects a client that has sent
-    no complete frame, not even a pong, for `idle_timeout`. The HTTP request may have 16 KiB. There is no compression.
+    no complete frame, not even a pong, for `idle_timeout`. `listen(pings=False)` turns the pings off. The HTTP request
+    may have 16 KiB. There is no compression.
 
     The example takes a login from the first message, and joins its group only afterward. A client that answers pings is
     never idle, so such a login needs a timeout of its own.
@@ -131,6 +132,7 @@ class WebSocketConnection(Connection[M_contra]):
                 " first, as in write(json.dumps(value))."
             )
         client = _websocket_of(self)
+        client.log.has_output = True
         if not (client.is_upgraded and client.output.append(frame)):  # The usual case saves a coroutine.
             await client.write(frame)
 

@@ -1,4 +1,4 @@
-"""Read the request of a WebSocket client, and refuse it if it must not get an actor."""
+"""Read the request of a WebSocket client, and answer it here if it must not get an actor."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from actors.net._streams import STREAM_ERRORS
 
 from ._client import WebSocketClient
 from ._origins import ANY_ORIGIN, how_to_admit, normalize
-from ._request import BadRequestError, RequestParser, refusal
+from ._request import BadRequestError, HealthCheck, RequestParser, refusal
 
 if TYPE_CHECKING:
     from actors.net._admission import ClientFactory
@@ -31,31 +31,36 @@ async def begin_handshake(
         request = await _read_request(stream, peer, server)
     except BadRequestError as error:
         server.log.bad_request(peer, str(error))
-        await _refuse(stream, refusal(error.status, str(error)))
+        await _respond_and_close(stream, refusal(error.status, str(error)))
         return None
     if request is None:
+        return None
+    if isinstance(request, HealthCheck):
+        await _respond_and_close(stream, request.response(is_ready=server.actor.system.service.runtime.ready))
         return None
     origin = request.headers.get("origin")
     if origin is None or ANY_ORIGIN in origins or normalize(origin) in origins:
         return partial(WebSocketClient, request)
     server.log.origin_refused(peer, origin, how_to_admit(origin))
-    await _refuse(stream, refusal(HTTPStatus.FORBIDDEN, "the origin is not allowed"))
+    await _respond_and_close(stream, refusal(HTTPStatus.FORBIDDEN, "the origin is not allowed"))
     return None
 
 
-async def _read_request(stream: trio.abc.Stream, peer: object, server: ServerParts) -> UpgradeRequest | None:
-    parser = RequestParser()
+async def _read_request(
+    stream: trio.abc.Stream, peer: object, server: ServerParts
+) -> UpgradeRequest | HealthCheck | None:
+    parser = RequestParser(server.limits.health_path)
     with trio.move_on_after(server.limits.handshake_timeout):
         with suppress(*STREAM_ERRORS):
             while data := await stream.receive_some():
                 if (request := parser.feed(bytes(data))) is not None:
                     return request
-        return None  # The client has left, as a health check does.
+        return None  # The client has left, as a check of the port does.
     server.log.handshake_timed_out(peer, "WebSocket")
     return None
 
 
-async def _refuse(stream: trio.abc.Stream, response: bytes) -> None:
+async def _respond_and_close(stream: trio.abc.Stream, response: bytes) -> None:
     with trio.move_on_after(MAX_SILENCE), suppress(*STREAM_ERRORS):
         await stream.send_all(response)
         await linger(stream, MAX_SILENCE, lambda _: None)

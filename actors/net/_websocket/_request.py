@@ -75,14 +75,25 @@ class UpgradeRequest:
 
 
 @final
+class HealthCheck:
+    """A plain request for the server's `health_path`."""
+
+    def response(self, *, is_ready: bool) -> bytes:
+        """Return a response without a body, which suits each method."""
+        status = HTTPStatus.OK if is_ready else HTTPStatus.SERVICE_UNAVAILABLE
+        return _response(status, {"Connection": "close", "Cache-Control": "no-store", "Content-Length": "0"})
+
+
+@final
 class RequestParser:
     """Parses one request from pieces of any size."""
 
-    def __init__(self) -> None:
+    def __init__(self, health_path: str | None = None) -> None:
+        self._health_path = health_path
         self._http = h11.Connection(h11.SERVER, max_incomplete_event_size=MAX_REQUEST - 1)
         self._allowance = MAX_REQUEST
 
-    def feed(self, data: bytes) -> UpgradeRequest | None:
+    def feed(self, data: bytes) -> UpgradeRequest | HealthCheck | None:
         """Return the request once it is complete. Raises `BadRequestError`."""
         allowed, rest = data[: self._allowance], data[self._allowance :]
         self._allowance -= len(allowed)
@@ -96,9 +107,17 @@ class RequestParser:
         if not isinstance(event, h11.Request):
             return None
         headers = Headers(event.headers)
-        _check_upgrade(event, headers)
         path = _SCHEME_AND_HOST.sub("/", event.target.decode("latin-1"))  # A proxy may send a whole URL.
+        if path.partition("?")[0] == self._health_path and _may_be_health_check(event, headers):
+            return HealthCheck()
+        _check_upgrade(event, headers)
         return UpgradeRequest(path, headers, self._http.trailing_data[0] + rest)
+
+
+def _may_be_health_check(request: h11.Request, headers: Headers) -> bool:
+    # Either header suffices, so that a proxy that drops `Upgrade` is still told about it.
+    wants_websocket = "sec-websocket-key" in headers or "websocket" in headers.get("upgrade", "").lower()
+    return request.method in (b"GET", b"HEAD", b"OPTIONS") and not wants_websocket  # OPTIONS is HAProxy's default.
 
 
 def _check_upgrade(request: h11.Request, headers: Headers) -> None:

@@ -11,7 +11,7 @@ from websockets.sync.client import connect
 
 from actors.cli import main
 from benchmarks.page._browser import open_tab
-from tests._nginx import nginx
+from tests._proxies import nginx
 
 from ..page._served import TOKEN, write_token
 from ..page.test_browser import chromium  # noqa: F401 (a fixture)

@@ -8,7 +8,7 @@ from __future__ import annotations
 import pytest
 
 from benchmarks.page._browser import open_tab
-from tests._nginx import nginx
+from tests._proxies import nginx
 from tests.project.tutorial_runner import marked_blocks
 
 from ..page._served import TOKEN, write_token

@@ -32,7 +32,7 @@ async def test_requests_of_a_lost_client_are_logged_and_not_run(system, caplog, 
     await client.aclose()
     await trio.sleep(60)
     assert len(lines) <= 2
-    sizes = re.findall(r"lost a client, and discarded about (\d+) bytes .* one_way=True", caplog.text)
+    sizes = re.findall(r"lost a client, and discarded at least (\d+) bytes .* resend the requests", caplog.text)
     assert sizes == ([] if count == 1 else [str(6 * (count - len(lines)))])
 
 
@@ -47,7 +47,7 @@ async def test_stop_logs_one_total_and_stays_healthy(autojump_clock, caplog, how
         if how != "shutdown":
             await getattr(server.ref, how)()
     (warning,) = warnings_of(caplog)
-    assert "stopped, and discarded about 78 bytes of input from 2 clients" in warning
+    assert "stopped, and discarded at least 78 bytes of input from 2 clients" in warning
     assert (len(lines), system.report.is_healthy()) == (3, True)
 
 
@@ -84,7 +84,22 @@ async def test_input_of_clients_that_were_not_yet_accepted_is_logged(caplog):
                 client.sendall(b"a\n")
         system.drain()
     missing = 30 - len(lines)
-    assert f"about {2 * missing} bytes of input from {missing} clients" in caplog.text
+    assert f"at least {2 * missing} bytes of input from {missing} clients" in caplog.text
+
+
+@pytest.mark.parametrize("answers", [False, True])
+async def test_one_way_is_advised_only_to_a_server_that_never_answers(autojump_clock, caplog, answers):
+    class Collector(Echo):
+        async def received(self, line):
+            await trio.sleep(1)
+            if answers:
+                await self.write(line)
+
+    async with open_test_system() as system:
+        await connect(await listen(system, [], Collector)).send_all(b"line\n" * 10)
+        await trio.sleep(0.5)
+    (warning,) = warnings_of(caplog)
+    assert ("one_way=True" in warning, "resend the requests" in warning) == (not answers, answers)
 
 
 async def test_next_warning_includes_what_the_rate_limit_has_hidden(system, caplog):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import signal
 import socket
+import time
 from contextlib import contextmanager
 
 import pytest
@@ -15,7 +16,8 @@ from websockets.sync.client import connect as connect_websocket
 
 from actors import Group
 from actors.net import listen
-from tests._nginx import nginx
+from tests._polling import wait_for
+from tests._proxies import haproxy, nginx
 from tests._subprocess import TIMEOUT, Child
 from tests.actors.net._clients import (
     connect,
@@ -28,12 +30,12 @@ from tests.project.tutorial_runner import marked_blocks
 
 
 @contextmanager
-def running(source, folder):
+def running(source, folder, *options):
     """Start `source` with `tenure run` on a free port, and yield the process and the port."""
     source = re.sub(r"await listen\(system, \d+,", "server = await listen(system, 0,", source)
     source = source.replace("await system.wait", "print(server.addresses[0][1], flush=True)\n    await system.wait")
     (folder / "program.py").write_text(source)
-    with Child("-m", "actors.cli", "run", "program:serve", cwd=folder) as server:
+    with Child("-m", "actors.cli", "run", "program:serve", *options, cwd=folder) as server:
         yield server, int(server.read_line())
 
 
@@ -103,3 +105,30 @@ def test_chat_in_the_guide_works_behind_nginx(tmp_path):
         status, _, errors = server.finish()
     assert status == 0
     assert "A proxy must forward the Upgrade" in errors
+
+
+@pytest.mark.system
+def test_no_client_of_haproxy_fails_while_a_chat_server_drains(tmp_path):
+    def chat():
+        with connect_websocket(f"ws://127.0.0.1:{proxy_port}/?name=a", proxy=None, open_timeout=TIMEOUT) as client:
+            client.send("hello")
+            assert client.recv(TIMEOUT) == "a: hello"
+
+    source, _ = marked_blocks("test_chat_in_the_guide_works_behind_nginx")
+    source = source.replace("origins=", 'health_path="/", origins=')
+    source = source.replace("self.room.join(", 'print("joined", flush=True); self.room.join(')
+    with (
+        running(source, tmp_path, "--drain-delay", "4") as (leaving, leaving_port),
+        running(source, tmp_path) as (staying, staying_port),
+        haproxy(tmp_path, [leaving_port, staying_port]) as proxy_port,
+    ):
+        time.sleep(0.5)  # A server whose checks fail would be down by now.
+        for _ in range(10):
+            chat()
+        wait_for(lambda: len(leaving.lines) == len(staying.lines) == 1 + 5)
+        leaving.signal(signal.SIGTERM)
+        wait_for(lambda: chat() or leaving.process.poll() is not None)
+        for _ in range(10):
+            chat()
+        status, _, errors = leaving.finish()
+    assert (status, "WARNING" in errors + "".join(staying.errors)) == (0, False), errors

@@ -88,7 +88,7 @@ async def test_long_input_is_cut_off_in_time_for_the_hooks(autojump_clock, caplo
         await send_lines(connect(await listen(system, [], Leaving, lines := [], 1, needs=[store], one_way=True)))
     cut_off, total = warnings_of(caplog)
     assert "a third of the shutdown timeout" in cut_off
-    assert "about 30 bytes" in total
+    assert "at least 30 bytes" in total
     assert (lines, system.report.is_healthy()) == ([*LINES[:10], b"left"], True)
 
 
@@ -106,7 +106,7 @@ async def test_incomplete_last_frame_is_logged(system, caplog):
     async with connect(await listen(system, [], Echo, one_way=True)) as client:
         await client.send_all(b"one\ntwo")
     await trio.sleep(1)
-    assert "about 3 bytes of the input of a client: it ended with an incomplete frame" in caplog.text
+    assert "at least 3 bytes of the input of a client: it ended with an incomplete frame" in caplog.text
 
 
 async def test_idle_server_delays_neither_wait_idle_nor_a_short_shutdown(autojump_clock, caplog):
@@ -127,4 +127,4 @@ async def test_stop_logs_the_records_that_tls_has_not_decrypted(system, caplog):
     for _ in range(50):
         await client.send_all(b"a\n")
     await server.ref.stop()
-    assert "about 98 bytes" in caplog.text
+    assert "at least 98 bytes" in caplog.text

@@ -149,3 +149,15 @@ async def test_subclass_keeps_its_own_peer_certificate(system):
     for arguments in [(Assigned, "assigned"), (Field, "field"), (Inherited,), (Before,), (After,)]:
         await assert_served(connect(await listen(system, [], *arguments, seen)))
     assert seen == ["assigned", "field", "mixin", "method", "method"]
+
+
+async def test_a_plain_request_does_not_hide_a_refused_certificate_from_the_log(system, caplog):
+    server = await listen(system, [], Echo)
+    for _ in range(2):
+        plain = connect_tls(server).transport_stream
+        await plain.send_all(b"GET / HTTP/1.0\r\n\r\n")
+        await read_all(plain)
+    with pytest.raises(trio.BrokenResourceError):
+        await assert_served(connect_tls(server, server_context(ssl.CERT_REQUIRED)))
+    first, second = warnings_of(caplog)
+    assert ("HTTP_REQUEST" in first, "CERTIFICATE" in second) == (True, True)

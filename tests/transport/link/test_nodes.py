@@ -15,6 +15,7 @@ import trio
 import trustme
 
 from actors.testing import eventually
+from lifecycle import open_runtime
 from tests.transport.link._link_pair import identity
 from transport import ListenFailed
 from transport.link import (
@@ -128,6 +129,17 @@ async def test_simultaneous_dials_keep_one_link() -> None:
         assert settled()
         assert [dialer.dials for dialer in dialers] == dials
         nursery.cancel_scope.cancel()
+
+
+async def test_a_dialer_that_lost_to_a_duplicate_reports_nothing_when_it_is_cancelled(caplog) -> None:
+    a, b = Node("a"), Node("b")
+    async with accepting(a) as at_a, accepting(b) as at_b, open_runtime() as context:
+        context.group.spawn_cancellable(a.dialer(at_b.address).run)
+        await eventually(lambda: a.links.to("b") and b.links.to("a"), within=60)
+        context.group.spawn_cancellable((loser := b.dialer(at_a.address)).run)
+        await eventually(lambda: loser.dials, within=60)
+        await trio.sleep(0.1)
+    assert (context.runtime.report.annotations, caplog.text) == ((), "")
 
 
 async def test_new_incarnation_replaces_existing_link() -> None:

@@ -68,7 +68,7 @@ async def test_messages_of_a_client_that_leaves_are_handled_or_logged(system, ca
     await trio.sleep(60)
     missing = 50 - len(made[0].messages)
     assert (missing == 0) == (sends_close or one_way)
-    assert re.findall(r"discarded about (\d+)", caplog.text) == ([str(missing)] if missing else [])
+    assert re.findall(r"discarded at least (\d+)", caplog.text) == ([str(missing)] if missing else [])
     assert not made[0].context.ref.alive
 
 
@@ -125,7 +125,7 @@ async def test_shutdown_sends_the_backlog_and_then_1001_although_another_client_
         await staying.send(frame(TEXT, b"late") + frame(PONG))
     assert await staying.read_all() == [(TEXT, b"event")] * 10 + [close(1001)]
     assert system.report.is_healthy()
-    assert "about 4 bytes of input from 1 client" in caplog.text
+    assert "at least 4 bytes of input from 1 client" in caplog.text
 
 
 async def test_one_way_shutdown_handles_the_messages_until_the_clients_close_frame(autojump_clock, caplog):

@@ -160,3 +160,13 @@ async def test_lambda_as_a_factory_is_explained(autojump_clock, caplog):
 def test_member_that_would_be_ignored_is_an_error(name, value):
     with pytest.raises(TypeError, match=name):
         type("Mistaken", (Echo,), {name: value})
+
+
+async def test_each_kind_of_refusal_is_logged_once_whatever_the_clients_send(system, caplog):
+    server = await listen(system, [], Echo)
+    for number in range(5):
+        await open_raw(server, b"GET /%d HTTP/1.0\r\n\r\n" % number)
+        await open_raw(server, request_with("Cookie: " + "x" * (17_000 + number)))
+        await open_raw(server, REQUEST.replace(b": 13", b": %d" % number))
+    plain, long, version = warnings_of(caplog)
+    assert ("does not ask for" in plain, "longer than" in long, "Version must be" in version) == (True, True, True)

@@ -84,7 +84,8 @@ async def test_remedy_is_also_logged_if_a_touch_notices_the_disconnection(autoju
 
 async def test_remedy_for_a_job_that_outlasts_the_wait_of_needs_works(autojump_clock, shut_down, caplog):
     assert not await shut_down(spawned_with_needs, seconds=25)
-    assert "If you already do, raise shutdown_within" in caplog.text
+    assert "keep it open for the whole job: raise shutdown_within" in caplog.text
+    assert "pass needs=" not in caplog.text
     caplog.clear()
     assert await shut_down(spawned_with_needs, seconds=25, within=60)
     assert not caplog.messages
