@@ -291,6 +291,39 @@ BEGIN
         NULL, NULL
     ORDER BY due, seq;
 END $$;
+CREATE FUNCTION tenure_entity_due_506454c5(text[], float8, bigint, text[], bytea[]) RETURNS TABLE (seq bigint, id bytea, partition text, kind text, key bytea, message_type text, data bytea, due float8,
+    reminder bytea, every float8, attempts bigint, error text, unfinished bigint, scheduled float8) LANGUAGE plpgsql STABLE
+    SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
+#variable_conflict use_column
+BEGIN
+    IF pg_is_in_recovery() THEN
+        RAISE read_only_sql_transaction USING MESSAGE = 'the server is a standby';
+    END IF;
+    RETURN QUERY 
+    SELECT page.* FROM (VALUES ('-infinity'::float8, 0::float8), (0, $2::float8)) span (after, until), LATERAL (
+        WITH earliest AS (
+            SELECT m.* FROM unnest($1::text[]) p (name), LATERAL (
+                SELECT seq, id, partition, kind, key, message_type, data, due, reminder, every, attempts, error, unfinished, scheduled FROM tenure_entity_messages
+                WHERE partition = p.name AND due > span.after AND due <= span.until
+                    AND (kind, key) NOT IN (SELECT unnest($4::text[]), unnest($5::bytea[]))
+                ORDER BY due, seq LIMIT ($3 / 16 + 1)) m
+            WHERE (SELECT due FROM tenure_entity_messages WHERE due > span.after ORDER BY due LIMIT 1) <= span.until
+            ORDER BY due, seq LIMIT $3)
+        SELECT * FROM earliest
+        UNION ALL
+        SELECT m.* FROM (SELECT partition FROM earliest GROUP BY partition HAVING count(*) = ($3 / 16 + 1)) p (name),
+            LATERAL (
+                SELECT seq, id, partition, kind, key, message_type, data, due, reminder, every, attempts, error, unfinished, scheduled FROM tenure_entity_messages
+                WHERE partition = p.name AND due > span.after AND due <= span.until
+                    AND (kind, key) NOT IN (SELECT unnest($4::text[]), unnest($5::bytea[]))
+                ORDER BY due, seq OFFSET ($3 / 16 + 1) LIMIT $3 - ($3 / 16 + 1)) m
+        ORDER BY due, seq LIMIT $3
+    ) page
+    UNION ALL
+    SELECT NULL, NULL, NULL, NULL, NULL, NULL, NULL, (SELECT due FROM tenure_entity_messages WHERE due > $2 ORDER BY due LIMIT 1), NULL, NULL, NULL, NULL,
+        NULL, NULL
+    ORDER BY due, seq;
+END $$;
 CREATE FUNCTION tenure_entity_due_for_aed9c8ff(text[], text[], bytea[], float8, bigint) RETURNS TABLE (seq bigint, id bytea, partition text, kind text, key bytea, message_type text, data bytea, due float8,
     reminder bytea, every float8, attempts bigint, error text, unfinished bigint, scheduled float8) LANGUAGE plpgsql STABLE
     SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
@@ -330,7 +363,7 @@ FOR command IN
         SELECT 'TABLE tenure_entity_hosts', relowner, relacl FROM pg_class WHERE oid = 'tenure_entity_states'::regclass
         UNION ALL
         SELECT 'ROUTINE ' || added.oid::regprocedure, proowner, coalesce(proacl, acldefault('f', proowner))
-        FROM pg_proc, (SELECT oid FROM pg_proc WHERE proname IN ('tenure_entity_lock_timeout', 'tenure_entity_renew', 'tenure_entity_commit_batch', 'tenure_entity_commit_with_jobs_6e24a426', 'tenure_entity_check_epochs', 'tenure_entity_load', 'tenure_entity_load_ab766395', 'tenure_entity_due', 'tenure_entity_due_for_aed9c8ff', 'tenure_entity_backlog')
+        FROM pg_proc, (SELECT oid FROM pg_proc WHERE proname IN ('tenure_entity_lock_timeout', 'tenure_entity_renew', 'tenure_entity_commit_batch', 'tenure_entity_commit_with_jobs_6e24a426', 'tenure_entity_check_epochs', 'tenure_entity_load', 'tenure_entity_load_ab766395', 'tenure_entity_due', 'tenure_entity_due_506454c5', 'tenure_entity_due_for_aed9c8ff', 'tenure_entity_backlog')
     AND pronamespace = (SELECT relnamespace FROM pg_class WHERE oid = 'tenure_entity_meta'::regclass)) added WHERE pg_proc.oid = 'tenure_entity_acquire'::regproc
     )
     SELECT format('ALTER %s OWNER TO %s', object, owner::regrole) FROM copies

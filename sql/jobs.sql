@@ -101,7 +101,7 @@ DECLARE
     missing name[]; command text; path text := current_setting('search_path');
     timeout text := current_setting('lock_timeout');
 BEGIN IF ARRAY(SELECT format FROM tenure_job_meta) = '{1}' THEN
-missing := ARRAY(SELECT name FROM unnest('{tenure_job_meta_pkey,tenure_job_queues_pkey,tenure_job_queues_by_id,tenure_job_counts_pkey,tenure_job_workers_pkey,tenure_jobs_pkey,tenure_jobs_by_queue,tenure_jobs_by_time,tenure_jobs_failed,tenure_jobs_delayed,tenure_jobs_kept,tenure_jobs_by_message,tenure_jobs_by_unique_key,tenure_jobs_by_lock_key,tenure_job_lock_timeout,tenure_job_next_holder_2ccc8083,tenure_job_note_skipped_13446965,tenure_job_place_16e9d36c,tenure_job_insert_709bfe5b,tenure_job_all_or_none_72ab660a,tenure_job_release_32551514,tenure_job_admit_40e6a03e,tenure_job_first_full_56df1b84,tenure_job_declare_e274f893,tenure_job_configure_526ee15a,tenure_job_apps_9843af38,tenure_job_now_3372911f,tenure_job_queue_ids_3a6a0a96,tenure_job_queues_4b56224f,tenure_job_delete_queue_2a0ee0e0,tenure_job_get_b135b3b2,tenure_job_queue_of_failed_6f2fe738,tenure_job_page_274d2bcb,tenure_job_retry_e3267b35,tenure_job_discard_3f15ac11,tenure_job_clean_up_cdff9c5a,tenure_job_copy_30cea5ba,tenure_job_copy_finished_826b19ad,tenure_job_hold_stored_dee467ed,tenure_job_held_7d9bd0fb,tenure_job_release_held_2e0c62b3,tenure_job_drop_held_3416d010,tenure_job_find_7e120151,tenure_job_newest_497e203e,tenure_job_oldest_failed_7ed0c537,tenure_job_change_160c1f6f,tenure_job_cancel_6a198b40,tenure_job_cancelled_a5433afc,tenure_job_has_room_08563e1c,tenure_job_pause_4efcb6b6,tenure_job_overview_00063dbe,tenure_job_reserve_0e17e4f8,tenure_job_enqueue_lines_bfba48da,tenure_job_enqueue_f9cefa8d,tenure_job_cancel_uncommitted_6a5a3ba7,tenure_job_count_running_89ceb8b3,tenure_job_join_7b5f386c,tenure_job_exchange_ca32184b,tenure_job_survey_e75e2e72,tenure_job_beat_6c7e4b7d,tenure_job_leave_b2551bd5}'::name[]) name, (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_job_meta')) store (schema)
+missing := ARRAY(SELECT name FROM unnest('{tenure_job_meta_pkey,tenure_job_queues_pkey,tenure_job_queues_by_id,tenure_job_counts_pkey,tenure_job_workers_pkey,tenure_jobs_pkey,tenure_jobs_by_queue,tenure_jobs_by_time,tenure_jobs_failed,tenure_jobs_delayed,tenure_jobs_kept,tenure_jobs_by_message,tenure_jobs_by_unique_key,tenure_jobs_by_lock_key,tenure_job_lock_timeout,tenure_job_next_holder_2ccc8083,tenure_job_note_skipped_13446965,tenure_job_place_16e9d36c,tenure_job_insert_da509142,tenure_job_all_or_none_98855a12,tenure_job_release_32551514,tenure_job_admit_40e6a03e,tenure_job_first_full_56df1b84,tenure_job_declare_e274f893,tenure_job_configure_526ee15a,tenure_job_apps_9843af38,tenure_job_now_3372911f,tenure_job_queue_ids_3a6a0a96,tenure_job_queues_4b56224f,tenure_job_delete_queue_2a0ee0e0,tenure_job_get_b135b3b2,tenure_job_queue_of_failed_6f2fe738,tenure_job_page_274d2bcb,tenure_job_retry_e3267b35,tenure_job_discard_3f15ac11,tenure_job_clean_up_cdff9c5a,tenure_job_copy_30cea5ba,tenure_job_copy_finished_826b19ad,tenure_job_hold_stored_dee467ed,tenure_job_held_7d9bd0fb,tenure_job_release_held_2e0c62b3,tenure_job_drop_held_3416d010,tenure_job_find_7e120151,tenure_job_newest_497e203e,tenure_job_oldest_failed_7ed0c537,tenure_job_change_160c1f6f,tenure_job_cancel_6a198b40,tenure_job_cancelled_a5433afc,tenure_job_has_room_08563e1c,tenure_job_pause_4efcb6b6,tenure_job_overview_00063dbe,tenure_job_reserve_0e17e4f8,tenure_job_enqueue_lines_62a65e77,tenure_job_enqueue_5ca3f5f3,tenure_job_cancel_uncommitted_6a5a3ba7,tenure_job_count_running_89ceb8b3,tenure_job_join_7b5f386c,tenure_job_exchange_ca32184b,tenure_job_survey_e75e2e72,tenure_job_beat_6c7e4b7d,tenure_job_leave_b2551bd5}'::name[]) name, (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_job_meta')) store (schema)
     WHERE coalesce((SELECT indisvalid FROM pg_index JOIN pg_class c ON c.oid = indexrelid
             WHERE relname = name AND relnamespace = schema),
         EXISTS (SELECT FROM pg_proc WHERE proname = name AND pronamespace = schema LIMIT 1 OFFSET 0)
@@ -268,10 +268,10 @@ BEGIN
     RETURN greatest(began, last + 1e-06::float8) + step;
 END $$;
 END IF;
-IF 'tenure_job_insert_709bfe5b' = ANY (missing) THEN
-CREATE PROCEDURE tenure_job_insert_709bfe5b(INOUT reply bytea, app_ text, ids text[], queues text[], ranks bigint[], delays float8[], times float8[], secrets text[], data bytea[], modules text[], header_texts text[], lock_keys text[], entities bytea[], dues float8[], capacities bigint[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+IF 'tenure_job_insert_da509142' = ANY (missing) THEN
+CREATE PROCEDURE tenure_job_insert_da509142(INOUT reply bytea, app_ text, ids text[], queues text[], ranks bigint[], delays float8[], times float8[], secrets text[], data bytea[], modules text[], header_texts text[], lock_keys text[], entities bytea[], dues float8[], capacities bigint[], lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
-    settings text; clock float8 := date_part('epoch', clock_timestamp()); next record; current tenure_job_queues; room bigint; is_counted boolean; has_repeat boolean := false; began float8 := clock; first_write float8;
+    settings text; clock float8 := date_part('epoch', clock_timestamp()); next record; current tenure_job_queues; room bigint; is_counted boolean; has_repeat boolean := false; began float8 := clock; first_write float8; placed float8[];
 BEGIN
     IF NOT (current_setting('transaction_isolation') = 'read committed'
         AND current_setting('synchronous_commit') <> 'off' AND current_setting('client_min_messages') <> 'error') THEN
@@ -292,9 +292,10 @@ BEGIN
             INSERT INTO tenure_job_counts (app, queue) VALUES (app_, next.name) ON CONFLICT (app, queue) DO NOTHING;
         END IF;
     END LOOP;
+    placed := ARRAY(SELECT CASE WHEN lock_key IS NULL AND due IS NULL THEN began + delay + (place - 1) * 1e-06::float8 ELSE tenure_job_place_16e9d36c(app_, lock_key, due, delay, began, (place - 1) * 1e-06::float8) END FROM unnest(ids, queues, ranks, delays, times, secrets, data, modules, header_texts, lock_keys, entities, dues) WITH ORDINALITY job (id, queue, rank, delay, scheduled_at, secret, arguments, module, headers, lock_key, entity, due, place));
     FOR next IN
         SELECT *, lead(queue) OVER (ORDER BY queue COLLATE "C", place) IS DISTINCT FROM queue AS is_last,
-            CASE WHEN lock_key IS NULL AND due IS NULL THEN began + delay + (place - 1) * 1e-06::float8 ELSE tenure_job_place_16e9d36c(app_, lock_key, due, delay, began, (place - 1) * 1e-06::float8) END AS at
+            placed[place] AS at
         FROM unnest(ids, queues, ranks, delays, times, secrets, data, modules, header_texts, lock_keys, entities, dues) WITH ORDINALITY job (id, queue, rank, delay, scheduled_at, secret, arguments, module, headers, lock_key, entity, due, place)
         ORDER BY queue COLLATE "C", place
     LOOP
@@ -352,11 +353,11 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_all_or_none_72ab660a' = ANY (missing) THEN
-CREATE PROCEDURE tenure_job_all_or_none_72ab660a(INOUT reply bytea, app_ text, ids text[], queues text[], ranks bigint[], delays float8[], times float8[], secrets text[], data bytea[], modules text[], header_texts text[], lock_keys text[], entities bytea[], dues float8[], capacities bigint[], unique_keys text[], count_per_job float8, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
+IF 'tenure_job_all_or_none_98855a12' = ANY (missing) THEN
+CREATE PROCEDURE tenure_job_all_or_none_98855a12(INOUT reply bytea, app_ text, ids text[], queues text[], ranks bigint[], delays float8[], times float8[], secrets text[], data bytea[], modules text[], header_texts text[], lock_keys text[], entities bytea[], dues float8[], capacities bigint[], unique_keys text[], count_per_job float8, lock_timeout tenure_job_lock_timeout) LANGUAGE plpgsql AS $$
 DECLARE
     settings text; clock float8 := date_part('epoch', clock_timestamp()); next record; current tenure_job_queues; room bigint; is_counted boolean; existing text; added text[] := '{}';
-    duplicates bytea[] := '{}'; key text; must_look boolean; has_room boolean;
+    duplicates bytea[] := '{}'; key text; must_look boolean; has_room boolean; placed float8[];
 BEGIN
     IF NOT (current_setting('transaction_isolation') = 'read committed'
         AND current_setting('synchronous_commit') <> 'off' AND current_setting('client_min_messages') <> 'error') THEN
@@ -393,12 +394,13 @@ BEGIN
         ) AND NOT EXISTS (SELECT FROM unnest(queues, unique_keys) job (queue, unique_key) WHERE (SELECT id FROM tenure_jobs WHERE app = app_ AND queue = job.queue
                 AND unique_key >= job.unique_key AND unique_key < job.unique_key || chr(10) ORDER BY unique_key LIMIT 1) IS NOT NULL)
         THEN
+            placed := ARRAY(SELECT CASE WHEN lock_key IS NULL AND due IS NULL THEN clock + delay + (place - 1) * 1e-06::float8 ELSE tenure_job_place_16e9d36c(app_, lock_key, due, delay, clock, (place - 1) * 1e-06::float8) END FROM unnest(ids, queues, ranks, delays, times, secrets, data, modules, header_texts, lock_keys, entities, dues, unique_keys) WITH ORDINALITY job (id, queue, rank, delay, scheduled_at, secret, arguments, module, headers, lock_key, entity, due, unique_key, place));
             BEGIN
                 INSERT INTO tenure_jobs (app, id, queue, state, rank, at, enqueued_at, scheduled_at, secret, arguments,
             module, headers, lock_key, entity, unique_key)
         SELECT app_, id, queue,
             CASE WHEN coalesce(due > clock, delay > 0) THEN 0 WHEN lock_key IS NULL THEN 1
-                ELSE 4 END, rank, CASE WHEN lock_key IS NULL AND due IS NULL THEN clock + delay + (place - 1) * 1e-06::float8 ELSE tenure_job_place_16e9d36c(app_, lock_key, due, delay, clock, (place - 1) * 1e-06::float8) END, clock,
+                ELSE 4 END, rank, placed[place], clock,
             CASE WHEN due > clock THEN due WHEN due IS NULL THEN coalesce(scheduled_at, clock + delay)
                 ELSE coalesce(scheduled_at, clock) END,
             secret, arguments, module, headers, lock_key, entity, CASE WHEN (CASE WHEN pg_try_advisory_lock_shared(hashtextextended(concat_ws(chr(9), 'tenure_jobs'::regclass::oid, app_, job.queue), 0)) THEN pg_advisory_unlock_shared(hashtextextended(concat_ws(chr(9), 'tenure_jobs'::regclass::oid, app_, job.queue), 0)) ELSE false END) AND (CASE WHEN pg_try_advisory_lock_shared(hashtextextended(concat_ws(chr(9), 'tenure_jobs'::regclass::oid, app_, job.queue, job.unique_key), 0)) THEN pg_advisory_unlock_shared(hashtextextended(concat_ws(chr(9), 'tenure_jobs'::regclass::oid, app_, job.queue, job.unique_key), 0)) ELSE false END) THEN job.unique_key ELSE job.unique_key || chr(9) END
@@ -1844,8 +1846,8 @@ BEGIN
     COMMIT;
 END $$;
 END IF;
-IF 'tenure_job_enqueue_lines_bfba48da' = ANY (missing) THEN
-CREATE FUNCTION tenure_job_enqueue_lines_bfba48da(lines text, data bytea) RETURNS bytea LANGUAGE plpgsql
+IF 'tenure_job_enqueue_lines_62a65e77' = ANY (missing) THEN
+CREATE FUNCTION tenure_job_enqueue_lines_62a65e77(lines text, data bytea) RETURNS bytea LANGUAGE plpgsql
     SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off SET max_parallel_workers_per_gather = 0 SET jit = off AS $$
 DECLARE clock float8 := date_part('epoch', clock_timestamp()); job text[]; at_ float8; body bytea; key text; existing text; replies bytea[] := '{}'; settings text;
     key_guard bigint; memo text; is_known boolean; must_look boolean; has_guard boolean;
@@ -1859,10 +1861,12 @@ BEGIN
     FOR job, at_, must_look IN SELECT line, CASE WHEN lock_key IS NULL AND due IS NULL THEN clock + delay + (place - 1) * 1e-06::float8 ELSE tenure_job_place_16e9d36c(app, lock_key, due, delay, clock, (place - 1) * 1e-06::float8) END,
         call_key IS NOT NULL AND may_read AND (SELECT id FROM tenure_jobs WHERE app = jobs.app AND queue = jobs.queue
                 AND unique_key >= call_key AND unique_key < call_key || chr(10) ORDER BY unique_key LIMIT 1) IS NOT NULL FROM (
-        SELECT line, line[14] AS app, line[15] AS queue, line[9] AS lock_key,
+        SELECT line, number, line[14] AS app, line[15] AS queue, line[9] AS lock_key,
             line[10] AS call_key, line[6]::float8 AS due,
             line[5]::float8 AS delay, line[1]::bigint + 1 AS place
-        FROM unnest(string_to_array(lines, E'\n')) fields, string_to_array(fields, E'\t', '') line) jobs
+        FROM unnest(string_to_array(lines, E'\n')) WITH ORDINALITY one (fields, number),
+            string_to_array(fields, E'\t', '') line) jobs
+        ORDER BY number + 0
     LOOP
         body := substr(data, job[3]::integer, job[4]::integer);
         must_look := must_look OR may_read AND job[10] IS NOT DISTINCT FROM key;
@@ -1955,8 +1959,8 @@ BEGIN
     RETURN (SELECT string_agg(part, '') FROM unnest(replies) part);
 END $$;
 END IF;
-IF 'tenure_job_enqueue_f9cefa8d' = ANY (missing) THEN
-CREATE FUNCTION tenure_job_enqueue_f9cefa8d(location text, lines text, body bytea) RETURNS bytea LANGUAGE plpgsql AS $$
+IF 'tenure_job_enqueue_5ca3f5f3' = ANY (missing) THEN
+CREATE FUNCTION tenure_job_enqueue_5ca3f5f3(location text, lines text, body bytea) RETURNS bytea LANGUAGE plpgsql AS $$
 DECLARE
     job text[] := string_to_array(lines, E'\t', ''); clock float8 := date_part('epoch', clock_timestamp());
     at_ float8 := clock + job[5]::float8; line text; path text; reply bytea; checked_queue text;
@@ -1997,7 +2001,7 @@ BEGIN
         EXIT WHEN reply IS NOT NULL;
     END LOOP;
     IF reply IS NULL THEN
-        reply := tenure_job_enqueue_lines_bfba48da(lines, body);
+        reply := tenure_job_enqueue_lines_62a65e77(lines, body);
     END IF;
     PERFORM set_config('search_path', path, true);
     RETURN reply;
@@ -2667,7 +2671,7 @@ END IF;
 FOR command IN
     WITH copies (object, owner, acl) AS (
         SELECT object, proowner, CASE WHEN is_routine THEN coalesce(proacl, acldefault('f', proowner)) END
-        FROM (SELECT proowner, proacl FROM pg_proc WHERE proname = ANY (ARRAY['tenure_job_lock_timeout', 'tenure_job_next_holder_2ccc8083', 'tenure_job_note_skipped_13446965', 'tenure_job_place_16e9d36c', 'tenure_job_insert_709bfe5b', 'tenure_job_all_or_none_72ab660a', 'tenure_job_release_32551514', 'tenure_job_admit_40e6a03e', 'tenure_job_first_full_56df1b84', 'tenure_job_declare_e274f893', 'tenure_job_configure_526ee15a', 'tenure_job_apps_9843af38', 'tenure_job_now_3372911f', 'tenure_job_queue_ids_3a6a0a96', 'tenure_job_queues_4b56224f', 'tenure_job_delete_queue_2a0ee0e0', 'tenure_job_get_b135b3b2', 'tenure_job_queue_of_failed_6f2fe738', 'tenure_job_page_274d2bcb', 'tenure_job_retry_e3267b35', 'tenure_job_discard_3f15ac11', 'tenure_job_clean_up_cdff9c5a', 'tenure_job_copy_30cea5ba', 'tenure_job_copy_finished_826b19ad', 'tenure_job_hold_stored_dee467ed', 'tenure_job_held_7d9bd0fb', 'tenure_job_release_held_2e0c62b3', 'tenure_job_drop_held_3416d010', 'tenure_job_find_7e120151', 'tenure_job_newest_497e203e', 'tenure_job_oldest_failed_7ed0c537', 'tenure_job_change_160c1f6f', 'tenure_job_cancel_6a198b40', 'tenure_job_cancelled_a5433afc', 'tenure_job_has_room_08563e1c', 'tenure_job_pause_4efcb6b6', 'tenure_job_overview_00063dbe', 'tenure_job_reserve_0e17e4f8', 'tenure_job_enqueue_lines_bfba48da', 'tenure_job_enqueue_f9cefa8d', 'tenure_job_cancel_uncommitted_6a5a3ba7', 'tenure_job_count_running_89ceb8b3', 'tenure_job_join_7b5f386c', 'tenure_job_exchange_ca32184b', 'tenure_job_survey_e75e2e72', 'tenure_job_beat_6c7e4b7d', 'tenure_job_leave_b2551bd5', 'tenure_confirm_1']::name[])
+        FROM (SELECT proowner, proacl FROM pg_proc WHERE proname = ANY (ARRAY['tenure_job_lock_timeout', 'tenure_job_next_holder_2ccc8083', 'tenure_job_note_skipped_13446965', 'tenure_job_place_16e9d36c', 'tenure_job_insert_da509142', 'tenure_job_all_or_none_98855a12', 'tenure_job_release_32551514', 'tenure_job_admit_40e6a03e', 'tenure_job_first_full_56df1b84', 'tenure_job_declare_e274f893', 'tenure_job_configure_526ee15a', 'tenure_job_apps_9843af38', 'tenure_job_now_3372911f', 'tenure_job_queue_ids_3a6a0a96', 'tenure_job_queues_4b56224f', 'tenure_job_delete_queue_2a0ee0e0', 'tenure_job_get_b135b3b2', 'tenure_job_queue_of_failed_6f2fe738', 'tenure_job_page_274d2bcb', 'tenure_job_retry_e3267b35', 'tenure_job_discard_3f15ac11', 'tenure_job_clean_up_cdff9c5a', 'tenure_job_copy_30cea5ba', 'tenure_job_copy_finished_826b19ad', 'tenure_job_hold_stored_dee467ed', 'tenure_job_held_7d9bd0fb', 'tenure_job_release_held_2e0c62b3', 'tenure_job_drop_held_3416d010', 'tenure_job_find_7e120151', 'tenure_job_newest_497e203e', 'tenure_job_oldest_failed_7ed0c537', 'tenure_job_change_160c1f6f', 'tenure_job_cancel_6a198b40', 'tenure_job_cancelled_a5433afc', 'tenure_job_has_room_08563e1c', 'tenure_job_pause_4efcb6b6', 'tenure_job_overview_00063dbe', 'tenure_job_reserve_0e17e4f8', 'tenure_job_enqueue_lines_62a65e77', 'tenure_job_enqueue_5ca3f5f3', 'tenure_job_cancel_uncommitted_6a5a3ba7', 'tenure_job_count_running_89ceb8b3', 'tenure_job_join_7b5f386c', 'tenure_job_exchange_ca32184b', 'tenure_job_survey_e75e2e72', 'tenure_job_beat_6c7e4b7d', 'tenure_job_leave_b2551bd5', 'tenure_confirm_1']::name[])
             AND proname <> ALL (missing) AND pronamespace = (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_job_meta')) ORDER BY oid LIMIT 1) model,
             (SELECT 'ROUTINE ' || oid::regprocedure, true FROM pg_proc
             WHERE proname = ANY (missing) AND pronamespace = (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('tenure_job_meta'))

@@ -22,6 +22,7 @@ import psycopg
 import trio
 
 from tests._missing import skip_or_fail
+from tests._polling import wait_for
 from tests._ports import free_ports
 from tests._temp_dirs import quick_place
 
@@ -193,6 +194,14 @@ def sql(url, statement):
     with psycopg.connect(url.partition("?")[0], autocommit=True) as connection:
         cursor = connection.execute(statement)
         return cursor.fetchall() if cursor.description else None
+
+
+def index_entries_read(url, table):
+    """Return the total for a table's indexes, once all other sessions have ended. They report it then at the latest."""
+    others = "datname = current_database() AND backend_type = 'client backend' AND pid <> pg_backend_pid()"
+    wait_for(lambda: not sql(url, f"SELECT 1 FROM pg_stat_activity WHERE {others}"))
+    [(count,)] = sql(url, f"SELECT sum(idx_tup_read) FROM pg_stat_user_indexes WHERE relname = '{table}'")
+    return int(count or 0)
 
 
 async def until(url, query):

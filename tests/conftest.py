@@ -167,3 +167,19 @@ def postgres_schema(postgres):
     others = "datname = current_database() AND backend_type = 'client backend' AND pid <> pg_backend_pid()"
     release_locks = f"SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE {others}"
     sql(postgres.url(), f"{release_locks}; DROP SCHEMA IF EXISTS {name} CASCADE")
+
+
+@pytest.fixture
+def sqlite_steps(monkeypatch):
+    """Return a function that counts the steps of SQLite's virtual machine in the connections that the test opens."""
+    import sqlite3
+
+    ticks, connect, steps_per_tick = [], sqlite3.connect, 100
+
+    def counting_connect(*args, **options):
+        connection = connect(*args, **options)
+        connection.set_progress_handler(lambda: ticks.append(None), steps_per_tick)
+        return connection
+
+    monkeypatch.setattr(sqlite3, "connect", counting_connect)
+    return lambda: steps_per_tick * len(ticks)

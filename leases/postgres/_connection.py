@@ -5,6 +5,7 @@ from __future__ import annotations
 import select
 from contextlib import suppress
 from functools import partial
+from math import inf
 from typing import TYPE_CHECKING, Any, Final, TypeVar, final
 from weakref import WeakSet
 
@@ -94,6 +95,7 @@ class Connection:
         """The users of a shared connection that have checked it."""
         self.prepared: dict[str, bytes] = {}
         self.has_set_strings = False
+        self._is_sent = False
         self._cancel_waits = iter(_CANCEL_WAITS)
         self._warnings: list[str] = []
         pgconn.nonblocking = 1
@@ -127,8 +129,8 @@ class Connection:
         """Save the server from parsing a statement each time, unless a pooler may share the session."""
         if self.is_direct:
             name = b"tenure_%d" % len(self.prepared)
+            self.prepared[sql] = name  # First, because `discard_reply` can complete it. A failure ends the connection.
             await self._round_trip(partial(self.pgconn.send_prepare, name, sql.encode()), 0)
-            self.prepared[sql] = name
 
     async def execute(self, sql: str, parameters: Sequence[bytes | None] | None, *, write: bool = False) -> PGresult:
         """Run a statement, whose parameters and results are in binary format. A warning fails a `write`.
@@ -151,6 +153,17 @@ class Connection:
         if write and self._warnings:
             raise StatementFailed(self._warnings[0])
         return result
+
+    async def discard_reply(self) -> bool:
+        """Wait for the end of a statement whose caller was cancelled, and return whether the connection is reusable.
+
+        This has no timeout. If it is cancelled, the statement is still running.
+        """
+        with suppress(psycopg.OperationalError, StatementFailed):
+            if self._is_sent:  # A request that is only partly sent must not be completed.
+                await self._read_results(inf)
+                return self.pgconn.transaction_status == pq.TransactionStatus.IDLE
+        return False
 
     async def cancel(self) -> None:
         """End the running statement and disconnect. If the caller is cancelled, another call continues the work.
@@ -184,31 +197,37 @@ class Connection:
     async def _round_trip(self, send: Callable[[], None], size: int) -> PGresult:
         """Send a request and read its results. The timeout restarts whenever data is transferred."""
         pgconn, timeout = self.pgconn, self.timeout + size // _BYTES_PER_EXTRA_SECOND
-        last: PGresult | None = None
         try:
-            self.is_busy = True
+            self.is_busy, self._is_sent = True, False
             send()
             while pgconn.flush():
                 if not await self._waits.ready(self._socket, select.POLLIN | select.POLLOUT, timeout):
                     raise StatementTimedOut(f"timed out after {timeout:g} s while sending")
                 pgconn.consume_input()  # A server that is sending notices reads no more until they are taken.
-            while True:
-                while pgconn.is_busy():
-                    # If this process was paused, the reply may have arrived long ago.
-                    if not await self._waits.ready(self._socket, select.POLLIN, timeout) and not self.is_stale():
-                        raise StatementTimedOut(f"no reply within {timeout:g} s")
-                    pgconn.consume_input()
-                if (result := pgconn.get_result()) is None:
-                    assert last is not None
-                    self.is_busy = False
-                    return last
-                if result.status not in _SUCCEEDED:
-                    self.is_busy = False
-                    raise _failure_of(result)
-                last = result
+            self._is_sent = True
+            last = await self._read_results(timeout)
         except psycopg.OperationalError as error:
             self.is_busy = False
             raise StatementFailed(str(error)) from None
+        assert last is not None
+        return last
+
+    async def _read_results(self, seconds: float) -> PGresult | None:
+        """Read the remaining results of a request, and return the last."""
+        pgconn, last = self.pgconn, None
+        while True:
+            while pgconn.is_busy():
+                # If this process was paused, the reply may have arrived long ago.
+                if not await self._waits.ready(self._socket, select.POLLIN, seconds) and not self.is_stale():
+                    raise StatementTimedOut(f"no reply within {seconds:g} s")
+                pgconn.consume_input()
+            if (result := pgconn.get_result()) is None:
+                self.is_busy = False
+                return last
+            if result.status not in _SUCCEEDED:
+                self.is_busy = False
+                raise _failure_of(result)
+            last = result
 
 
 async def _wait_for_either(descriptor: int) -> None:

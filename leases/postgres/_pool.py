@@ -36,6 +36,12 @@ _MAX_IDLE: Final = 30.0
 CANCEL_GRACE: Final = 0.25
 """The seconds that a cancelled or timed-out call spends on canceling its statement. The next call does the rest."""
 
+REPLY_GRACE: Final = 0.05
+"""The seconds for which a cancelled call first waits for its reply, which saves the connection of a short statement.
+
+A new connection costs the server many times as much. And a cancel request could hit the connection's next statement.
+"""
+
 
 @final
 class SharedConnections:
@@ -171,7 +177,7 @@ class ConnectionPool:
         while True:
             connection = idle or await connect(self._url, operation, self.waits, is_open=self.is_open)
             connection.timeout, shared.is_direct = seconds, connection.is_direct
-            write_sent = succeeded = False
+            write_sent = is_reusable = False
             try:
                 if not connection.has_set_strings:
                     await connection.use_standard_strings()
@@ -182,15 +188,19 @@ class ConnectionPool:
                     await connection.prepare(sql)
                 write_sent = write
                 result = await connection.execute(sql, parameters, write=write)
-                succeeded = True
+                is_reusable = True
                 return result
+            except trio.Cancelled:
+                with trio.move_on_after(REPLY_GRACE, shield=True):
+                    is_reusable = connection.is_busy and await connection.discard_reply()
+                raise
             except StatementFailed as failure:
                 shared.close_idle()  # After a failover or network fault, each of them would fail a call too.
                 if idle is None or write_sent or failure.sqlstate or isinstance(failure, StatementTimedOut):
                     raise statement_error(self._url, operation, failure, write_sent=write_sent) from None
                 idle = None  # The pooled connection was dead and nothing was written, so retry once.
             finally:
-                if succeeded and shared.users:
+                if is_reusable and shared.users:
                     shared.idle.append((connection, time.monotonic()))
                 elif connection.is_busy:
                     await self._abandon(connection, shared)  # noqa: ASYNC102 (shields itself)

@@ -135,6 +135,9 @@ _FIND_DUPLICATE: Final = f"""IF must_look AND is_read_committed THEN
 
 # A worker can free a duplicate's key, so the transaction remembers that id in a local setting, which a savepoint undoes
 # together with the rows and the locks. The transaction's id comes before the time; see `_line_floors`.
+#
+# The sort makes the server select all jobs before the loop inserts one, as `at_sql` requires. Without the `+ 0`, it
+# would know that they are sorted already.
 _INSERT_LINES: Final = helper(
     "enqueue_lines",
     "lines text, data bytea",
@@ -144,8 +147,10 @@ _INSERT_LINES: Final = helper(
     clock := {CLOCK};
     FOR job, at_, must_look IN SELECT line, {at_sql("app", "clock")},
         call_key IS NOT NULL AND may_read AND {is_used("jobs.app", "jobs.queue", "call_key")} FROM (
-        SELECT line, {_JOB_COLUMNS}
-        FROM unnest(string_to_array(lines, E'\\n')) fields, string_to_array(fields, E'\\t', '') line) jobs
+        SELECT line, number, {_JOB_COLUMNS}
+        FROM unnest(string_to_array(lines, E'\\n')) WITH ORDINALITY one (fields, number),
+            string_to_array(fields, E'\\t', '') line) jobs
+        ORDER BY number + 0
     LOOP
         body := substr(data, {_JOB.start}::integer, {_JOB.size}::integer);
         must_look := must_look OR may_read AND {_JOB.unique_key} IS NOT DISTINCT FROM key;

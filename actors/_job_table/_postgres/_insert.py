@@ -101,7 +101,11 @@ PLACE: Final = helper(
 
 
 def at_sql(app: str, now: str, *, may_read: bool = True) -> str:
-    """Return the `at` of a row with the columns `_NAMES` and `place`. Select it for all jobs before inserting any."""
+    """Return the `at` of a row with the columns `_NAMES` and `place`.
+
+    Select it for all jobs before inserting any. Otherwise each search passes the index entries of the rows that the
+    statement has added, and a batch takes quadratic time.
+    """
     step = f"(place - 1) * {TICK}"
     plain, placed = f"{now} + delay + {step}", f"{PLACE}({app}, lock_key, due, delay, {now}, {step})"
     return f"CASE WHEN lock_key IS NULL AND due IS NULL THEN {plain} ELSE {placed} END" if may_read else plain
@@ -147,7 +151,11 @@ def _plain(is_one: bool, has_key: bool, has_due: bool, has_hint: bool) -> str:
         values = values.replace("$15::float8", "CASE WHEN false THEN $15::float8 END")
     jobs = f"(VALUES ({values}, 1))" if is_one else f"unnest({values}) WITH ORDINALITY"
     condition = f"{_SETTINGS} AND {has_room('$1::text', '$2::float8')}"
-    sql = insert_sql("$1::text", jobs, now, at_sql("$1::text", now, may_read=has_key or has_due), condition)
+    may_read = has_key or has_due
+    at = at_sql("$1::text", now, may_read=may_read)
+    if may_read and not is_one:
+        at = f"(ARRAY(SELECT {at} FROM {jobs} job ({_NAMES}, place)))[place]"
+    sql = insert_sql("$1::text", jobs, now, at, condition)
     return f"{sql} RETURNING pg_notify('{JOB_CHANNEL}', $16::text)" if has_hint else sql  # The server drops repeats.
 
 
@@ -172,15 +180,16 @@ COUNTING_INSERT: Final = procedure(
     "insert",
     f"{_PARAMETERS}, capacities bigint[]",
     "next record; current tenure_job_queues; room bigint; is_counted boolean; has_repeat boolean := false; "
-    "began float8 := clock; first_write float8;",
+    "began float8 := clock; first_write float8; placed float8[];",
     f"""
     reply := '';
     FOR next IN SELECT * FROM unnest(queues, capacities) wanted (name, capacity) LOOP
         {create_queue("next.name", "next.capacity")}
     END LOOP;
+    placed := ARRAY(SELECT {at_sql("app_", "began")} FROM unnest({_ARRAYS}) WITH ORDINALITY job ({_NAMES}, place));
     FOR next IN
         SELECT *, lead(queue) OVER (ORDER BY queue COLLATE "C", place) IS DISTINCT FROM queue AS is_last,
-            {at_sql("app_", "began")} AS at
+            placed[place] AS at
         FROM unnest({_ARRAYS}) WITH ORDINALITY job ({_NAMES}, place)
         ORDER BY queue COLLATE "C", place
     LOOP
@@ -234,8 +243,9 @@ _INSERT_NEW_KEYS: Final = f"""IF cardinality(ids) = (
             SELECT count(DISTINCT unique_key COLLATE "C") FROM unnest(unique_keys) unique_key
         ) AND NOT EXISTS (SELECT FROM unnest(queues, unique_keys) job (queue, unique_key) WHERE {is_used(*_JOB_KEY)})
         THEN
+            placed := ARRAY(SELECT {at_sql("app_", "clock")} FROM {_KEYED_JOBS});
             BEGIN
-                {_insert_or_fail("app_", _SORTED_JOBS, "clock", at_sql("app_", "clock"), _key_or_spare(*_JOB_KEY))};
+                {_insert_or_fail("app_", _SORTED_JOBS, "clock", "placed[place]", _key_or_spare(*_JOB_KEY))};
                 added := queues;
             EXCEPTION WHEN unique_violation THEN
                 NULL;
@@ -306,7 +316,7 @@ INSERT_ALL: Final = procedure(
     "all_or_none",
     f"{_PARAMETERS}, capacities bigint[], unique_keys text[], count_per_job float8",
     """next record; current tenure_job_queues; room bigint; is_counted boolean; existing text; added text[] := '{}';
-    duplicates bytea[] := '{}'; key text; must_look boolean; has_room boolean;""",
+    duplicates bytea[] := '{}'; key text; must_look boolean; has_room boolean; placed float8[];""",
     f"""
     has_room := queues <@ queues[:1] AND {has_room("app_", "count_per_job * cardinality(ids)", "queues[1]")} IS TRUE;
     IF NOT has_room THEN

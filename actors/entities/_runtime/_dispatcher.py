@@ -17,6 +17,7 @@ import trio
 from leases import StoreError
 from lifecycle._util._wall_clock import step_check_interval
 
+from ._backlogs import Backlogs
 from ._delivery import Deliveries
 from ._wakeup import Wakeup
 
@@ -39,8 +40,8 @@ MAX_IN_FLIGHT: Final = 8192
 MAX_RECIPIENTS: Final = 512
 """About this many entities handle reminders or outbox messages at a time in one process. Further deliveries wait."""
 MAX_IN_FLIGHT_BYTES: Final = 64_000_000
-BACKLOG_MESSAGES: Final = PAGE_SIZE // 8
-"""A recipient with this many messages in a full page probably has many more in the store."""
+SCAN_SHARE: Final = 0.2
+"""The largest share of the time for each of the two kinds of read that pass a whole backlog."""
 RELAY_BACKLOG_BYTES: Final = 1_000_000
 """A relay needs several writes for this much, so it is behind even if its page is not full."""
 
@@ -75,7 +76,7 @@ class Dispatcher:
         self._deliveries = Deliveries(local.context, local)
         self._overdue = local.overdue
         self._in_flight = {kind: _InFlight() for kind in local.context.kinds}
-        self._backlogged: dict[EntityId, str] = {}
+        self._backlogs = Backlogs()
         self._next_backlog_scan = self._next_order_check = -inf
         self._wakeup = Wakeup()
 
@@ -85,7 +86,10 @@ class Dispatcher:
     def notice(self, messages: Sequence[StoredMessage]) -> None:
         """Wake up if a new message is due here before the next poll."""
         horizon, local = self._context.clock.now() + POLL_INTERVAL, self._partitions.open
-        if any(each.due is not None and each.due <= horizon and each.partition in local for each in messages):
+        if due := [
+            each for each in messages if each.due is not None and each.due <= horizon and each.partition in local
+        ]:
+            self._backlogs.record_stored(due)
             self.wake()
 
     async def run(self) -> None:
@@ -120,22 +124,24 @@ class Dispatcher:
             await self._dispatch_overdue(nursery)
         if partitions.is_leaving:
             return next_poll
-        # The store scans all due messages of a skipped recipient, so draining a backlog would take quadratic time.
-        # Therefore, read the partition of a busy, backlogged recipient only once per poll interval.
-        omitted = set(self._backlogged.values())
-        if omitted and trio.current_time() >= self._next_backlog_scan:
-            self._next_backlog_scan, omitted = trio.current_time() + POLL_INTERVAL, set[str]()
+        omitted = self._backlogs.omitted()
+        began = trio.current_time()
+        scans_backlogs = bool(omitted) and began >= self._next_backlog_scan
+        if scans_backlogs:
+            self._next_backlog_scan, omitted = began + POLL_INTERVAL, set[str]()
         groups: dict[str, list[str]] = {}
         for kind, in_flight in self._in_flight.items():
             if not in_flight.is_saturated:
                 groups.setdefault(kind if in_flight.has_backlog else "", []).append(kind)
         times = [await self._dispatch_page(nursery, kinds, omitted) for kinds in groups.values()]
+        if scans_backlogs:  # Passing millions of messages must leave time to deliver them.
+            self._next_backlog_scan = began + max(POLL_INTERVAL, (trio.current_time() - began) / SCAN_SHARE)
         self._context.backpressure.update(is_behind=any(map(self._is_behind, self._context.relays)))
-        return min(*times, inf, next_poll if self._backlogged else inf)
+        return min(*times, inf, next_poll if self._backlogs else inf)
 
     def _is_behind(self, kind: str) -> bool:
         in_flight = self._in_flight[kind]
-        return in_flight.size >= RELAY_BACKLOG_BYTES or any(each in self._backlogged for each in in_flight.recipients)
+        return in_flight.size >= RELAY_BACKLOG_BYTES or any(map(self._backlogs.is_long, in_flight.recipients))
 
     async def _dispatch_overdue(self, nursery: trio.Nursery) -> None:
         """Deliver the messages of entities whose calls wait for a reminder, whatever the limits; see `_overdue`."""
@@ -164,6 +170,7 @@ class Dispatcher:
     ) -> None:
         entity = group[0].kind, group[0].key
         self._count(entity, group, 1).recipients[entity] = None
+        self._backlogs.record_busy(entity)
         nursery.start_soon(self._deliver, entity, partition, group, is_awaited)
 
     async def _dispatch_page(self, nursery: trio.Nursery, kinds: Collection[str], omitted: Collection[str]) -> float:
@@ -176,16 +183,17 @@ class Dispatcher:
         if not serving:
             return inf
         skip = [entity for kind in kinds for entity in self._in_flight[kind].recipients]
+        tested = self._backlogs.begin_read(serving)
         messages, next_due = await context.store.due(list(serving), context.clock.now(), PAGE_SIZE, skip)
         context.store_succeeded("read reminders and outbox messages")
         is_full = len(messages) >= PAGE_SIZE
         if is_full:
             messages = await self._keep_order(messages)
-        for entity, group in _by_recipient(messages).items():
-            if is_full and len(group) >= BACKLOG_MESSAGES:
-                self._backlogged[entity] = group[0].partition
+        groups = _by_recipient(messages)
+        for group in groups.values():
             self._start(nursery, serving[group[0].partition], group)
         if is_full:
+            self._backlogs.end_full_read(tested, groups)
             self._in_flight[Counter(each.kind for each in messages).most_common(1)[0][0]].has_backlog = True
             return -inf
         for kind in kinds:
@@ -195,7 +203,7 @@ class Dispatcher:
     async def _keep_order(self, page: list[StoredMessage]) -> list[StoredMessage]:
         """Keep the reminders of a full page from overtaking their recipients' messages that did not fit.
 
-        Looking for those scans the backlog, so it gets a fifth of the time. The other reminders wait for a later page.
+        Looking for those scans the backlog, so it gets only `SCAN_SHARE`. The other reminders wait for a later page.
         """
         kept, early = _split_early_reminders(page, PAGE_SIZE)
         if not early or (began := trio.current_time()) < self._next_order_check:
@@ -203,7 +211,7 @@ class Dispatcher:
         names = {(each.kind, each.key): each.partition for each in early[:OVERDUE_PER_READ]}
         limit = PAGE_SIZE // len(names)
         found = await self._context.store.due_for(names, self._context.clock.now(), limit)
-        self._next_order_check = began + 5 * (trio.current_time() - began)
+        self._next_order_check = began + (trio.current_time() - began) / SCAN_SHARE
         own = (each for group in _by_recipient(found).values() for each in _split_early_reminders(group, limit)[0])
         return [*(each for each in kept if (each.kind, each.key) not in names), *own]
 
@@ -213,7 +221,7 @@ class Dispatcher:
         if not await self._deliveries.deliver(partition, messages, is_awaited):
             await trio.sleep(REFUSAL_DELAY)
         del self._count(entity, messages, -1).recipients[entity]
-        self._backlogged.pop(entity, None)
+        self._backlogs.record_idle(entity)
         self.wake()
 
     def _count(self, entity: EntityId, messages: Sequence[StoredMessage], sign: int) -> _InFlight:

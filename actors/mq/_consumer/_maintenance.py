@@ -26,6 +26,8 @@ if TYPE_CHECKING:
 IDLE_FOR: Final = 30.0
 """Seconds that a surplus sub-channel must be empty before it is closed."""
 
+KEYS_PER_READ: Final = 16
+
 _log = get_logger("tenure.mq")
 
 
@@ -207,10 +209,11 @@ class ChannelMaintenance:
             if sub in self._roster.subs and owner != self._membership.member
         }
         self._seen = {sub: seen for sub, seen in self._seen.items() if sub in peers}
+        if not peers:
+            return
+        self._peers_empty_at, with_backlog = await self._subs_with_messages()
         for sub, owner in peers.items():
-            log = await control.range(keys.log(sub), limit=1, keys_only=True)
-            self._peers_empty_at = self._peers_empty_at or log.revision
-            if not log.items:
+            if sub not in with_backlog:
                 self._seen.pop(sub, None)
                 continue
             freed = await control.get(keys.freed(sub))
@@ -220,6 +223,23 @@ class ChannelMaintenance:
             elif now - self._seen[sub][1] >= self._evict_after:
                 self._seen[sub] = (progress, now)
                 await self._replace(sub, owner, progress)
+
+    async def _subs_with_messages(self) -> tuple[int, set[str]]:
+        """Return the sub-channels whose logs are not empty, and the revision at which the search began.
+
+        Every idle consumer does this, so a read for each peer would take quadratic time. Empty logs cost nothing here,
+        and a long one costs one read, after which the search jumps to its end.
+        """
+        keys, control = self._membership.keys, self._context.control
+        found, after, revision = set[str](), "", 0
+        while True:
+            page = await control.range(keys.logs, limit=KEYS_PER_READ, after=after, keys_only=True)
+            revision = revision or page.revision
+            subs = [item.key.removeprefix(keys.logs).partition("/")[0] for item in page.items]
+            found.update(subs)
+            if not (page.more and subs):
+                return revision, found
+            after = f"{keys.logs}{subs[-1]}0"  # A zero is the character after a slash, and ends no key of a log.
 
     async def _wait_for_peer_backlog(self) -> None:
         """Return when another consumer may have a backlog."""

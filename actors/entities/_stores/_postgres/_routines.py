@@ -258,11 +258,10 @@ _MESSAGE_ROW: Final = """\
 seq bigint, id bytea, partition text, kind text, key bytea, message_type text, data bytea, due float8,
     reminder bytea, every float8, attempts bigint, error text, unfinished bigint, scheduled float8"""
 _FIRST_DUE_AFTER: Final = "(SELECT due FROM tenure_entity_messages WHERE due > {} ORDER BY due LIMIT 1)"
-# Searching by partition makes the cost independent of the backlog of other nodes. The last row has the next due time.
-DUE: Final = _function(
+_DUE_SIGNATURE: Final = "text[], float8, bigint, text[], bytea[]", _MESSAGE_ROW
+_function(  # Releases up to 0.8.0 call it.
     "tenure_entity_due",
-    "text[], float8, bigint, text[], bytea[]",
-    _MESSAGE_ROW,
+    *_DUE_SIGNATURE,
     f"""
     SELECT page.* FROM (VALUES ('-infinity'::float8, 0::float8), (0, $2::float8)) span (after, until), LATERAL (
         SELECT m.* FROM unnest($1::text[]) p (name), LATERAL (
@@ -278,6 +277,38 @@ DUE: Final = _function(
     SELECT NULL, NULL, NULL, NULL, NULL, NULL, NULL, {_FIRST_DUE_AFTER.format("$2")}, NULL, NULL, NULL, NULL,
         NULL, NULL
     ORDER BY due, seq""",
+)
+
+_DUE_IN_PARTITION: Final = f"""SELECT seq, {MESSAGE_COLUMNS} FROM tenure_entity_messages
+                WHERE partition = p.name AND due > span.after AND due <= span.until
+                    AND (kind, key) NOT IN (SELECT unnest($4::text[]), unnest($5::bytea[]))
+                ORDER BY due, seq"""
+_SHARE: Final = "($3 / 16 + 1)"
+# Searching by partition makes the cost independent of the backlog of other nodes. But a page from each of 64 partitions
+# would be 64 rows for each message. So it first reads a share of a page from each, and reads on only in those whose
+# whole share is among the earliest messages, which are at most 15. The last row has the next due time.
+DUE: Final = _function(
+    "tenure_entity_due",
+    *_DUE_SIGNATURE,
+    f"""
+    SELECT page.* FROM (VALUES ('-infinity'::float8, 0::float8), (0, $2::float8)) span (after, until), LATERAL (
+        WITH earliest AS (
+            SELECT m.* FROM unnest($1::text[]) p (name), LATERAL (
+                {_DUE_IN_PARTITION} LIMIT {_SHARE}) m
+            WHERE {_FIRST_DUE_AFTER.format("span.after")} <= span.until
+            ORDER BY due, seq LIMIT $3)
+        SELECT * FROM earliest
+        UNION ALL
+        SELECT m.* FROM (SELECT partition FROM earliest GROUP BY partition HAVING count(*) = {_SHARE}) p (name),
+            LATERAL (
+                {_DUE_IN_PARTITION} OFFSET {_SHARE} LIMIT $3 - {_SHARE}) m
+        ORDER BY due, seq LIMIT $3
+    ) page
+    UNION ALL
+    SELECT NULL, NULL, NULL, NULL, NULL, NULL, NULL, {_FIRST_DUE_AFTER.format("$2")}, NULL, NULL, NULL, NULL,
+        NULL, NULL
+    ORDER BY due, seq""",
+    has_checksum=True,
 )
 
 DUE_FOR: Final = _function(

@@ -1,0 +1,116 @@
+"""Draining an outbox costs about the same for each message at any length, and does not hold up other recipients."""
+
+from __future__ import annotations
+
+import pytest
+import trio
+
+from actors import Call, method, open_system
+from actors.entities import Entity, open_entities
+from actors.entities._runtime import _dispatcher
+from actors.testing import eventually
+from tests._postgres import index_entries_read
+from tests._scale import scaled
+
+TURN = 2000
+"""The messages that one turn sends."""
+
+RECIPIENTS = scaled([20, 500], [20, 500], soak=[1, 5, 20, 100, 500, 5000])
+
+
+class Shard(Entity[Call["Shard"], int]):
+    gate: trio.Event
+    delivered: list
+
+    @method
+    async def add(self, number: int, seconds: float = 0) -> None:
+        await Shard.gate.wait()
+        if seconds:
+            await trio.sleep(seconds)
+        Shard.delivered.append((self.key, number))
+
+    @method
+    def add_later(self, seconds: float) -> None:
+        self.remind("add", Shard.add(-1), after=seconds)
+
+
+class Sender(Entity[Call["Sender"], int]):
+    @method
+    def spread(self, count: int, recipients: int, seconds: float = 0) -> None:
+        for number in range(self.state, self.state + count):
+            self.tell(Shard, f"{number % recipients}", Shard.add(number, seconds))
+        self.state += count
+
+    @method
+    def notify(self, key: str) -> None:
+        self.tell(Shard, key, Shard.add(-1))
+
+
+@pytest.fixture(autouse=True)
+def _closed_gate():
+    Shard.gate, Shard.delivered = trio.Event(), []
+
+
+async def drain(url, turns, recipients):
+    """Store a backlog, deliver it, and check each recipient's order."""
+    Shard.gate, Shard.delivered = trio.Event(), []
+    async with open_system() as system, open_entities(system, Shard, Sender, store=url) as entities:
+        for _ in range(turns):
+            await entities.ref(Sender, f"{turns}").ask(Sender.spread(TURN, recipients))
+        Shard.gate.set()
+        await eventually(lambda: len(Shard.delivered) == turns * TURN, within=300, poll=0.05)
+    in_order = sorted((f"{number % recipients}", number) for number in range(turns * TURN))
+    assert sorted(Shard.delivered, key=lambda each: each[0]) == in_order
+
+
+@pytest.fixture
+def _no_poll(monkeypatch):
+    """The poll passes the backlog once a second, so its share of the cost would depend on the machine's speed."""
+    monkeypatch.setattr(_dispatcher, "POLL_INTERVAL", 3600)
+
+
+@pytest.mark.system
+@pytest.mark.usefixtures("_no_poll")
+@pytest.mark.parametrize("recipients", RECIPIENTS)
+def test_steps_for_each_message_on_sqlite(tmp_path, sqlite_steps, recipients):
+    def steps_per_message(turns):
+        before = sqlite_steps()
+        trio.run(drain, f"sqlite:{tmp_path}/{turns}.db?timeout=60", turns, recipients)
+        return (sqlite_steps() - before) / (turns * TURN)
+
+    short, long = steps_per_message(1), steps_per_message(10)
+    print(f"for each message: {short:.1f} and {long:.1f}")
+    assert 0 < long <= 2 * short
+
+
+@pytest.mark.system
+@pytest.mark.usefixtures("_no_poll")
+@pytest.mark.parametrize("recipients", RECIPIENTS)
+def test_index_entries_for_each_message_on_postgres(postgres_url, recipients):
+    def entries_per_message(turns):
+        before = index_entries_read(postgres_url, "tenure_entity_messages")
+        trio.run(drain, postgres_url, turns, recipients)
+        return (index_entries_read(postgres_url, "tenure_entity_messages") - before) / (turns * TURN)
+
+    short, long = entries_per_message(1), entries_per_message(10)
+    print(f"for each message: {short:.1f} and {long:.1f}")
+    assert 0 < long <= 2 * short
+
+
+async def test_a_backlog_delays_no_new_message_and_a_reminder_by_at_most_one_poll(autojump_clock):
+    def arrivals():
+        return {key for key, number in Shard.delivered if number == -1}
+
+    Shard.gate.set()
+    others = [f"other {number}" for number in range(20)]
+    async with open_system() as system, open_entities(system, Shard, Sender, store="embedded:") as entities:
+        await entities.ref(Shard, "reminded").ask(Shard.add_later(5))
+        await entities.ref(Sender, "backlog").ask(Sender.spread(TURN, 40, seconds=1))
+        await trio.sleep(3.1)
+        for key in others:
+            await entities.ref(Sender, "news").ask(Sender.notify(key))
+        await trio.sleep(0.1)
+        assert arrivals() == set(others)
+        await trio.sleep(3)
+        assert "reminded" in arrivals()
+        assert len(Shard.delivered) < TURN / 2
