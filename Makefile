@@ -8,7 +8,7 @@ ARGS ?=
 # The sample of `make test-sample`. Consecutive commits get consecutive samples.
 SEED ?= $(shell git rev-list --count --first-parent HEAD)
 # What `make bench` runs, and the folder for its results.
-BENCHMARKS := actors savina lifecycle leases channels jobs postgres tubes connections links entities simulation start metrics page
+BENCHMARKS := actors savina lifecycle leases channels jobs postgres tubes connections links processes entities simulation start metrics page
 RESULTS := build/bench/$(shell date +%Y%m%d-%H%M%S)
 
 # Many tests wait for real servers, so there are more workers than cores; `make test WORKERS=` runs serially. A timeout

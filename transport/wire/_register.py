@@ -27,7 +27,7 @@ def register_type(
     unstructure: Callable[[T], object] | None = None,
     structure: Callable[[Any, type[T]], T] | Callable[[Any], T] | None = None,
 ) -> None:
-    """Serialize `cls` and its subclasses as `as_type` in links, channels and entities: `register_type(Path, str)`.
+    """Serialize `cls` and its subclasses as `as_type` in links, channels and entities: `register_type(URL, str)`.
 
     Call this at import time, in the module that defines the messages, so that it also runs in child processes. It
     applies to the whole process and cannot be undone. Repeating the same call has no effect.
@@ -40,8 +40,9 @@ def register_type(
       than `None`, they see `{"__type__": class name, "value": value}`, so such a union cannot have a `dict` member.
     * In a Pydantic model, the hooks apply only to the classes that Pydantic cannot serialize itself. Those need
       `arbitrary_types_allowed`.
-    * You can change a `str` field to a `Path` that is serialized as `str`. If you change a `Path` field to
-      `Path | str`, the values from a node with the old class arrive as `str`.
+    * You can change a `str` field to a type that is serialized as `str`. If you change a `URL` field to `URL | str`,
+      the values from a node with the old class arrive as `str`.
+    * `Path` and `PurePath` need no registration, and are serialized as `str`. A registration replaces that format.
 
     Args:
         cls: A class that is not serializable otherwise.

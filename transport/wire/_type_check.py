@@ -19,7 +19,7 @@ import msgspec
 from lifecycle._util._annotations import evaluate, expand, is_alias, is_computed_alias, runtime_class, substitute
 
 from ._attributes import slots_of
-from ._custom import INHERITING, NOT_STORABLE, CustomType, ReferenceType, SecretType, nearest, secret_type
+from ._custom import INHERITING, NOT_STORABLE, REGISTERED, CustomType, ReferenceType, SecretType, nearest, secret_type
 from ._pydantic import is_model
 
 SCALAR_TYPES: Final = frozenset(
@@ -192,7 +192,7 @@ def custom_of(kind: Kind) -> CustomType | None:
         return None
     if isinstance(custom, SecretType):
         return secret_type(unwrap(kind))
-    if custom.cls is not cls and not isinstance(custom, ReferenceType):
+    if custom.cls is not cls and custom.cls in REGISTERED:
         INHERITING.add(cls)
     return custom
 

@@ -10,6 +10,7 @@ from collections import OrderedDict, deque
 from contextlib import suppress
 from copy import deepcopy
 from functools import lru_cache, partial
+from pathlib import PurePath
 from typing import TYPE_CHECKING, Any, Final
 from zoneinfo import ZoneInfo
 
@@ -17,6 +18,7 @@ import msgspec
 
 from transport.wire._builtins import type_of
 from transport.wire._custom import (
+    PATH_TYPES,
     REGISTERED,
     TYPE_KEY,
     VALUE_KEY,
@@ -123,9 +125,9 @@ def _to_plain(value: Any) -> Any:
     try:
         plain = to_jsonable_python(value)
     except PydanticSerializationError as error:
-        if (custom := nearest(type_of(value))) is None:
+        if (custom := nearest(type_of(value))) is None or custom in PATH_TYPES:
             # Only a field of that type has their serializer.
-            if isinstance(value, ZoneInfo | NameEmail) or type_of(value).__module__ == "ipaddress":
+            if isinstance(value, ZoneInfo | NameEmail | PurePath) or type_of(value).__module__ == "ipaddress":
                 return str(value)
             if type_of(value) is deque:  # Pydantic 2.11.
                 return list(value)

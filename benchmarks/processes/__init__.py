@@ -1,0 +1,1 @@
+"""Benchmarks of actors in child processes."""

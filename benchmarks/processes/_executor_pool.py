@@ -1,0 +1,34 @@
+"""Measure one load on a `ProcessPoolExecutor`. Its workers are new interpreters, as those of Tenure are."""
+
+from __future__ import annotations
+
+import multiprocessing
+import sys
+from concurrent.futures import ProcessPoolExecutor
+
+from benchmarks.processes._measurement import WORKERS, limit_numpy_threads, read_clocks, report, value_for
+
+
+def echo(value: object) -> object:
+    return value
+
+
+def main(load: str, calls: int) -> None:
+    context, began = multiprocessing.get_context("spawn"), read_clocks([])
+    all_started = context.Barrier(WORKERS)
+    with ProcessPoolExecutor(WORKERS, context, all_started.wait) as pool:
+        for future in [pool.submit(echo, None) for _ in range(WORKERS)]:
+            future.result()
+        workers = [child.pid for child in multiprocessing.active_children() if child.pid]
+        if load != "start":
+            value = value_for(load)
+            for count in (max(calls // 3, 2 * WORKERS), calls):  # The first pass warms up.
+                began = read_clocks(workers)
+                for _ in range(count):
+                    pool.submit(echo, value).result()
+        report(began, workers)
+
+
+if __name__ == "__main__":
+    limit_numpy_threads()
+    main(sys.argv[1], int(sys.argv[2]))
