@@ -22,6 +22,8 @@ from types import BuiltinFunctionType, FunctionType
 from typing import TYPE_CHECKING, Any, Final, final
 from uuid import UUID
 
+import attrs
+
 from actors._core._ref import Ref
 from actors._errors import NotABody
 from transport.wire import MessageRefused, MessageUnfit
@@ -71,6 +73,8 @@ def dump(value: object, refs: References, fields: Mapping[str, object] | None = 
 
     `typed` is False if the annotations of its own class need not be tried.
     """
+    if any(type(one) is str and len(one) > MAX_BYTES for one in (value, *(fields or {}).values())):
+        raise MessageUnfit(type(value).__qualname__, TOO_LARGE)  # `pickle` would first copy all of the text.
     try:
         return b"".join(_pickle(value, refs, () if typed else (value.__class__,)))
     except Exception as error:
@@ -216,8 +220,9 @@ def _write_typed(value: object, cls: Any) -> tuple[bytes, bytes] | None:
 
 def _refuse_if_local(cls: type[object]) -> None:
     has_local_base = any(f"{base.__module__}.".startswith(_LOCAL_BASES) for base in cls.__mro__)
-    is_tenure = f"{cls.__module__}.".startswith(_LOCAL_CLASSES)
-    if (has_local_base or is_tenure) and not issubclass(cls, BaseException):
+    is_setting = attrs.has(cls) and attrs.inspect(cls).is_frozen  # A `Mailbox` is only data.
+    is_part_of_tenure = f"{cls.__module__}.".startswith(_LOCAL_CLASSES) and not is_setting
+    if (has_local_base or is_part_of_tenure) and not issubclass(cls, BaseException):
         name = f"{cls.__module__.partition('._')[0]}.{cls.__qualname__}"
         raise pickle.PicklingError(f"{name} works only in its own process; send a message or a Ref instead")
 

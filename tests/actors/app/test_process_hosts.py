@@ -14,6 +14,7 @@ import pytest
 from tests._polling import wait_for
 from tests._ports import free_port
 from tests._subprocess import ROOT, Child, environment
+from tests.actors.node._pickled_actors import child_pids
 from tests.project._recipes import program_with
 
 from ._support import is_alive, notes
@@ -151,6 +152,20 @@ def test_children_and_their_programs_end_with_a_killed_worker():
     enqueue("jobs", "wait.enqueue_sync('gil')")
     with worker() as process:
         wait_for(notes)
+        process.signal(signal.SIGKILL)
+        wait_for(lambda: not any(map(is_alive, notes()[0])))
+
+
+def test_without_setsig_a_shell_ends_the_child_with_its_worker_and_holds_none_of_its_sockets():
+    Path("site").mkdir()
+    Path("site/sitecustomize.py").write_text("import fcntl; vars(fcntl).pop('F_SETSIG', None)")  # as on macOS
+    enqueue("jobs", "wait.enqueue_sync('gil')")
+    with worker(PYTHONPATH=f"{Path('site').resolve()}:{ROOT}") as process:
+        wait_for(notes)
+        child = int(notes()[0][0])
+        (shell,) = (pid for pid in child_pids(child) if b"read line" in Path(f"/proc/{pid}/cmdline").read_bytes())
+        assert sorted(os.listdir(f"/proc/{shell}/fd")) == ["0", "1", "2"]
+        os.kill(shell, signal.SIGTERM)  # A service manager signals every process.
         process.signal(signal.SIGKILL)
         wait_for(lambda: not any(map(is_alive, notes()[0])))
 

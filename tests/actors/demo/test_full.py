@@ -39,8 +39,13 @@ def test_invalid_arguments(tmp_path):
 
 
 @pytest.mark.system
-def test_every_file_is_verified_after_the_only_worker_is_killed(root):
-    status, output, errors = demo("--full", root, "--workers", "1", "--json")
+@pytest.mark.parametrize("like_macos", [False, True])
+def test_every_file_is_verified_after_the_only_worker_is_killed(root, tmp_path_factory, monkeypatch, like_macos):
+    if like_macos:  # Without F_SETSIG, a shell watches the lifeline of each child process.
+        folder = tmp_path_factory.mktemp("site")
+        (folder / "sitecustomize.py").write_text("import fcntl; vars(fcntl).pop('F_SETSIG', None)")
+        monkeypatch.setenv("PYTHONPATH", str(folder), prepend=os.pathsep)
+    status, output, errors = demo("--full", root, "--workers", "1", "--json", fork=False if like_macos else None)
     assert status == 0, errors
     result = json.loads(output)
     assert (result["files"], result["recorded"], result["verified"], result["failed"]) == (9, 9, 9, {})

@@ -126,3 +126,12 @@ def test_only_the_node_that_relays_a_ref_must_be_newer_than_0_3(sources, old):
         "exit after the crash": "failed",
         "exit without the owner": "lost",
     }
+
+
+@pytest.mark.system
+@pytest.mark.parametrize(("old", "new"), [("441f5559", "current"), ("current", "441f5559")])
+def test_parent_talks_to_a_child_of_another_release(sources, tmp_path, old, new):
+    for package in "actors", "leases", "lifecycle", "transport", "_tenure":
+        (tmp_path / package).symlink_to(sources(old) / package)
+    command = [sys.executable, Path(__file__).with_name("_upgraded_parent.py"), tmp_path, sources(new)]
+    assert subprocess.check_output(command, env={**os.environ, "PYTHONPATH": str(tmp_path)}, timeout=90) == b"True\n"

@@ -107,3 +107,21 @@ def test_releases_read_each_others_arguments(tmp_path):
         if reader is release:
             assert main(["migrate", f"sqlite:{tmp_path}/shop.db", "--jobs-to-channels"]) == 0
         assert run(reader, "run") == expected
+
+
+@pytest.mark.system
+@pytest.mark.parametrize("is_rollback", [False, True])
+@pytest.mark.parametrize("registers", [False, True])
+def test_releases_read_each_others_paths(tmp_path, is_rollback, registers):
+    def run(code, *arguments):
+        program = Path(__file__).with_name("_paths.py")
+        with Child(program, *arguments, cwd=tmp_path, env=environment() | {"PYTHONPATH": str(code)}) as child:
+            status, output, errors = child.finish()
+        assert status == 0, errors
+        return output.splitlines()
+
+    released = extract_release("441f5559", tmp_path / "release"), "register"
+    current = ROOT, "register" if registers else ""
+    (writer, in_writer), (reader, in_reader) = (current, released) if is_rollback else (released, current)
+    assert run(writer, "store", in_writer) == ["entity False"]
+    assert run(reader, "load", in_reader) == ["entity True", "channel True", "job True"]

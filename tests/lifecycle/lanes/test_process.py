@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+import math
 import os
+import time
 from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
 from pathlib import Path
 
+import attrs
 import pytest
 import trio
+import trio.testing
 
 from actors.testing import eventually
 from lifecycle import (
@@ -241,3 +245,27 @@ async def test_process_lane_rejects_invalid_settings_and_another_trio_run() -> N
 
         with pytest.raises(LaneMisused):
             await trio.to_thread.run_sync(trio.run, elsewhere)
+
+
+@pytest.mark.system
+async def test_policy_accepts_endless_timeouts_and_errors_name_the_setting_to_change() -> None:
+    policy = LanePolicy(max_concurrency=1, max_queue=1, queue_timeout=math.inf, task_timeout=math.inf)
+    async with open_runtime() as context:
+        with pytest.raises(LaneSettingsInvalid, match="queue_timeout"):
+            context.lanes.processes("invalid", attrs.evolve(policy, queue_timeout=math.nan))
+        lane = context.lanes.processes("batch", policy, max_bytes=1000)
+        with pytest.raises(WorkNotPortable, match="increase max_bytes"):
+            await lane.run(len, bytes(1000))
+        with pytest.raises(LaneTaskTimedOut, match="increase task_timeout"):
+            await lane.run(time.sleep, 3600, task_timeout=0.01)
+        assert await lane.run(pow, 2, 3) == 8
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(lane.run, time.sleep, 3600)
+            await trio.testing.wait_all_tasks_blocked()
+            with pytest.raises(LaneQueueTimedOut, match=r"queue_timeout=math\.inf.*max_queue"):
+                await lane.run(pow, 2, 3, queue_timeout=0.01)
+            nursery.start_soon(lane.run, pow, 2, 3)
+            await trio.testing.wait_all_tasks_blocked()
+            with pytest.raises(LaneFull, match=r"queue_timeout=math\.inf.*max_queue"):
+                await lane.run(pow, 2, 3)
+            nursery.cancel_scope.cancel()

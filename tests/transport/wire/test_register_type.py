@@ -23,6 +23,7 @@ from transport.wire import ClassUnfit, MessageRefused, Messages, MessageUnfit, _
 from transport.wire._values import ValueCodec, plain_value
 
 FILE = Path("/a/b")
+HOST = ipaddress.IPv4Address("127.0.0.1")
 
 
 class Money:
@@ -94,8 +95,10 @@ def reload(kind, value, reader_kind=None):
         (Invoice, Invoice(file=FILE, lines={"tea": [Money(1), None]})),
     ],
 )
-def test_value_arrives_unchanged(send, kind, value):
-    register_type(Path, str)
+@pytest.mark.parametrize("is_registered", [False, True])
+def test_value_arrives_unchanged(send, kind, value, is_registered):
+    if is_registered:
+        register_type(Path, str)
     assert send(kind, value) == value
 
 
@@ -198,8 +201,8 @@ class Pay(Request[Money]):
 
 
 @dataclass
-class Open(Request[Path]):
-    file: Path
+class Open(Request[ipaddress.IPv4Address]):
+    host: ipaddress.IPv4Address
 
 
 class Till(Actor[Pay | Open]):
@@ -209,22 +212,22 @@ class Till(Actor[Pay | Open]):
 
     @handles(Open)
     def open(self, msg):
-        return msg.file
+        return msg.host
 
 
 async def test_late_registration_is_explained_and_applies_to_the_next_lookup(autojump_clock):
-    with pytest.raises(ClassUnfit, match=r"register_type\(Path, \.\.\.\) at import time"):
+    with pytest.raises(ClassUnfit, match=r"register_type\(IPv4Address, \.\.\.\) at import time"):
         Messages().add(Open)
     async with open_pair() as pair:
         till = await pair.there.spawn(Till)
         pair.b.export(till, "till")
         ref = await pair.find("till", Till)
         assert await ref.ask(Pay(Money(1))) == Money(1)
-        register_type(Path, str)
+        register_type(ipaddress.IPv4Address, str)
         with pytest.raises(NotPortable, match="before the actor is exported or found"):
-            await ref.ask(Open(FILE))
+            await ref.ask(Open(HOST))
         pair.b.export(till, "again")
-        assert await (await pair.find("again", Till)).ask(Open(FILE)) == FILE
+        assert await (await pair.find("again", Till)).ask(Open(HOST)) == HOST
 
 
 @pytest.mark.system
@@ -236,8 +239,7 @@ async def test_child_process_has_the_registrations_of_its_modules():
 async def test_channel(autojump_clock):
     async with open_kv_client("embedded:") as kv, kv.producer("jobs") as producer, kv.consumer("jobs") as consumer:
         with pytest.raises(PayloadRefused, match="register_type"):
-            await producer.put(holder(Path)(FILE))
-        register_type(Path, str)
+            await producer.put(holder(ipaddress.IPv4Address)(HOST))
         cases = (Pay, Pay(Money(1))), (Batch[Path], Batch([FILE])), (Batch[Path | str], Batch([FILE]))
         for declared, value in (*cases, (Batch[dict[Path, Money]], Batch([{FILE: Money(1)}]))):
             await producer.put(value)

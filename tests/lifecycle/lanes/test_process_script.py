@@ -1,0 +1,111 @@
+"""A process pool runs the functions and classes of the main script."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests._subprocess import ROOT, collect, environment, start
+
+pytestmark = pytest.mark.system
+
+DEFINITIONS = """
+import dataclasses, functools, multiprocessing, trio
+from lifecycle import LanePolicy, WorkNotPortable, open_runtime
+
+print("imported", flush=True)
+
+@dataclasses.dataclass
+class Box:
+    size: int
+
+    def area(self):
+        return self.size**2
+
+class TooSmall(Exception):
+    pass
+
+def grow(box, by=1):
+    if box.size < 0:
+        raise TooSmall(box)
+    return Box(box.size + by)
+
+async def call_each(*calls):
+    async with open_runtime() as context:
+        pool = context.lanes.processes("boxes", LanePolicy(max_concurrency=1, task_timeout=60))
+        results = []
+        for call in calls:
+            try:
+                results.append(await pool.run(*call))
+            except (TooSmall, WorkNotPortable, ZeroDivisionError) as error:
+                results.append(error)
+        return results
+
+def grow_in_a_pool(box):
+    return trio.run(call_each, (grow, box))[0]
+"""
+GUARD = 'if __name__ == "__main__":\n'
+USES_EVERYTHING = """
+    calls = (grow, Box(1)), (functools.partial(grow, by=5), Box(1)), (Box(3).area,), (Box, 4), (grow_in_a_pool, Box(6))
+    *results, error = trio.run(call_each, *calls, (grow, Box(-1)))
+    assert results == [Box(2), Box(6), 9, Box(4), Box(7)], results
+    assert type(error) is TooSmall and error.args == (Box(-1),), error
+"""
+
+
+@pytest.fixture
+def run(tmp_path):
+    def run(source, *command, file="script.py"):
+        (tmp_path / "package").mkdir()
+        (tmp_path / "package" / "__init__.py").write_text("NAME = 'package'")
+        (tmp_path / file).write_text(source)
+        env = environment() | {"PYTHONPATH": str(ROOT)}
+        status, output, errors = collect(start(*(command or [file]), cwd=tmp_path, env=env, fork=False))
+        assert (status, errors) == (0, "")
+        return output
+
+    return run
+
+
+@pytest.mark.parametrize(
+    ("file", "command"),
+    [
+        ("script.py", "script.py"),
+        ("script.py", "-m script"),
+        ("package/tool.py", "-m package.tool"),
+        ("package/__main__.py", "-m package"),
+        ("package/__main__.py", "package"),
+    ],
+)
+def test_functions_classes_and_exceptions_of_the_script_go_both_ways(run, file, command):
+    relative_import = "from . import NAME\n" if command.startswith("-m package") else ""
+    output = run(relative_import + DEFINITIONS + GUARD + USES_EVERYTHING, *command.split(), file=file)
+    assert output == "imported\n" * 3  # The program, its worker, and that worker's own.
+
+
+def test_script_without_a_guard_runs_once_and_can_still_call_modules(run):
+    output = run(DEFINITIONS + "print(*trio.run(call_each, (grow, Box(1)), (repr, Box(1)), (pow, 2, 3)), sep='\\n')")
+    imported, function, argument, power = output.splitlines()
+    assert (imported, power) == ("imported", "8")
+    assert 'under `if __name__ == "__main__":`' in function
+    assert argument == function
+
+
+def test_call_outside_the_guard_starts_no_chain_of_workers(run):
+    output = run(DEFINITIONS + "print(*trio.run(call_each, (grow, Box(1))), flush=True)\n" + GUARD + "    pass")
+    assert output.count("imported") == 2
+    assert 'under `if __name__ == "__main__":`' in output
+
+
+def test_definition_under_the_guard_is_refused_with_advice(run):
+    output = run(DEFINITIONS + GUARD + "    def late(): pass\n    print(*trio.run(call_each, (late,)))")
+    assert "defines late only under its `__main__` guard" in output
+
+
+def test_failed_import_fails_each_call_that_needs_the_script(run):
+    main = "    print(*trio.run(call_each, (grow, Box(1)), (grow, Box(1)), (pow, 2, 3)))\nelse:\n    1 / 0"
+    assert run(DEFINITIONS + GUARD + main).endswith("division by zero division by zero 8\n")
+
+
+def test_program_without_a_file_is_refused_with_advice(run):
+    output = run("", "-c", DEFINITIONS + GUARD + "    print(*trio.run(call_each, (grow, 1), (repr, Box(1))))")
+    assert output.count("has no source file") == 2
