@@ -32,6 +32,8 @@ class Row:
 
 _JOB_CASES = ("One producer", "16 producers in one process", "8 producer processes", "50 jobs per second, of 20 types")
 
+_PROCESS_CASES = ("A small call", "A NumPy array of 8 MB", "Starting the pool")
+
 _ACTOR_KINDS = ("`def` handlers", "`async def` handlers", "function actors")
 _ACTOR_PEERS = {"asyncio": "asyncio queues", "Trio": "Trio channels", "Pykka": "Pykka"}
 
@@ -47,6 +49,7 @@ ROWS = (
     Row("Entities", "To 256 keys at once", "SQLite", "casty, on SQLite"),
     Row("Entities", "To 256 keys at once", "PostgreSQL", "casty, on PostgreSQL"),
     Row("Entities", "By one caller", "SQLite", "casty, on SQLite"),
+    *(Row("Child processes", case, "`ProcessPoolExecutor`", "ProcessPoolExecutor") for case in _PROCESS_CASES),
     Row("Remote actors", "One ask in flight, on loopback", "Raw Trio TCP", "raw Trio TCP"),
     Row("Channels", "1 KiB in batches of 10, on etcd", "Redis Streams", "Redis Streams"),
     Row("Tubes", "One client, no log", "beanstalkd", "beanstalkd"),

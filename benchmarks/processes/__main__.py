@@ -5,6 +5,7 @@ Each sample is a new program with a new pool. See `README.md`.
 
 from __future__ import annotations
 
+import os
 import sys
 from collections.abc import Sequence
 from functools import partial
@@ -33,6 +34,7 @@ _CALLS: Final = {"start": 1, "call": 3000, "array": 30}
 def main(argv: Sequence[str] | None = None) -> int:
     """Run the benchmark and report the results. Returns 0 even if a target is missed."""
     options = _command.parser("processes", "Compare child processes with ProcessPoolExecutor.").parse_args(argv)
+    os.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # An installed program has its bytecode cached.
     _, scale = _command.size(options)
     cases = [
         Case(f"{pool}.{load}", load, max(1, int(calls * scale)), partial(_run, pool, load), fixed=True)

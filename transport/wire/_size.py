@@ -23,7 +23,7 @@ _STRINGS: Final = (str, bytes, bytearray, memoryview)
 
 def check_size(value: Any, limit: int) -> None:
     """Raise `ValueError` if the text, bytes and items of `value` alone take more than `limit` bytes."""
-    if (cls := type_of(value)) in NUMBERS or (cls is str and len(value) <= limit):
+    if (cls := type_of(value)) is str and len(value) <= limit:
         return
     try:
         parts_of = _parts_getter(cls)

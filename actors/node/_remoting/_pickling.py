@@ -73,8 +73,6 @@ def dump(value: object, refs: References, fields: Mapping[str, object] | None = 
 
     `typed` is False if the annotations of its own class need not be tried.
     """
-    if any(type(one) is str and len(one) > MAX_BYTES for one in (value, *(fields or {}).values())):
-        raise MessageUnfit(type(value).__qualname__, TOO_LARGE)  # `pickle` would first copy all of the text.
     try:
         return b"".join(_pickle(value, refs, () if typed else (value.__class__,)))
     except Exception as error:
@@ -182,18 +180,19 @@ class _Pickler(pickle.Pickler):
 
     def reducer_override(self, obj: Any, /) -> Any:
         """Return how to load `obj`, or `NotImplemented` to pickle it. Not called for the exact built-in types."""
+        cls: Any = obj.__class__
+        if cls in self._untyped or isinstance(obj, _VALUES):
+            return NotImplemented
         if isinstance(obj, _DEFINITIONS):
             return _reduce_definition(obj)
-        if isinstance(obj, _VALUES):
-            return NotImplemented
-        cls: Any = Ref if isinstance(obj, Ref) else obj.__class__  # A pool arrives as a plain ref.
-        if cls not in self._untyped:
-            if (written := _write_typed(obj, cls)) is not None:
-                return _read_field, (cls, *written)
-            _refuse_if_local(cls)
-            self._untyped.add(cls)
+        if isinstance(obj, Ref):
+            cls = Ref  # A pool arrives as a plain ref.
+        if (written := _write_typed(obj, cls)) is not None:
+            return _read_field, (cls, *written)
         if cls is getattr(sys.modules.get("numpy"), "ndarray", None):
             return _reduce_array(obj)
+        _refuse_if_local(cls)
+        self._untyped.add(cls)
         return NotImplemented
 
 

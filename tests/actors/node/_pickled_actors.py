@@ -135,6 +135,10 @@ class Mirror(Actor[Call["Mirror"] | Measure]):
     def reject(self, subject) -> None:
         raise Rejected(subject)
 
+    @method(raises=ValueError)
+    def reject_all(self, reasons: list[str]) -> None:
+        raise ValueError(*reasons)
+
     @method
     def change_and_crash(self) -> None:
         self.arguments[0].content = "changed"

@@ -120,7 +120,7 @@ async def test_undeclared_exceptions_and_errors_of_other_requests_stay_remote_fa
 )
 async def test_peer_can_name_only_declared_and_built_in_exceptions(autojump_clock, monkeypatch, classes, expected):
     encoded = _declared_errors.DeclaredError(classes, (), {})
-    monkeypatch.setattr("actors.node._remoting._error_codec.encode_declared", lambda error, message: encoded)
+    monkeypatch.setattr("actors.node._remoting._error_codec.encode_declared", lambda error, message, pickles: encoded)
     async with open_pair() as pair:
         assert type(await outcome_of((await exported_shop(pair)).ask, Raise("key"))) is expected
 

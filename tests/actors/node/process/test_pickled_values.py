@@ -163,7 +163,10 @@ async def test_value_that_does_not_load_fails_only_its_message(mirror):
 async def test_one_limit_applies_to_every_form_of_value(system, mirror):
     zeros = bytes(LIMIT + 1)  # Its pages take no memory until they are copied.
     view = np.broadcast_to(0.0, 1 << 40)
-    for message in Mirror.echo_bytes(zeros), Mirror.echo(zeros), Mirror.echo(Plain(zeros)), Mirror.echo(view):
+    for message in (
+        Mirror.echo_bytes(zeros),
+        *map(Mirror.echo, [zeros, [zeros] * 1000, {"a": zeros}, Plain(zeros), view]),
+    ):
         with pytest.raises(NotSerializable, match="limit of 256 MiB"):
             await mirror.ask(message)
     with pytest.raises(NotSerializable, match="limit of 256 MiB"):
@@ -201,6 +204,11 @@ async def test_declared_exception_keeps_each_value_that_can_be_copied(mirror):
     assert (error.args, error.subject) == ((subject,), subject)
     assert (type(error.lock), type(error.unloadable)) == (str, str)
     assert "hold only their repr: lock, unloadable." in error.__notes__[-1]
+
+    reasons = [letter * 7000 for letter in "abcdefgh"]  # Between nodes, each would fit, but not all together.
+    with pytest.raises(ValueError, match="aaa") as caught:
+        await mirror.ask(Mirror.reject_all(reasons))
+    assert caught.value.args == tuple(reasons)
 
 
 async def test_crash_warns_about_a_changed_object_among_the_arguments(capfd):
