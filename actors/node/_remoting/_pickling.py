@@ -185,7 +185,7 @@ class _Pickler(pickle.Pickler):
             return NotImplemented
         if isinstance(obj, _DEFINITIONS):
             return _reduce_definition(obj)
-        if isinstance(obj, Ref):
+        if Ref in cls.__mro__:
             cls = Ref  # A pool arrives as a plain ref.
         if (written := _write_typed(obj, cls)) is not None:
             return _read_field, (cls, *written)

@@ -1,0 +1,140 @@
+"""The parent's side of a child process: when it starts, the link to it, and its end."""
+
+from __future__ import annotations
+
+import json
+import os
+import socket
+from collections import deque
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, final
+
+import trio
+
+from lifecycle._machine._detection import available_parallelism
+from lifecycle._util._child_process import ChildProcess, arguments, module_path, python_command
+from lifecycle._util._fork import close_in_child
+from transport.link import LinkError
+
+from ._logging import describe_logging
+from ._main import PROGRAM, node_name, private_node
+
+if TYPE_CHECKING:
+    from actors._core._system import System
+
+    from ._main import Setup
+
+_BOOT = Path(__file__).with_name("_boot.py")
+
+
+def _socket_pair() -> tuple[socket.socket, socket.socket]:
+    """Return the two ends of a link. With the default buffers, a large value would take many more system calls."""
+    pair = socket.socketpair()
+    for end in pair:
+        with suppress(OSError):  # The system may have a lower limit.
+            end.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 1 << 20)
+    return pair
+
+
+@final
+class ActorProcess:
+    """A child process and the private node that connects to it."""
+
+    def __init__(self, child: ChildProcess, stream: trio.SocketStream, lifeline: int, system: System) -> None:
+        self._child = child
+        self._stream = stream
+        self._lifeline = close_in_child(trio.lowlevel.FdStream(lifeline))
+        close_in_child(stream.socket)
+        self.pid = child.pid
+        self.node = private_node(PROGRAM, {node_name(self.pid): ("stop",)})
+        self.node.is_internal_ = True
+        self.node.bind(system)
+
+    def __repr__(self) -> str:
+        return f"<Process {self.pid}>"
+
+    @staticmethod
+    async def start(name: str, system: System, within: float) -> ActorProcess:
+        """Start a process for the actor `name`. Raises `OSError`. Canceling leaves no process behind."""
+        setup: Setup = {"name": name, "within": within, "logging": describe_logging()}
+        line = json.dumps({"path": module_path(), "argv": arguments(), **setup}).encode() + b"\n"
+        ours, theirs = _socket_pair()
+        read_end, lifeline = os.pipe()
+        # Released programs run with `-W error`, although the code of their child actors warns.
+        command = python_command(_BOOT, theirs.fileno(), read_end, allows_fatal_warnings=False)
+        try:
+            child = await ChildProcess.start(command, (theirs.detach(), read_end))
+        except BaseException:
+            ours.close()
+            os.close(lifeline)
+            raise
+        process = ActorProcess(child, trio.SocketStream(trio.socket.from_stdlib_socket(ours)), lifeline, system)
+        try:
+            await process._lifeline.send_all(line)
+        except BaseException:
+            await process.reap()  # noqa: ASYNC102, ASYNC120 (shielded and brief)
+            raise
+        return process
+
+    @property
+    def name(self) -> str:
+        """The name of the child's node."""
+        return node_name(self.pid)
+
+    @property
+    def status(self) -> int | None:
+        """The exit status, or None while the process runs."""
+        return self._child.status
+
+    def kill(self) -> None:
+        """Kill the process and its subprocesses. Idempotent."""
+        self._child.kill()
+
+    async def carry(self, task_status: trio.TaskStatus[None]) -> None:
+        """Run the link until either side closes it. Reports `started` once the node is running."""
+        async with trio.open_nursery() as nursery:
+            await nursery.start(self.node.run)
+            task_status.started()
+            try:
+                await self.node.carry(self._stream, dials=True)
+            except LinkError:
+                pass  # The child exited during the handshake.
+            self.node.lose_all("the child process exited")
+            nursery.cancel_scope.cancel()
+
+    async def reap(self, within: float = 0.0) -> None:
+        """Wait `within` seconds for the process to exit, then kill and reap it. Shielded from cancellation."""
+        with trio.CancelScope(shield=True):
+            with trio.move_on_after(within):
+                await self._child.wait()
+            await self._child.kill_and_wait()
+            self._lifeline.close()
+            await trio.aclose_forcefully(self._stream)
+
+
+@final
+class ProcessSupply:
+    """The processes for the actors of one factory, of which the first `count` are known to start one after another.
+
+    It starts those processes ahead of their actors, one for each usable core. A process imports only Tenure before its
+    turn, so the application's imports and hooks still run in order, as a lock or a migration in `started` requires.
+    """
+
+    def __init__(self, count: int) -> None:
+        self._count = count
+        self._cores = available_parallelism() if count > 1 else 1
+        self._spares: deque[ActorProcess] = deque()
+
+    async def take(self, name: str, system: System) -> ActorProcess:
+        """Return a process for the actor `name`. Raises `OSError`."""
+        while not self._spares or len(self._spares) < min(self._cores, self._count):
+            self._spares.append(await ActorProcess.start(name, system, system.within_))
+        self._count = max(0, self._count - 1)
+        return self._spares.popleft()
+
+    async def aclose(self) -> None:
+        """End the processes that no actor has taken, and start no more ahead. Shielded from cancellation."""
+        self._count = 0
+        while self._spares:
+            await self._spares.pop().reap()
