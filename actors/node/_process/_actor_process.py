@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, final
 
 import trio
 
-from lifecycle._machine._detection import available_parallelism
+from lifecycle import available_parallelism
 from lifecycle._util._child_process import ChildProcess, arguments, module_path, python_command
 from lifecycle._util._fork import close_in_child
 from transport.link import LinkError
