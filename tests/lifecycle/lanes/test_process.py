@@ -256,7 +256,7 @@ async def test_policy_accepts_endless_timeouts_and_errors_name_the_setting_to_ch
         lane = context.lanes.processes("batch", policy, max_bytes=1000)
         with pytest.raises(WorkNotPortable, match="increase max_bytes"):
             await lane.run(len, bytes(1000))
-        with pytest.raises(LaneTaskTimedOut, match="increase task_timeout"):
+        with pytest.raises(LaneTaskTimedOut, match="its task_timeout expired"):
             await lane.run(time.sleep, 3600, task_timeout=0.01)
         assert await lane.run(pow, 2, 3) == 8
         async with trio.open_nursery() as nursery:
