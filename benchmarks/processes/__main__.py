@@ -21,6 +21,7 @@ FIGURES: Final = (
     Figure(
         "array_vs_executor", "an array of 8 MB and back / ProcessPoolExecutor", "tenure.array", "executor.array", 0.65
     ),
+    Figure("map_vs_executor", "`Pool.map`, 1 ms for each item / `Executor.map`", "tenure.map", "executor.map", 0.75),
     Figure("start_vs_executor", "start four workers / ProcessPoolExecutor", "tenure.start", "executor.start", None),
     Figure("bytes_per_child", "memory of an idle child process", "tenure.start", "", None, "bytes"),
     Figure(
@@ -28,7 +29,7 @@ FIGURES: Final = (
     ),
 )
 
-_CALLS: Final = {"start": 1, "call": 3000, "array": 30}
+_CALLS: Final = {"start": 1, "call": 3000, "array": 30, "map": 2000}
 
 
 def main(argv: Sequence[str] | None = None) -> int:

@@ -6,7 +6,7 @@ import multiprocessing
 import sys
 from concurrent.futures import ProcessPoolExecutor
 
-from benchmarks.processes._measurement import WORKERS, limit_numpy_threads, read_clocks, report, value_for
+from benchmarks.processes._measurement import WORKERS, compute, limit_numpy_threads, read_clocks, report, value_for
 
 
 def echo(value: object) -> object:
@@ -24,6 +24,9 @@ def main(load: str, calls: int) -> None:
             value = value_for(load)
             for count in (max(calls // 3, 2 * WORKERS), calls):  # The first pass warms up.
                 began = read_clocks(workers)
+                if load == "map":
+                    assert [*pool.map(compute, range(count))] == [*range(count)]
+                    continue
                 for _ in range(count):
                     pool.submit(echo, value).result()
         report(began, workers)

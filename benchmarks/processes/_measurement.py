@@ -17,6 +17,14 @@ def value_for(load: str) -> object:
     return numpy.arange(1_000_000, dtype=float)
 
 
+def compute(number: int) -> int:
+    """Use a millisecond of CPU time, as a small item of a batch does."""
+    until = time.thread_time() + 0.001
+    while time.thread_time() < until:
+        pass
+    return number
+
+
 def limit_numpy_threads() -> None:
     """Keep the idle threads of NumPy from spinning, in this process and in the workers that it starts."""
     os.environ["OPENBLAS_NUM_THREADS"] = "1"

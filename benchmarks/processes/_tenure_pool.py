@@ -10,13 +10,17 @@ import trio
 
 from actors import Actor, Call, method, open_system
 from actors.node import in_process
-from benchmarks.processes._measurement import WORKERS, limit_numpy_threads, read_clocks, report, value_for
+from benchmarks.processes._measurement import WORKERS, compute, limit_numpy_threads, read_clocks, report, value_for
 
 
 class Worker(Actor[Call["Worker"]]):
     @method
     def echo(self, value: Any) -> Any:
         return value
+
+    @method
+    def compute(self, number: int) -> int:
+        return compute(number)
 
     @method
     def get_pid(self) -> int:
@@ -32,6 +36,9 @@ async def main(load: str, calls: int) -> None:
             value = value_for(load)
             for count in (max(calls // 3, 2 * WORKERS), calls):  # The first pass warms up.
                 began = read_clocks(workers)
+                if load == "map":
+                    assert await pool.map(Worker.compute, range(count)) == [*range(count)]
+                    continue
                 for _ in range(count):
                     await pool.ask(Worker.echo(value))
         report(began, workers)
