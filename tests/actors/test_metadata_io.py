@@ -10,7 +10,7 @@ import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from actors import ActorCrashed, Backoff, Child, Ref, System, one_for_one, open_system
+from actors import Actor, ActorCrashed, Backoff, Call, Child, Ref, System, method, one_for_one, open_system
 from actors.metadata_io import AwaitDurable, GetSnapshot, MetadataIo, Submit, SubmitNext
 from actors.testing import FaultPlan, eventually
 from lifecycle import (
@@ -265,3 +265,27 @@ async def test_writes_unfinished_at_the_deadline_are_reported(caplog: pytest.Log
     assert one.snapshot().pending_operations == 1
     store.let_go()
     assert await receipts[0].durable() == 1
+
+
+async def test_a_replacement_loads_the_last_state_if_stopping_awaits_durable(actor_system, tmp_path) -> None:
+    class Counter(Actor[Call["Counter"]]):
+        async def started(self):
+            saved = await one.load("count", tmp_path / "count")
+            self.count = 0 if saved is None else int(saved.data)
+
+        @method
+        def add(self) -> int:
+            self.count += 1
+            self.receipt = one.submit_next("count", tmp_path / "count", b"%d" % self.count)
+            return self.count
+
+        async def stopping(self, reason):
+            await self.receipt.durable()
+
+    one, counts = MetadataWriter("metadata", MetadataTargets(), store=FileStore()), []
+    await supervised(actor_system, one)
+    for _ in range(2):
+        counter = await actor_system.spawn(Counter)
+        counts += [await counter.ask(Counter.add()) for _ in range(3)]
+        await counter.stop()
+    assert counts == [1, 2, 3, 4, 5, 6]
