@@ -267,6 +267,7 @@ async def test_writes_unfinished_at_the_deadline_are_reported(caplog: pytest.Log
     assert await receipts[0].durable() == 1
 
 
+@pytest.mark.actor_system(real_clock=True)
 async def test_a_replacement_loads_the_last_state_if_stopping_awaits_durable(actor_system, tmp_path) -> None:
     class Counter(Actor[Call["Counter"]]):
         async def started(self):
