@@ -3,7 +3,7 @@
 # Candidate interpreters; the first that is new enough and has venv is used. Override with `make PYTHON=python3.12 ...`.
 # The distribution's comes first: it is built with optimizations, which pyenv omits by default, and is a quarter faster.
 PYTHON ?= /usr/bin/python3 python3 python3.14 python3.13 python3.12 python3.11
-# Extra arguments of the program that the target runs: `make test ARGS="-k mailbox"`.
+# Extra arguments of the program that the target runs: `make test ARGS=tests/leases`.
 ARGS ?=
 # The sample of `make test-sample`. Consecutive commits get consecutive samples.
 SEED ?= $(shell git rev-list --count --first-parent HEAD)
@@ -30,10 +30,12 @@ TIMEOUT := --timeout=400
 PYTEST := $(BIN)/python -m pytest $(TIMEOUT)
 # The latest test run records its results here for `make rerun`.
 TEST_RESULTS := build/test-results.jsonl
-# The cases of the latest `make test` that do the same in a full run. `make test-sample SKIP_REPEATS=1` leaves them out.
+# The cases of the latest `make test` that do the same in a full run. `make test-sample SKIP_REPEATS=1` leaves out
+# those, and the tests of `make check`.
 UNSCALED := build/unscaled-tests.txt
-# The tests of the actor model, `lifecycle` and `actors.net`.
+# The tests of the actor model, `lifecycle` and `actors.net`. Those of stored calls need PostgreSQL.
 CORE := tests/lifecycle $(addprefix tests/actors/,core mailbox methods net program routing stopping supervision telemetry)
+CORE += --ignore=tests/actors/methods/test_entities.py
 SCENARIOS := tests/acceptance/test_scenarios.py
 # Disabled rules: 9xx requires a checkpoint in every function, but the docstrings say which functions have one. 124 forbids
 # an async function without an await, which a handler may be. 114 needs a list of the functions that take a task_status.
@@ -79,7 +81,7 @@ test-core: SELECT := -m "not system" --parameter-sets=4 $(CORE)
 test: SELECT := -m "not system and not consistency" --parameter-sets=4 --record-unscaled=$(UNSCALED)
 coverage: SELECT := -m "not system and not consistency" --cov --cov-report=term --cov-report=html
 test-system: SELECT := -m system
-test-sample: SELECT = --sample=$(SEED) $(if $(SKIP_REPEATS),--skip-unscaled=$(UNSCALED))
+test-sample: SELECT = --sample=$(SEED) $(if $(SKIP_REPEATS),--skip-unscaled=$(UNSCALED) -m "not consistency")
 test-core test test-system test-sample test-all coverage: PYTEST += -p tools.rerun --record-results=$(TEST_RESULTS)
 test-sample test-all rerun: export TENURE_TEST_FULL := 1
 test-core test test-system test-sample test-all rerun coverage: export XDG_CACHE_HOME := $(CURDIR)/build/cache
@@ -112,10 +114,10 @@ check-fast: $(VENV)/.dev
 	$(BIN)/python -m tools.postgres_scripts --check
 	$(PYTEST) -q -m consistency tests/project
 
+# Each checker uses one core, so the slowest runs beside the others.
 check-slow: $(VENV)/.dev $(if $(SINCE),lint-changed,$(VENV)/.linted)
-	$(BIN)/mypy
-	$(BIN)/basedpyright --pythonpath $(BIN)/python
-	$(BIN)/python -m tools.conformance
+	$(BIN)/basedpyright --pythonpath $(BIN)/python & pyright=$$!; \
+	$(BIN)/mypy && $(BIN)/python -m tools.conformance; status=$$?; wait $$pyright && exit $$status
 
 # This leaves no stamp, so a later `make check` reads the other files. If Git lacks the commit, no file is skipped.
 lint-changed: UNCHANGED = $(filter-out $(shell git diff --name-only $(SINCE)),$(shell git ls-tree -r --name-only $(SINCE)))

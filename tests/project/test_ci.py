@@ -227,8 +227,9 @@ def test_a_failed_consistency_test_ends_the_run_before_the_type_checkers(project
     assert {path.stem for path in project.glob("*.ran") if "smoke" not in path.stem} == {"ruff", "lint-imports"}
 
 
-def test_a_failed_type_checker_ends_the_run_before_the_tests(project):
-    write(project / ".venv/bin/mypy", "#!/bin/sh\nexit 1\n")
+@pytest.mark.parametrize("checker", ["mypy", "basedpyright"])
+def test_a_failed_type_checker_ends_the_run_before_the_tests(project, checker):
+    write(project / ".venv/bin" / checker, "#!/bin/sh\nexit 1\n")
     status, output = ci(project)
     assert (status, output.splitlines()[-1]) == (1, "Failed: make check-slow")
     assert not (project / "scenario.ran").exists()

@@ -16,11 +16,9 @@ pytestmark = pytest.mark.consistency
 SITUATIONS = {name: value for name, value in vars(_differences).items() if isinstance(value, _differences.Situation)}
 
 SECTIONS = {
-    "entity": "In an entity's handler",
-    "connection": "In your own transaction",
-    "sqlite": "In your own transaction",
-    "embedded": "In your own transaction",
-    "testing": "In a test",
+    "entity": ("concepts/entities.md", "Enqueue a job in a turn"),
+    **dict.fromkeys(["connection", "sqlite", "embedded"], ("howto/enqueue-in-a-transaction.md", "Limits")),
+    "testing": ("howto/test-jobs-and-entities.md", "Differences"),
 }
 
 
@@ -29,8 +27,8 @@ def passages_about(word):
 
     The section on tests refers to the docstring of `JobTester` for the rare differences.
     """
-    page = (ROOT / "docs/howto/test-jobs-and-entities.md").read_text()
-    text = page.partition(f"\n### {SECTIONS[word]}\n")[2].partition("\n##")[0]
+    page, heading = SECTIONS[word]
+    text = (ROOT / "docs" / page).read_text().partition(f"## {heading}\n")[2].partition("\n##")[0]
     if "`JobTester`" in text:
         text += "\n\n" + inspect.getdoc(JobTester)
     return [" ".join(passage.split()) for passage in re.split(r"\n\n|\n\* ", text)]
