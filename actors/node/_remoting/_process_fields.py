@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 _STRINGS: Final = frozenset({str, bytes, bytearray})
 
 
-def refuse_huge_strings(value: object) -> None:
+def refuse_huge_strings(value: Any) -> None:
     """Raise `MessageUnfit` if `value` or a field of it has strings over the limit, which a serializer would first copy.
 
     A full search, as by `check_size`, would take longer than serializing a list of numbers does.
@@ -57,7 +57,7 @@ def convert_fields(message: Any, refs: References) -> dict[str, object]:
     return fields
 
 
-def convert_reply(message: type[object], answer: object, refs: References) -> object:
+def convert_reply(message: Any, answer: object, refs: References) -> object:
     """Like `convert_fields`, for the reply to a message of this class."""
     try:
         return _convert(answer, _reply_kind(message), refs)
