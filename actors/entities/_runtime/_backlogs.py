@@ -4,8 +4,9 @@ A read skips the recipients that are busy, but the store still passes each of th
 partition of a busy recipient with a backlog, draining that backlog would take quadratic time.
 
 Design: Such a partition is read only when one of its idle recipients is expected to have a message, because its last
-page was full, or because this process has stored one for it. The dispatcher finds all other messages by reading every
-partition once per poll interval. Without a full page, nothing is left out.
+page was full, or because this process has stored one for it. If the recipient is not known, as when a reminder becomes
+due or another process reports a message, the read is *wide*: it leaves out only the long backlogs. The dispatcher finds
+all other messages by reading every partition once per poll interval. Without a full page, nothing is left out.
 
 Rejected:
 
@@ -15,6 +16,7 @@ Rejected:
 
 from __future__ import annotations
 
+from math import inf
 from typing import TYPE_CHECKING, Final, final
 
 if TYPE_CHECKING:
@@ -26,7 +28,7 @@ LONG_BACKLOG: Final = 32
 """A recipient with this many messages in a full page probably has many more in the store."""
 
 MAX_EXPECTED: Final = 2048
-"""The idle recipients that are remembered. The poll finds the messages of any others."""
+"""The idle recipients that are remembered. A wide read finds the messages of any others."""
 
 
 @final
@@ -41,6 +43,8 @@ class Backlogs:
         """The busy recipients of a full page that have had several messages, in that page or in consecutive ones."""
         self._expected: dict[EntityId, str] = {}
         """The recipients that probably have messages beyond those in flight."""
+        self.next_wide_read = inf
+        """The wall-clock time at which a message may be due for a recipient that is not known."""
 
     def __bool__(self) -> bool:
         """Return whether a read may leave out any partition."""
@@ -50,18 +54,29 @@ class Backlogs:
         """Return whether the recipient is busy, and far behind."""
         return entity in self._long
 
-    def omitted(self) -> set[str]:
+    def expect_any(self, due: float = -inf) -> None:
+        """Record that any recipient may have a message from the wall-clock time `due`."""
+        self.next_wide_read = min(self.next_wide_read, due)
+
+    def begin_wide_read(self, now: float) -> bool:
+        """Return whether a wide read is due. If so, the caller passes the time of the next message to `expect_any`."""
+        if is_due := now >= self.next_wide_read:
+            self.next_wide_read = inf
+        return is_due
+
+    def omitted(self, *, is_wide: bool) -> set[str]:
         """Return the partitions in which a read would pass a backlog, and probably find nothing."""
-        if not self:
-            return set()
+        if is_wide or not self._repeated:
+            return {*self._long.values()}
         promising = {partition for entity, partition in self._expected.items() if entity not in self._busy}
         return {*self._repeated.values()} - promising | {*self._long.values()}
 
-    def record_stored(self, messages: Sequence[StoredMessage]) -> None:
-        """Record due messages that this process has stored in its own partitions."""
-        costly = {*self._repeated.values()}
+    def record_stored(self, messages: Sequence[StoredMessage], now: float) -> None:
+        """Record messages that this process has stored in its own partitions."""
         for message in messages:
-            if message.partition in costly:
+            if message.due is not None and message.due > now:
+                self.expect_any(message.due)
+            else:
                 self._expect((message.kind, message.key), message.partition)
 
     def begin_read(self, partitions: Container[str]) -> dict[EntityId, str]:
@@ -91,6 +106,7 @@ class Backlogs:
         self._expected[entity] = partition
         if len(self._expected) > MAX_EXPECTED:
             del self._expected[next(iter(self._expected))]
+            self.expect_any()
 
     def record_busy(self, entity: EntityId) -> None:
         """Record that a delivery to the recipient has begun."""

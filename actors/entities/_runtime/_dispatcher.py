@@ -81,16 +81,19 @@ class Dispatcher:
         self._wakeup = Wakeup()
 
     def wake(self) -> None:
+        """Read again, because any recipient may have a new message."""
+        self._backlogs.expect_any()
         self._wakeup.set()
 
     def notice(self, messages: Sequence[StoredMessage]) -> None:
         """Wake up if a new message is due here before the next poll."""
-        horizon, local = self._context.clock.now() + POLL_INTERVAL, self._partitions.open
+        now = self._context.clock.now()
+        horizon, local = now + POLL_INTERVAL, self._partitions.open
         if due := [
             each for each in messages if each.due is not None and each.due <= horizon and each.partition in local
         ]:
-            self._backlogs.record_stored(due)
-            self.wake()
+            self._backlogs.record_stored(due, now)
+            self._wakeup.set()
 
     async def run(self) -> None:
         async with trio.open_nursery() as nursery:
@@ -113,7 +116,7 @@ class Dispatcher:
         while True:
             seen = await self._context.store.wait_for_change(seen)
             await trio.sleep(POLL_INTERVAL)
-            self.wake()
+            self._wakeup.set()
 
     async def _dispatch(self, nursery: trio.Nursery) -> float:
         """Start the next deliveries, and return the wall-clock time at which to look again."""
@@ -124,7 +127,8 @@ class Dispatcher:
             await self._dispatch_overdue(nursery)
         if partitions.is_leaving:
             return next_poll
-        omitted = self._backlogs.omitted()
+        is_wide = self._backlogs.begin_wide_read(self._context.clock.now())
+        omitted = self._backlogs.omitted(is_wide=is_wide)
         began = trio.current_time()
         scans_backlogs = bool(omitted) and began >= self._next_backlog_scan
         if scans_backlogs:
@@ -137,7 +141,11 @@ class Dispatcher:
         if scans_backlogs:  # Passing millions of messages must leave time to deliver them.
             self._next_backlog_scan = began + max(POLL_INTERVAL, (trio.current_time() - began) / SCAN_SHARE)
         self._context.backpressure.update(is_behind=any(map(self._is_behind, self._context.relays)))
-        return min(*times, inf, next_poll if self._backlogs else inf)
+        next_due = min(times, default=inf)
+        is_page_full = next_due == -inf
+        if is_wide or not is_page_full:  # A wide read goes on until it has seen everything that is due.
+            self._backlogs.expect_any(next_due)
+        return min(next_due, next_poll, self._backlogs.next_wide_read) if self._backlogs else next_due
 
     def _is_behind(self, kind: str) -> bool:
         in_flight = self._in_flight[kind]
@@ -222,7 +230,7 @@ class Dispatcher:
             await trio.sleep(REFUSAL_DELAY)
         del self._count(entity, messages, -1).recipients[entity]
         self._backlogs.record_idle(entity)
-        self.wake()
+        self._wakeup.set()
 
     def _count(self, entity: EntityId, messages: Sequence[StoredMessage], sign: int) -> _InFlight:
         in_flight = self._in_flight[entity[0]]

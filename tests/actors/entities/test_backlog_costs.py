@@ -5,7 +5,8 @@ from __future__ import annotations
 import pytest
 import trio
 
-from actors import Call, method, open_system
+from actors import Call, handles, method, open_system
+from actors.app import App, JobEnded
 from actors.entities import Entity, open_entities
 from actors.entities._runtime import _dispatcher
 from actors.testing import eventually
@@ -32,6 +33,10 @@ class Shard(Entity[Call["Shard"], int]):
     @method
     def add_later(self, seconds: float) -> None:
         self.remind("add", Shard.add(-1), after=seconds)
+
+    @method
+    def add_every(self, seconds: float) -> None:
+        self.remind("add", Shard.add(-1), every=seconds)
 
 
 class Sender(Entity[Call["Sender"], int]):
@@ -97,7 +102,7 @@ def test_index_entries_for_each_message_on_postgres(postgres_url, recipients):
     assert 0 < long <= 2 * short
 
 
-async def test_a_backlog_delays_no_new_message_and_a_reminder_by_at_most_one_poll(autojump_clock):
+async def test_a_backlog_delays_no_new_message_and_no_reminder(autojump_clock):
     def arrivals():
         return {key for key, number in Shard.delivered if number == -1}
 
@@ -111,6 +116,59 @@ async def test_a_backlog_delays_no_new_message_and_a_reminder_by_at_most_one_pol
             await entities.ref(Sender, "news").ask(Sender.notify(key))
         await trio.sleep(0.1)
         assert arrivals() == set(others)
-        await trio.sleep(3)
+        await trio.sleep(1.9)
         assert "reminded" in arrivals()
         assert len(Shard.delivered) < TURN / 2
+
+
+@pytest.mark.parametrize("messages", [300, TURN])
+async def test_a_burst_for_slow_recipients_makes_no_other_reminder_skip_a_tick(autojump_clock, messages):
+    Shard.gate.set()
+    clocks = [f"clock {number}" for number in range(10)]
+    async with open_system() as system, open_entities(system, Shard, Sender, store="embedded:") as entities:
+        for key in clocks:
+            await entities.ref(Shard, key).ask(Shard.add_every(0.25))
+        await entities.ref(Sender, "burst").ask(Sender.spread(messages, 100, seconds=10))
+        await trio.sleep(5.1)
+        assert [Shard.delivered.count((key, -1)) for key in clocks] == [20] * len(clocks)
+        system.kill()
+
+
+async def test_a_burst_for_slow_recipients_does_not_delay_a_workflow(autojump_clock):
+    app = App("shop", "embedded:")
+
+    @app.job
+    async def step() -> None:
+        pass
+
+    @app.entity
+    class Order(Entity[Call["Order"] | JobEnded, int]):
+        @method
+        async def synchronize(self) -> None:
+            await trio.sleep(10)
+
+        @method
+        def synchronize_all(self) -> None:
+            for number in range(300):
+                self.tell(Order, f"old {number % 100}", Order.synchronize())
+
+        @method
+        def begin(self) -> None:
+            self.enqueue(step)
+
+        @handles(JobEnded)
+        def ended(self, message: JobEnded) -> None:
+            self.state += 1
+            if self.state < 5:
+                self.enqueue(step)
+            else:
+                finished.append(self.key)
+
+    finished, orders = [], [f"new {number}" for number in range(6)]
+    async with app.open():
+        await app.ref(Order, "all").ask(Order.synchronize_all())
+        await trio.sleep(0.7)
+        for key in orders:
+            await app.ref(Order, key).ask(Order.begin())
+        await trio.sleep(1)
+        assert sorted(finished) == orders
