@@ -63,8 +63,8 @@ def run(
 
     It returns only if the program is complete. Otherwise the first of these applies:
 
-    - An exception of `main`, including `SystemExit`, or of an unsupervised actor propagates. The errors with which a
-      shutdown refuses work, such as `ActorStopped` and `SystemStopped`, do not.
+    - An exception of `main` or of an unsupervised actor propagates. The errors with which a shutdown refuses work,
+      such as `ActorStopped` and `SystemStopped`, do not. `sys.exit(0)` is treated like a return, and exits afterward.
     - After a signal, it raises `KeyboardInterrupt` for Ctrl-C and `SystemExit(143)` for SIGTERM, even if `main` has
       returned.
     - It exits with status 1 if the shutdown was not healthy, or ended `main` early.
@@ -101,6 +101,8 @@ def run(
         raise KeyboardInterrupt if program.signal == signal.SIGINT else SystemExit(128 + program.signal)
     if not report.is_healthy():
         raise SystemExit(1)
+    if program.clean_exit is not None:
+        raise program.clean_exit
     if service:
         return None
     if not program.has_returned:
@@ -141,12 +143,15 @@ class _Program:
         self._has_raised = False
         self.has_returned = False
         self.result: object = None
+        self.clean_exit: SystemExit | None = None
+        """A `sys.exit` with status 0, which must wait for the actors' work to be true."""
         self.signal: int | None = None
         """The first stop signal."""
 
     async def run(self, context: ServiceContext) -> None:
         """Be the body of the runtime."""
         context.runtime.on_first_signal_(self._on_signal)
+        context.runtime.explain_blocked_interrupt_()
         try:
             async with open_system(context, shutdown_within=context.runtime.config.shutdown_within) as system:
                 self._system = system
@@ -162,6 +167,10 @@ class _Program:
         try:
             self.result = await running
             self.has_returned = True
+        except SystemExit as error:
+            if error.code not in (None, 0):
+                raise
+            self.clean_exit = error
         except BaseException as error:
             _, failure = split_cancelled(error)  # A nursery can raise a refusal together with the block's cancellation.
             is_refusal = failure is not None and system.is_shutting_down_ and has_only_refusals(failure)

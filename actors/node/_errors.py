@@ -153,7 +153,9 @@ class ProcessDied(NodeError):
             if status is None or status >= 0
             else f"was killed by {_signal_name(-status)}"
         )
-        return f"Process {self.pid} of actor {self.path} {how}. Check its standard error for details."
+        is_sigkill = status == -signal.SIGKILL
+        advice = "whether it ran out of memory" if is_sigkill else "its standard error for details"
+        return f"Process {self.pid} of actor {self.path} {how}. Check {advice}."
 
 
 @attrs.define(eq=False)

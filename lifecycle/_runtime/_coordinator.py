@@ -124,6 +124,10 @@ class RuntimeHandle:
         if self._coordinator.first_signal is not None:
             callback(self._coordinator.first_signal)
 
+    def explain_blocked_interrupt_(self) -> None:
+        """Answer the first Ctrl-C on standard error if the event loop is blocked, and so cannot."""
+        self._coordinator.explain_blocked_interrupt()
+
 
 @attrs.frozen
 class _DelayedShutdown:
@@ -228,6 +232,7 @@ class RuntimeCoordinator:
         elif self.delayed is None:
             start = trio.current_time() - elapsed
             self.delayed = _DelayedShutdown(reason, start + given)
+            self.tree.failed_runs.is_in_drain_delay = True
             self._drain_timer.deadline = start + delay
             self._enforce(self.delayed.end)
             text = "runtime %s: no longer ready (%s), draining starts in %.3g s%s"
@@ -244,6 +249,10 @@ class RuntimeCoordinator:
         if self._watchdog is not None and self._on_overrun == "exit":
             # The clock converts to real seconds, so a virtual deadline does not kill a slow test.
             self._watchdog.expire_in(max(0.0, trio.lowlevel.current_clock().deadline_to_sleep_time(end)))
+
+    def explain_blocked_interrupt(self) -> None:
+        if self._watchdog is not None:
+            self._watchdog.is_loop_answering = lambda: self.first_signal is not None
 
     def _postpone_watchdog(self, seconds: float) -> None:
         if self._watchdog is not None:

@@ -54,6 +54,9 @@ GRACE = 1.0
 OUTPUT_TIMEOUT = 1.0
 """Seconds for the watchdog's own output. The blocked call may be a write to stderr, or may hold a logging lock."""
 
+ANSWER_WITHIN = 0.5
+"""Seconds in which the event loop is expected to notice Ctrl-C."""
+
 _MAX_WAIT = 86400.0  # larger timeouts can overflow the system's time types
 _STDERR = 2
 
@@ -84,6 +87,9 @@ class DeadlineWatchdog:
         self._previous_fd = -1
         self._backstop_armed = False
         self._closed = False
+        self.is_loop_answering: Callable[[], bool] | None = None
+        """If set, it tells whether the event loop has noticed the first signal. If not, the watchdog answers Ctrl-C."""
+        self._answer_at = inf
 
     def __enter__(self) -> Self:
         self._token = trio.lowlevel.current_trio_token()
@@ -179,7 +185,11 @@ class DeadlineWatchdog:
             left = self._time_left()
             if left <= 0:
                 self._expire()
-            self._reader.settimeout(min(left, _MAX_WAIT))
+            until_answer = self._answer_at - time.monotonic()
+            if until_answer <= 0:
+                self._answer_interrupt()
+                continue
+            self._reader.settimeout(min(left, until_answer, _MAX_WAIT))
             with suppress(TimeoutError):
                 for number in self._reader.recv(256).replace(b"\0", b""):
                     self._receive(number)
@@ -187,11 +197,26 @@ class DeadlineWatchdog:
     def _receive(self, number: int) -> None:
         if self.repeats.is_handler_of(number):
             self._requests.record_seen(number, time.monotonic())
+            if number == signal.SIGINT and self.is_loop_answering is not None:
+                self._answer_at = min(self._answer_at, time.monotonic() + ANSWER_WITHIN)
             # A child that C code has forked shares the descriptor. Once the loop runs, our own signals are handled.
             self._token.run_sync_soon(self._requests.discard_unhandled, idempotent=True)
         if self._previous_fd != -1:
             with suppress(OSError):
                 os.write(self._previous_fd, bytes([number]))
+
+    def _answer_interrupt(self) -> None:
+        is_loop_answering, self.is_loop_answering, self._answer_at = self.is_loop_answering, None, inf
+        is_first_request = self._requests.first_at < inf and self._requests.second_at == inf
+        if is_first_request and is_loop_answering is not None and not is_loop_answering():
+            with suppress(RuntimeError):  # No thread can be started. This one must not wait for standard error.
+                threading.Thread(target=self._print_blocking_call, name="tenure-interrupt", daemon=True).start()
+
+    def _print_blocking_call(self) -> None:
+        where = "".join(f": {frame}" for frame in thread_frames(self._loop_thread)[-1:])
+        text = f"Interrupted. Waiting for a call that blocks the event loop{where}. Press Ctrl-C again to exit.\n"
+        with suppress(OSError):
+            os.write(_STDERR, (("\n" if os.isatty(_STDERR) else "") + text).encode(errors="backslashreplace"))
 
     def _expire(self) -> NoReturn:
         try:

@@ -35,16 +35,17 @@ _MAX_FAILING: Final = 256
 class FailedRuns:
     """The schedules of one task tree that have yet to recover."""
 
-    __slots__ = ("_failing", "_is_final")
+    __slots__ = ("_failing", "_is_final", "is_in_drain_delay")
 
     def __init__(self) -> None:
         self._failing: set[object] = set()
         self._is_final = False
+        self.is_in_drain_delay = False
 
     def record_failure(self, schedule: object, *, is_in_shutdown: bool) -> None:
         """Record a failed run. `schedule` is an identity, because two schedules can have the same name and path."""
         self._failing.add(schedule)
-        if is_in_shutdown or len(self._failing) > _MAX_FAILING:
+        if is_in_shutdown or self.is_in_drain_delay or len(self._failing) > _MAX_FAILING:
             self._is_final = True
             self._failing.clear()
 

@@ -152,7 +152,8 @@ def interrupted_exit(cancelled: BaseException | None) -> SystemExit | None:
     Status 0 does not count, because it would hide the status of an unhealthy or interrupted program.
     """
     replaced = () if cancelled is None else _replaced_by(cancelled)
-    return next((error for error in replaced if isinstance(error, SystemExit) and error.code), None)
+    errors = (error for group in replaced for error in leaves(group))  # A nursery wraps it.
+    return next((error for error in errors if isinstance(error, SystemExit) and error.code), None)
 
 
 def _replaced_by(cancelled: BaseException) -> Iterator[BaseException]:

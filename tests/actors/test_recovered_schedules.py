@@ -9,7 +9,7 @@ from actors import Actor, Call, Child, method, one_for_one, open_system
 from actors.node import in_process
 from actors.scheduled import ScheduledTask
 from actors.testing import UncleanSystem, open_test_system
-from lifecycle import FixedDelay, FixedRate, Schedule, ScheduleControl, ShutdownReport, open_runtime
+from lifecycle import FixedDelay, FixedRate, RuntimeConfig, Schedule, ScheduleControl, ShutdownReport, open_runtime
 
 
 def schedule(results, period=1.0, **options):
@@ -68,6 +68,15 @@ async def test_a_failure_after_the_stop_request_always_counts(autojump_clock):
     runs = []
     report = await report_of(Schedule("export", job, FixedRate(1), max_active=2), after=3)
     assert (runs, report.is_healthy()) == ([True, False], False)
+
+
+async def test_a_failure_during_the_drain_delay_counts(autojump_clock):
+    async with open_runtime(RuntimeConfig(signals=False, drain_delay=5)) as context:
+        context.schedules("exports").add(schedule("..F."))
+        await trio.sleep(0.5)
+        context.runtime.shutdown_after_delay_("signal")
+        await trio.sleep_forever()
+    assert (context.runtime.report.totals().failed, context.runtime.report.is_healthy()) == (1, False)
 
 
 async def test_another_failure_is_not_excused(autojump_clock):

@@ -88,7 +88,7 @@ def test_dashboard_example_ends_without_a_warning_at_sigint() -> None:
         process.signal(signal.SIGINT)
         status, output, errors = process.finish()
     assert (status, output) == (0, "")
-    assert re.fullmatch(r"Interrupted\. Waiting at most 5 s for .*\n", errors)
+    assert re.fullmatch(r"(Interrupted\. Waiting for a call .*\n)?Interrupted\. Waiting at most 5 s for .*\n", errors)
 
 
 def test_remote_asks_watches_and_finds_again() -> None:

@@ -34,8 +34,8 @@ _PINNED: Final = {
 }
 
 UNGUARDED: Final = (
-    "defined in a module that starts the program when another process imports it; put its `trio.run(...)` under"
-    ' `if __name__ == "__main__":`'
+    "defined in a module that starts the program when another process imports it; put its `trio.run(...)` or"
+    ' `actors.run(...)` under `if __name__ == "__main__":`'
 )
 
 _unguarded_modules: Final[set[str]] = set()

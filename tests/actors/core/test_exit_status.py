@@ -59,6 +59,15 @@ async def test_sys_exit_keeps_its_status_when_the_end_of_an_async_with_is_cancel
 
 
 @any_block
+async def test_sys_exit_keeps_its_status_when_a_nursery_has_wrapped_it(autojump_clock, block):
+    with pytest.raises(SystemExit) as caught:
+        async with block() as stop, slow_to_close(), trio.open_nursery():
+            stop()
+            sys.exit(3)
+    assert caught.value.code == 3
+
+
+@any_block
 async def test_status_0_does_not_hide_the_status_of_the_shutdown(autojump_clock, block):
     async with block() as stop, slow_to_close():
         stop()

@@ -5,6 +5,8 @@ from __future__ import annotations
 import logging
 import re
 import signal
+import sys
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from datetime import timedelta
@@ -87,6 +89,46 @@ def test_an_exception_of_main_propagates_without_a_report(capsys, unconfigured_l
     with pytest.raises(kind, match="7"):
         actors.run(main, service=service)
     assert "shutdown of" not in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("status", [0, None])
+def test_sys_exit_with_success_lets_the_actors_finish(status):
+    class Recorder(Actor[Call["Recorder"]]):
+        @method
+        async def record(self, number: int) -> None:
+            await trio.sleep(0.001)
+            recorded.append(number)
+
+    async def main(system):
+        recorder = await system.spawn(Recorder)
+        for number in range(3):
+            recorder.tell(Recorder.record(number))
+        sys.exit(status)
+
+    recorded = []
+    with pytest.raises(SystemExit) as caught:
+        actors.run(main)
+    assert (caught.value.code, recorded) == (status, [0, 1, 2])
+
+
+def test_sys_exit_with_success_does_not_hide_a_signal():
+    async def main(system):
+        await interrupt(system)
+        sys.exit(0)
+
+    assert status_of(main) == 143
+
+
+def test_ctrl_c_is_answered_while_the_event_loop_is_blocked(capfd):
+    async def main(system):
+        signal.raise_signal(signal.SIGINT)
+        while not errors:
+            time.sleep(0.05)  # noqa: ASYNC251
+            errors.extend(capfd.readouterr().err.splitlines())
+
+    errors = []
+    assert status_of(main) == "KeyboardInterrupt"
+    assert re.fullmatch(r"Interrupted\. .* blocks the event loop: .*\. Press Ctrl-C again to exit\.", errors[0])
 
 
 def test_the_failure_of_an_unsupervised_actor_propagates():

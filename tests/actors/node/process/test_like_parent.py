@@ -76,7 +76,7 @@ def test_script_without_a_main_guard_fails_at_the_start_and_says_why(tmp_path):
     (tmp_path / "hello.py").write_text(in_children(PROGRAMS["hello.py"]["hello.py"], is_guarded=False))
     status, output, errors = run(tmp_path, "hello.py")
     assert (status, output) == (1, "")
-    assert 'put its `trio.run(...)` under `if __name__ == "__main__":`' in errors.partition("StartFailed")[2]
+    assert '`actors.run(...)` under `if __name__ == "__main__":`' in errors.partition("StartFailed")[2]
 
 
 STATE = """
