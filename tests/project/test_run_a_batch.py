@@ -63,11 +63,18 @@ def release(pipe, descriptor):
     os.close(descriptor)
 
 
-def members_of(batch):
+def children_of(batch):
     threads = Path(f"/proc/{batch.process.pid}/task")
     with suppress(OSError):  # A thread has ended.
         return [int(number) for each in threads.glob("*/children") for number in each.read_text().split()]
     return []
+
+
+def is_member(process):
+    """An import can also start a process, such as ldconfig."""
+    with suppress(OSError):
+        return b"_boot.py" in Path(f"/proc/{process}/cmdline").read_bytes()
+    return False
 
 
 def reader_of(pipe, batch):
@@ -76,7 +83,7 @@ def reader_of(pipe, batch):
             return any(link.samefile(pipe) for link in Path(f"/proc/{member}/fd").iterdir())
         return False
 
-    return wait_for(lambda: next(filter(has_opened, members_of(batch)), None))
+    return wait_for(lambda: next(filter(has_opened, children_of(batch)), None))
 
 
 def start(script, *names):
@@ -116,7 +123,7 @@ def test_hundreds_of_items_are_all_done(script):
 @either_signal
 def test_a_signal_while_the_pool_starts_is_no_success(script, number):
     with start(script, *pipes(MEMBERS)) as batch:
-        wait_for(lambda: members_of(batch))
+        wait_for(lambda: any(map(is_member, children_of(batch))))
         signal_all(batch, number)
         status, _, errors = batch.finish()
     assert (status, done(script)) == (STATUSES[number], set()), errors

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import os
+from contextlib import suppress
 
 import pytest
 import trio
 
-from actors import StartFailed
+from actors import StartFailed, open_system
 from actors.node import in_process
 from actors.testing import eventually, open_test_system
 from lifecycle import available_parallelism
@@ -51,3 +52,26 @@ async def test_cancelled_start_leaves_no_spare_process(tmp_path):
             await eventually((tmp_path / "1").exists, within=LONG)
             nursery.cancel_scope.cancel()
         await eventually(lambda: my_children() <= others, within=LONG)
+
+
+@pytest.mark.parametrize("steps", range(3))
+async def test_kill_while_the_link_to_a_process_starts_does_not_hang(tmp_path, steps):
+    class KillAtStep(trio.abc.Instrument):
+        """Counts the steps of the task that runs the link. A signal would rarely hit one."""
+
+        left = steps
+
+        def task_scheduled(self, task):
+            if task.name.endswith("._monitor"):
+                self.left -= 1
+                if self.left == -1:
+                    trio.lowlevel.current_trio_token().run_sync_soon(system.kill)
+
+    trio.lowlevel.add_instrument(KillAtStep())
+    others = my_children()
+    with trio.fail_after(LONG):
+        async with open_system() as system:
+            with suppress(StartFailed):
+                await system.pool(in_process(Ordered), tmp_path, size=2)
+            await system.wait_stopped()
+    assert my_children() <= others
