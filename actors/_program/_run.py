@@ -171,7 +171,7 @@ class _Program:
             if error.code not in (None, 0):
                 raise
             self.clean_exit = error
-        except BaseException as error:
+        except BaseException as error:  # noqa: ASYNC103 (the block ends here anyway, and a refusal is no failure)
             _, failure = split_cancelled(error)  # A nursery can raise a refusal together with the block's cancellation.
             is_refusal = failure is not None and system.is_shutting_down_ and has_only_refusals(failure)
             if not is_refusal:

@@ -19,7 +19,7 @@ import trio
 from actors._core._current import current_cell
 from actors._workers._failures import has_only_refusals
 from lifecycle._util._callables import name_of
-from lifecycle._util._exceptions import split_cancelled
+from lifecycle._util._exceptions import leaves, split_cancelled
 from lifecycle._util._text import counted, describe_error, printable, try_format
 
 if TYPE_CHECKING:
@@ -67,8 +67,8 @@ class Batch(Generic[T]):
                         nursery.start_soon(self._work, name=f"item of pool {self._group.name}")
         except BaseException as error:  # noqa: ASYNC103 (raised unless the batch has an error of its own)
             _, interrupt = split_cancelled(error)  # Only Ctrl-C under a plain `trio.run` gets here, in a group.
-            if isinstance(interrupt, BaseExceptionGroup):
-                self._error = interrupt.exceptions[0]
+            if interrupt is not None:
+                self._error = next(iter(leaves(interrupt)))
             if self._error is None:
                 raise
         if self._error is not None:  # A cancellation must not hide it.
