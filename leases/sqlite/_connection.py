@@ -93,6 +93,10 @@ class GuardedConnection:
                 if locks:
                     locks.end_write()
 
+    def has_tenure_writer(self) -> bool:
+        """Return whether a write would find the file locked by another Tenure connection."""
+        return self._locks is not None and self._locks.has_tenure_writer()
+
     def signal_commit(self) -> None:
         """Tell the watches of other connections that keys have changed."""
         if self._locks:

@@ -115,6 +115,10 @@ class Database:
             with self.transaction(write=False) as transaction:
                 return transaction
 
+    def has_tenure_writer(self) -> bool:
+        """See `GuardedConnection.has_tenure_writer`."""
+        return self._file.has_tenure_writer()
+
     def has_changed(self) -> bool:
         """Return whether another connection has committed since the previous call."""
         previous = self._data_version

@@ -113,6 +113,10 @@ class FileLocks:
         if self._index is not None:
             fcntl(self._index, OFD_SETLK, _TENURE_WRITER)
 
+    def has_tenure_writer(self) -> bool:
+        """Return whether another Tenure connection is writing. This is only a hint, which takes one system call."""
+        return self._index is not None and is_blocked(self._index, _TENURE_WRITER)
+
     def has_other_programs(self) -> bool:
         """Return whether the file is open in a program that ignores `exclude_tenure_writers`."""
         return is_blocked(self._file, _OTHER_PROGRAM)

@@ -89,6 +89,7 @@ class SqliteWorker:
         self._changed_at = self._streak_start = self._expire_at = time.monotonic()
         self._batch_at = 0.0  # when the watches were last read with new revisions
         self._busy_until = 0.0
+        self._seems_free = False  # whether the last wait for the lock has ended because no Tenure connection held it
         self._may_be_behind = False  # whether the watches must be read even if `has_changed` returns False
         self._has_no_news = False  # whether the write of this step has shown that the parked watches are up to date
 
@@ -118,8 +119,8 @@ class SqliteWorker:
     def _wait(self) -> None:
         queue, now = self._queue, time.monotonic()
         if self.locked_since is not None:
-            waited = now - self.locked_since
-            queue.wait(min(_MIN_LOCK_RETRY + waited / (1 if waited < _EAGER_AFTER else 200), _MAX_LOCK_RETRY))
+            # Parked watches are read only in a step.
+            self._wait_for_lock(self.locked_since, until=now + (_MAX_LOCK_RETRY if queue.parked else _MAX_POLL))
         elif queue.has("write") or queue.has("read"):
             if now - self._streak_start < _MAX_WRITE_STREAK:
                 return
@@ -129,6 +130,16 @@ class SqliteWorker:
         else:
             queue.wait(None)
         self._streak_start = time.monotonic()
+
+    def _wait_for_lock(self, since: float, until: float) -> None:
+        """Sleep until there is a request or the lock may be free. Testing it costs a fraction of a failed write."""
+        database, self._seems_free = self._database, False
+        while not self._seems_free and (now := time.monotonic()) < until:
+            waited = now - since
+            pause = min(_MIN_LOCK_RETRY + waited / (1 if waited < _EAGER_AFTER else 200), _MAX_LOCK_RETRY)
+            if self._queue.wait(pause) or database is None:
+                return
+            self._seems_free = not database.has_tenure_writer()
 
     def _poll(self) -> None:
         """Sleep until there is a request, a commit by another process, or an expired lease."""
@@ -183,7 +194,8 @@ class SqliteWorker:
             database = self._open()
             database.prepare_write()
             # A lone statement is its own transaction, which saves the BEGIN and the COMMIT.
-            if self.locked_since is None and (single := self._queue.take_statement()) and single.statement:
+            is_probably_free = self.locked_since is None or self._seems_free
+            if is_probably_free and (single := self._queue.take_statement()) and single.statement:
                 group, committing = [single], True
                 single.result = database.autocommit(*single.statement)
             else:
