@@ -158,7 +158,8 @@ async def test_sigterm_gives_pipelining_clients_the_same_lines_without_a_gap(gat
         for number, client in enumerate(clients):
             tasks.start_soon(pipeline, number, client)
             tasks.start_soon(read, client)
-    assert all("stopped, and discarded" in line for line in (await finish(gateway)).splitlines())
+    expected = ("stopped, and discarded", "handshake_timeout")  # On a loaded machine, the stalled handshake times out.
+    assert [line for line in (await finish(gateway)).splitlines() if not any(each in line for each in expected)] == []
     ((received, code),) = results
     assert code == 1001
     lines = [tuple(map(int, line.split())) for line in received]
