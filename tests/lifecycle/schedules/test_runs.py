@@ -120,8 +120,8 @@ async def test_error_grouped_with_cancelled_counts_as_a_failed_run(caplog: pytes
 async def test_run_cancelled_before_starting_is_recorded_once(monkeypatch: pytest.MonkeyPatch) -> None:
     start = lifecycle._schedules._schedule._start_in
 
-    def start_and_kill(group: Any, run: Any) -> None:
-        start(group, run)
+    def start_and_kill(group: Any, *args: Any) -> None:
+        start(group, *args)
         group.close("kill")
 
     monkeypatch.setattr(lifecycle._schedules._schedule, "_start_in", start_and_kill)
