@@ -34,14 +34,14 @@ class Unloadable:
         return open, ("/no/such/file",)
 
 
-class Token:
+class Barcode:
     """A registered type that cannot be pickled."""
 
     def __init__(self, text: str) -> None:
         self.text, self.lock = text, threading.Lock()
 
 
-register_type(Token, str, unstructure=lambda token: token.text)
+register_type(Barcode, str, unstructure=lambda code: code.text)
 
 
 @dataclass

@@ -26,13 +26,13 @@ from actors.node._remoting._process_codec import PlainValue
 from actors.testing import eventually, open_test_system
 from tests.actors.node._pair import open_pair
 from tests.actors.node._pickled_actors import (
+    Barcode,
     Measure,
     Mirror,
     Plain,
     Rejected,
     Row,
     SpecialRow,
-    Token,
     Tree,
     Unloadable,
     relays,
@@ -112,7 +112,7 @@ async def test_annotations_convert_a_value_at_any_size_and_beside_or_inside_a_pi
         assert (await mirror.ask(Mirror.typed(row=Row(numbers))))[1] == Row(list(numbers))
     assert await mirror.ask(Mirror.mixed(Plain(Row((1,))), (2,), (3,))) == (Plain(Row([1])), (2,), [3], 0)
     assert await mirror.ask(Mirror.as_numbers(Plain((1, 2)))) == [1, 2]
-    assert (await mirror.ask(Mirror.echo(Plain(Token("a"))))).content.text == "a"
+    assert (await mirror.ask(Mirror.echo(Plain(Barcode("a"))))).content.text == "a"
 
 
 async def test_value_that_fits_its_annotation_but_not_the_format_is_pickled(mirror):
