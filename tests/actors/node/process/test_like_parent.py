@@ -71,6 +71,40 @@ def test_program_of_the_manual_gives_the_same_results_in_child_processes(name, t
     assert ("has crashed after changing its Hall argument" in errors) == (name == "crash.py")
 
 
+WRITES_TO_GLOBAL_FILES = """
+import functools, trio
+from actors import Actor, Call, method, open_system
+from actors.node import in_process
+
+RESULTS = open("results.txt", "a")
+
+@functools.cache
+def log_file():
+    return open("log.txt", "a")
+
+class Writer(Actor[Call["Writer"]]):
+    @method
+    def write(self, text: str) -> None:
+        RESULTS.write(text)
+        log_file().write(text)
+
+async def main():
+    async with open_system() as system:
+        writer = await system.spawn(in_process(Writer))
+        await writer.ask(Writer.write("saved"))
+
+if __name__ == "__main__":
+    trio.run(main)
+"""
+
+
+@pytest.mark.system
+def test_child_flushes_the_files_of_its_modules_when_it_exits(tmp_path):
+    (tmp_path / "script.py").write_text(WRITES_TO_GLOBAL_FILES)
+    assert run(tmp_path, "script.py") == (0, "", "")
+    assert [(tmp_path / name).read_text() for name in ("results.txt", "log.txt")] == ["saved", "saved"]
+
+
 @pytest.mark.system
 def test_script_without_a_main_guard_fails_at_the_start_and_says_why(tmp_path):
     (tmp_path / "hello.py").write_text(in_children(PROGRAMS["hello.py"]["hello.py"], is_guarded=False))
