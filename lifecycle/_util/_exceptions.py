@@ -6,6 +6,7 @@ import operator
 import signal
 import sys
 import threading
+from itertools import pairwise
 from traceback import walk_tb
 from types import FrameType, FunctionType, TracebackType
 from typing import TYPE_CHECKING, cast
@@ -140,7 +141,7 @@ def interrupted_error(cancelled: BaseException) -> Exception | None:
 
     Cancelling an `await` in a `finally` or `except` block replaces that exception, and Trio then discards both.
     """
-    for error in _replaced_by(cancelled):
+    for error, _ in _replaced_by(cancelled):
         if isinstance(error, Exception) and not isinstance(error, trio.WouldBlock) and "is_handled_" not in vars(error):
             return error
     return None
@@ -152,11 +153,23 @@ def interrupted_exit(cancelled: BaseException | None) -> SystemExit | None:
     Status 0 does not count, because it would hide the status of an unhealthy or interrupted program.
     """
     replaced = () if cancelled is None else _replaced_by(cancelled)
-    errors = (error for group in replaced for error in leaves(group))  # A nursery wraps it.
+    uncaught = (error for error, first in replaced if not _may_be_caught_exit(error, first))
+    errors = (error for group in uncaught for error in leaves(group))  # A nursery wraps it.
     return next((error for error in errors if isinstance(error, SystemExit) and error.code), None)
 
 
-def _replaced_by(cancelled: BaseException) -> Iterator[BaseException]:
+def _may_be_caught_exit(error: BaseException, cancelled: BaseException) -> bool:
+    """Return whether `cancelled` may have been raised in an `except SystemExit` block, as around a Click command."""
+    assert error.__traceback__ is not None
+    handler = error.__traceback__.tb_frame
+    frames = [frame for frame, _ in walk_tb(cancelled.__traceback__)]
+    awaited = [callee.f_code.co_name for caller, callee in pairwise(frames) if caller is handler]
+    was_leaving_async_with = awaited[-1:] == ["__aexit__"]
+    return "SystemExit" in handler.f_code.co_names and not was_leaving_async_with
+
+
+def _replaced_by(cancelled: BaseException) -> Iterator[tuple[BaseException, BaseException]]:
+    """Yield each exception that `cancelled` has replaced, with the first `Cancelled` that was raised in its place."""
     for leaf in leaves(cancelled):
         error = leaf.__context__ if isinstance(leaf, trio.Cancelled) else None
         unwound = [cancelled, leaf]
@@ -169,4 +182,4 @@ def _replaced_by(cancelled: BaseException) -> Iterator[BaseException]:
             # the task that cancels, so the context may be whatever that task was handling.
             in_task = any(frame is handler for exc in unwound for frame, _ in walk_tb(exc.__traceback__))
             if in_task and not handler.f_globals.get("__name__", "").startswith("trio."):
-                yield error
+                yield error, unwound[-1]

@@ -68,6 +68,33 @@ async def test_sys_exit_keeps_its_status_when_a_nursery_has_wrapped_it(autojump_
 
 
 @any_block
+async def test_sys_exit_keeps_its_status_when_a_finally_block_is_cancelled(autojump_clock, block):
+    async def program():
+        async with block() as stop:
+            try:
+                stop()
+                sys.exit(3)
+            finally:
+                await trio.sleep(100)
+
+    with pytest.raises(SystemExit) as caught:
+        await program()
+    assert caught.value.code == 3
+
+
+@any_block
+@pytest.mark.parametrize("outer", [AsyncExitStack, slow_to_close, trio.open_nursery])
+async def test_an_exit_that_the_program_has_caught_is_not_its_status(autojump_clock, block, outer):
+    async with block() as stop, outer():
+        try:
+            sys.exit(3)  # as a Click command does
+        except SystemExit:
+            stop()
+            await trio.sleep(100)
+    assert trio.current_time() == 0
+
+
+@any_block
 async def test_status_0_does_not_hide_the_status_of_the_shutdown(autojump_clock, block):
     async with block() as stop, slow_to_close():
         stop()
