@@ -3,10 +3,11 @@
 A read skips the recipients that are busy, but the store still passes each of their messages. If every read included the
 partition of a busy recipient with a backlog, draining that backlog would take quadratic time.
 
-Design: Such a partition is read only when one of its idle recipients is expected to have a message, because its last
-page was full, or because this process has stored one for it. If the recipient is not known, as when a reminder becomes
-due or another process reports a message, the read is *wide*: it leaves out only the long backlogs. The dispatcher finds
-all other messages by reading every partition once per poll interval. Without a full page, nothing is left out.
+Design: Such a partition is read only when one of its idle recipients is expected to have a message, because reads have
+skipped it while it was busy, or because this process has stored one for it. If the recipient is not known, as when a
+reminder becomes due or another process reports a message, the read is *wide*: it leaves out only the long backlogs. The
+dispatcher finds all other messages by reading every partition once per poll interval. Without a full page, nothing is
+left out.
 
 Rejected:
 
@@ -98,7 +99,6 @@ class Backlogs:
                 self._long[entity] = partition
             if len(group) > 1 or entity in tested:
                 self._repeated[entity] = partition
-            self._expect(entity, partition)
         for entity, partition in tested.items():
             self._expect(entity, partition)
 
@@ -112,8 +112,9 @@ class Backlogs:
         """Record that a delivery to the recipient has begun."""
         self._busy.add(entity)
 
-    def record_idle(self, entity: EntityId) -> None:
-        """Record that the recipient's delivery has ended."""
+    def record_idle(self, entity: EntityId, partition: str) -> None:
+        """Record that the recipient's delivery has ended. The reads in the meantime have skipped its other messages."""
+        self._expect(entity, partition)
         self._busy.discard(entity)
         self._long.pop(entity, None)
         self._repeated.pop(entity, None)

@@ -145,6 +145,8 @@ class Dispatcher:
         is_page_full = next_due == -inf
         if is_wide or not is_page_full:  # A wide read goes on until it has seen everything that is due.
             self._backlogs.expect_any(next_due)
+        if omitted:
+            next_poll = min(next_poll, self._context.clock.now() + self._next_backlog_scan - trio.current_time())
         return min(next_due, next_poll, self._backlogs.next_wide_read) if self._backlogs else next_due
 
     def _is_behind(self, kind: str) -> bool:
@@ -229,7 +231,7 @@ class Dispatcher:
         if not await self._deliveries.deliver(partition, messages, is_awaited):
             await trio.sleep(REFUSAL_DELAY)
         del self._count(entity, messages, -1).recipients[entity]
-        self._backlogs.record_idle(entity)
+        self._backlogs.record_idle(entity, partition.name)
         self._wakeup.set()
 
     def _count(self, entity: EntityId, messages: Sequence[StoredMessage], sign: int) -> _InFlight:

@@ -35,6 +35,11 @@ class Shard(Entity[Call["Shard"], int]):
         self.remind("add", Shard.add(-1), after=seconds)
 
     @method
+    def add_later_while_busy(self) -> None:
+        self.remind("add", Shard.add(-1), after=0.1)
+        self.tell(Shard, self.key, Shard.add(0, 0.15))
+
+    @method
     def add_every(self, seconds: float) -> None:
         self.remind("add", Shard.add(-1), every=seconds)
 
@@ -131,6 +136,18 @@ async def test_a_burst_for_slow_recipients_makes_no_other_reminder_skip_a_tick(a
         await entities.ref(Sender, "burst").ask(Sender.spread(messages, 100, seconds=10))
         await trio.sleep(5.1)
         assert [Shard.delivered.count((key, -1)) for key in clocks] == [20] * len(clocks)
+        system.kill()
+
+
+async def test_a_burst_does_not_delay_a_reminder_that_became_due_while_its_entity_was_busy(autojump_clock):
+    Shard.gate.set()
+    async with open_system() as system, open_entities(system, Shard, Sender, store="embedded:") as entities:
+        await entities.ref(Sender, "burst").ask(Sender.spread(600, 300, seconds=5))
+        await trio.sleep(0.2)
+        for key in (f"other {number}" for number in range(8)):
+            await entities.ref(Shard, key).ask(Shard.add_later_while_busy())
+            await trio.sleep(0.2)
+            assert (key, -1) in Shard.delivered
         system.kill()
 
 
