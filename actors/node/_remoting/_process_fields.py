@@ -13,6 +13,7 @@ from transport.wire import ClassUnfit, MessageUnfit
 from transport.wire._builtins import type_of
 from transport.wire._custom import call_with
 from transport.wire._invalid import WrongValue, explain
+from transport.wire._pydantic import is_model
 from transport.wire._type_check import UnsupportedType, class_of, field_kinds, sent_fields
 
 from ._message_types import answer_of
@@ -24,15 +25,26 @@ if TYPE_CHECKING:
 
 _STRINGS: Final = frozenset({str, bytes, bytearray})
 
+_SAMPLE_SIZE: Final = 64
+
 
 def refuse_huge_strings(value: Any) -> None:
     """Raise `MessageUnfit` if `value` or a field of it has strings over the limit, which a serializer would first copy.
 
     A full search, as by `check_size`, would take longer than serializing a list of numbers does.
     """
-    for part in (value, *[getattr(value, name, None) for name in _field_names(value.__class__)]):
-        if _string_size(part) > MAX_BYTES:
+    for part in (value, *_read_fields(value).values()):
+        if _estimated_size(part) > MAX_BYTES // 2 and _string_size(part) > MAX_BYTES:
             raise MessageUnfit(type(value).__qualname__, TOO_LARGE)
+
+
+def _estimated_size(value: Any) -> int:
+    """Estimate `_string_size` from a sample, because a pass over each long list would slow every message."""
+    cls = type_of(value)
+    if cls is not list and cls is not tuple:
+        return _string_size(value)
+    step = len(value) // _SAMPLE_SIZE + 1
+    return _string_size(value[::step]) * step
 
 
 def _string_size(value: Any) -> int:
@@ -49,9 +61,9 @@ def convert_fields(message: Any, refs: References) -> dict[str, object]:
     cls = message.__class__
     kinds = _field_kinds(cls)
     fields: dict[str, object] = {}
-    for name in _field_names(cls):
+    for name, value in _read_fields(message).items():
         try:
-            fields[name] = _convert(getattr(message, name, None), kinds.get(name, Any), refs)
+            fields[name] = _convert(value, kinds.get(name, Any), refs)
         except WrongValue as error:
             raise MessageUnfit(cls.__qualname__, explain(error.within(name))) from error
     return fields
@@ -78,6 +90,13 @@ def _convert(value: object, kind: Any, refs: References) -> object:
         raise
     except (ValueError, RecursionError):
         return value
+
+
+def _read_fields(message: Any) -> dict[str, object]:
+    cls = message.__class__
+    if (names := _field_names(cls)) and is_model(cls):  # Its attribute would warn if the field is deprecated.
+        return {name: vars(message).get(name) for name in names}
+    return {name: getattr(message, name, None) for name in names}
 
 
 @lru_cache(maxsize=256)

@@ -17,11 +17,12 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import numpy as np
+import pydantic
 import pytest
 import trio
 
 from actors import ActorCrashed, Child, Mailbox, StartFailed, one_for_one
-from actors.node import NotSerializable, in_process
+from actors.node import NotPortable, NotSerializable, in_process
 from actors.node._remoting._process_codec import PlainValue
 from actors.testing import eventually, open_test_system
 from tests.actors.node._pair import open_pair
@@ -176,6 +177,17 @@ async def test_one_limit_applies_to_every_form_of_value(system, mirror):
     assert await mirror.ask(Mirror.length([("x" * (1 << 20), 1)] * 1000)) == 1000  # A pickle has the text only once.
     assert await mirror.ask(Mirror.length(np.zeros(LIMIT - 1000, np.uint8))) == LIMIT - 1000
     assert len(await mirror.ask(Mirror.make(bytes, [70 << 20]))) == 70 << 20
+
+
+class Renamed(pydantic.BaseModel):
+    name: str = pydantic.Field(deprecated="use title")
+
+
+@pytest.mark.filterwarnings("error::DeprecationWarning")
+async def test_refused_model_with_a_deprecated_field_does_not_crash_the_actor(mirror):
+    with pytest.raises(NotPortable, match="not registered"):
+        await mirror.ask(Renamed(name="a"))
+    assert await mirror.ask(Mirror.get_count()) == 0
 
 
 async def test_refs_and_pools_work_inside_a_pickle(system, mirror):
