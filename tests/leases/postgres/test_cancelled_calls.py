@@ -34,10 +34,15 @@ async def cancel_at_first_wait(call, *args):
 
 async def test_brief_locks_reuse_the_connections(slow_clock, postgres_url, logins):
     async with open_leases(postgres_url) as leases:
+        # Fill the pool first. On a loaded machine, a lock often ends before a login that it has caused, and cancels it.
+        async with trio.open_nursery() as nursery:
+            for _ in range(8):
+                nursery.start_soon(leases.store.get, "balance")
+        before = len(logins)
         for number in range(100):
             async with leases.claim(f"account {number}") as held:
                 await leases.store.commit([held.compare()], [Put("balance", b"42", lease=NO_LEASE)])
-    assert len(logins) <= 10
+        assert len(logins) - before <= 2
 
 
 async def test_the_call_after_a_cancelled_one_gets_its_own_reply(slow_clock, postgres_url, logins):
