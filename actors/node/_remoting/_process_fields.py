@@ -95,7 +95,8 @@ def _convert(value: object, kind: Any, refs: References) -> object:
 def _read_fields(message: Any) -> dict[str, object]:
     cls = message.__class__
     if (names := _field_names(cls)) and is_model(cls):  # Its attribute would warn if the field is deprecated.
-        return {name: vars(message).get(name) for name in names}
+        stored: dict[str, object] = message.__dict__
+        return {name: stored.get(name) for name in names}
     return {name: getattr(message, name, None) for name in names}
 
 
