@@ -139,7 +139,7 @@ class DedicatedThread(TaskHandle[T]):
     def _panicked(self, exc: Exception) -> Outcome:
         if self.on_error_ is None:
             return super()._panicked(exc)
-        self.exception = exc
+        self.exception: Exception | None = exc
         self.on_error_(exc)
         return "completed"  # The actor accounts for the failure, as it does for its background tasks.
 

@@ -40,7 +40,7 @@ class FailedRuns:
     def __init__(self) -> None:
         self._failing: set[object] = set()
         self._is_final = False
-        self.is_in_drain_delay = False
+        self.is_in_drain_delay: bool = False
 
     def record_failure(self, schedule: object, *, is_in_shutdown: bool) -> None:
         """Record a failed run. `schedule` is an identity, because two schedules can have the same name and path."""
