@@ -18,7 +18,6 @@ from actors import ActorError, System, open_system
 from actors.mq import open_channels
 from actors.testing import eventually, run_simulation
 from leases import StoreError, open_leases
-from lifecycle import RuntimeConfig, open_runtime
 from tests.project._recipes import import_program, program_with
 from tools.conformance import ROOT
 
@@ -199,8 +198,8 @@ async def cluster_example(harness):
     program = harness.load("examples/cluster.py", {"send_every(0.01,": "send_every(0.5,"})
 
     async def work(role):
-        async with open_runtime(RuntimeConfig(name=role)) as context:
-            await program.work(context, Namespace(name=role, role=role, store=POSTGRES, payload=POSTGRES))
+        async with open_system(name=role) as system:
+            await program.work(system, Namespace(name=role, role=role, store=POSTGRES, payload=POSTGRES))
 
     async def show_table():
         async with open_channels(POSTGRES) as client:
