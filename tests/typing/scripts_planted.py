@@ -29,8 +29,11 @@ async def main(system: System, paths: list[Path]) -> list[int]:
     pool = await system.pool(in_process(Compressor), size=4)
     assert_type(await pool.map(Compressor.compress, paths), list[int])
     assert_type(await pool.map(lambda name: Compressor.compress(Path(name)), ["a"]), list[int])
-    await pool.map(Compressor.compress, ["a"])  # BAD
-    await pool.map(Other.count, paths)  # BAD: not a message of the members
+    await pool.map(lambda name: Compressor.compress(name), ["a"])  # BAD
+    await pool.map(lambda path: Other.count(path), paths)  # BAD: not a message of the members
+    # mypy does not compare a `type[...]` with a `Callable`, so only pyright finds the same mistakes without a lambda.
+    await pool.map(Compressor.compress, ["a"])  # pyright: ignore[reportArgumentType]
+    await pool.map(Other.count, paths)  # pyright: ignore[reportArgumentType]
     await pool.for_each(save, paths)
     await pool.for_each(save, [1])  # BAD
     await pool.for_each(print, paths)  # BAD: not async
