@@ -214,7 +214,7 @@ class RuntimeCoordinator:
                 self.config.name,
                 reason,
                 given,
-                ". Waiting for the accepted work; a second signal (Ctrl-C) cancels it." if reason == "signal" else "",
+                ". Waiting for the accepted work; another signal (Ctrl-C) cancels it." if reason == "signal" else "",
                 extra=place("/"),
             )
         self._requested.set()
@@ -236,7 +236,7 @@ class RuntimeCoordinator:
             self._drain_timer.deadline = start + delay
             self._enforce(self.delayed.end)
             text = "runtime %s: no longer ready (%s), draining starts in %.3g s%s"
-            hint = ". A second signal ends it at once." if reason == "signal" else ""
+            hint = ". Another signal ends it at once." if reason == "signal" else ""
             _log.info(text, self.config.name, reason, delay - elapsed, hint, extra=place("/"))
 
     def _deadline_moved(self) -> None:
