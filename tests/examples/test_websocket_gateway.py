@@ -129,18 +129,28 @@ async def test_accepted_clients_are_served_while_descriptors_run_out(gateway, nu
 
 
 async def test_sigterm_gives_pipelining_clients_the_same_lines_without_a_gap(gateway, nursery):
-    async def pipeline(number, websocket):
+    async def pipeline(number, websocket, lines):
+        count = 0
         with suppress(ConnectionClosed):
-            for count in range(1_000_000):
-                await websocket.send_message(f"{number} {count}")
+            while True:
+                # Each line comes back to ten clients. If they sent freely from the start, a loaded machine would leave
+                # them more than `write_timeout` behind, which is as long as the server waits for a client to close.
+                is_far_ahead = count > len(lines) // 10 + 50
+                if signaled.is_set() or not is_far_ahead:
+                    await websocket.send_message(f"{number} {count}")
+                    count += 1
                 await trio.sleep(0.001)
 
-    async def read(websocket):
-        first = await read_lines(websocket, 2000)
+    async def read(websocket, lines):
+        while len(lines) < 1000:
+            lines.append(await websocket.get_message())
         if websocket is clients[0]:
             gateway.signal(signal.SIGTERM)
+            signaled.set()
+        await signaled.wait()
+        await trio.sleep(2)  # The server ends its output meanwhile, and must not reset clients that are still sending.
         rest, code = await lines_until_close(websocket)
-        results.add(((*first, *rest), code))
+        results.add(((*lines, *rest), code))
 
     async def ping_until_closed(stream):
         with suppress(trio.BrokenResourceError, trio.ClosedResourceError):
@@ -148,7 +158,7 @@ async def test_sigterm_gives_pipelining_clients_the_same_lines_without_a_gap(gat
                 await stream.send_all(MASKED_PING)
                 await trio.sleep(0.05)
 
-    clients, results = [await connect(nursery, gateway) for _ in range(10)], set()
+    clients, results, signaled = [await connect(nursery, gateway) for _ in range(10)], set(), trio.Event()
     stalled_handshake, pinging = await send_raw(gateway, b"GET"), await send_raw(gateway, HANDSHAKE)
     await pinging.receive_some()
     async with trio.open_nursery() as tasks:
@@ -156,8 +166,9 @@ async def test_sigterm_gives_pipelining_clients_the_same_lines_without_a_gap(gat
         tasks.start_soon(read_to_end, pinging)
         tasks.start_soon(read_to_end, stalled_handshake)
         for number, client in enumerate(clients):
-            tasks.start_soon(pipeline, number, client)
-            tasks.start_soon(read, client)
+            lines = []
+            tasks.start_soon(pipeline, number, client, lines)
+            tasks.start_soon(read, client, lines)
     expected = ("stopped, and discarded", "handshake_timeout")  # On a loaded machine, the stalled handshake times out.
     assert [line for line in (await finish(gateway)).splitlines() if not any(each in line for each in expected)] == []
     ((received, code),) = results
