@@ -38,7 +38,8 @@ _HANDLER_ERRORS = (PLANNED_FAILURE, "DoNotRetry", "SystemExit")
 def once(history):
     """Each repeated or aborted execution is explained by its handler, or by a fault of its process or store."""
     excuses = Excuses(history)
-    for executions in history.executions_of.values():
+    for recorded in history.executions_of.values():
+        executions = sorted(recorded, key=excuses.admitted_at)  # A pause can delay a start, or the record of one.
         for each, following in zip(executions, [*executions[1:], None], strict=True):
             work = each.work
             if each.outcome == "ok" and (following is None or _is_later_tick(history, each, following)):

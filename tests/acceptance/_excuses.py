@@ -10,11 +10,26 @@ from math import inf
 
 import attrs
 
-from tests.acceptance._events import APP_JOBS, CHANNELS, DEF_JOB, GLOBAL_CONCURRENCY, TUBE, Fault, Stall
+from tests.acceptance._events import (
+    APP_JOBS,
+    CHANNELS,
+    DEF_JOB,
+    GLOBAL_CONCURRENCY,
+    TUBE,
+    Ended,
+    Fault,
+    Invoked,
+    Logged,
+    Returned,
+    Stall,
+    Started,
+)
 
 START_WITHIN = 2.0
 """Seconds in which ready work starts if a healthy process has a free slot."""
 COMMIT_WITHIN = 1.0
+RESUME_WITHIN = 0.1
+"""Seconds in which a paused process continues after the end of its pause."""
 STORE_TIMEOUT = 5.0
 RECOVERY = STORE_TIMEOUT + 3.0
 """Seconds after a fault in which a call can still time out and wait for its next retry."""
@@ -100,6 +115,25 @@ class Excuses:
                     return fault
                 settled = max(settled, recovered + COMMIT_WITHIN)  # The result waits for the end of the fault.
         return None
+
+    def admitted_at(self, execution):
+        """Return when the process decided to run `execution`, which is its start unless a pause came in between.
+
+        A host can be paused after it has checked its lease, and before the first line of the handler. That handler is
+        then the first thing that it runs when it continues, and the store refuses its commit. A host starts no other
+        turn: test_paused_owner_starts_no_queued_turn_after_a_takeover
+        """
+        history, name, start = self._history, execution.process.name, execution.start
+        pauses = (each for each in self.faults if each.kind == "pause" and each.process == name)
+        for pause in pauses if execution.work.role == "host" else ():
+            # The signals take effect a little after `pause.start`, and before or after `pause.end`.
+            stopped = (pause.start + pause.end) / 2
+            resumed = pause.end + RESUME_WITHIN + history.slack(pause.end, pause.end + COMMIT_WITHIN)
+            if stopped < start <= resumed:
+                events = (each for kind in (Invoked, Returned, Started, Ended, Logged) for each in history.all(kind))
+                if not any(each.process == name and stopped < each.time < start for each in events):
+                    return pause.start
+        return start
 
     def dead_from(self, execution):
         """Return the first time at which the process of a running job of the `App` could be taken for dead."""

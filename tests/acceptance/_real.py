@@ -8,6 +8,7 @@ import shutil
 import signal
 import sys
 import tempfile
+import time
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from math import inf
 from pathlib import Path
@@ -23,7 +24,7 @@ from tests._releases import release_with_tests
 from tests._subprocess import ROOT, environment
 from tests._temp_dirs import quick_place
 from tests.acceptance._application import Addresses
-from tests.acceptance._events import Stall, decode, encode
+from tests.acceptance._events import Fault, Stall, decode, encode
 from tests.acceptance._program import Launch
 from tests.acceptance._stores import Stores
 from tests.actors.entities._backup import assert_backup_restores
@@ -207,8 +208,11 @@ class RealPlatform:
             async with self.stores.fault(kind, store):
                 yield
         elif kind == "pause":
+            since = time.monotonic()
             program.process.send_signal(signal.SIGSTOP)
             yield
+            if await self.stores.is_sqlite_locked():  # It was paused while it wrote, so no process could commit.
+                self.write(Fault("failed commits", since, "sqlite"))
             program.process.send_signal(signal.SIGCONT)
         else:
             proxy = program.proxies[store]

@@ -17,6 +17,8 @@ from tests.leases._etcd import EtcdServer
 from tests.leases.payload._redis import RedisServer, SentinelServer
 
 TIMEOUT = 90.0
+LONGEST_WRITE = 1.0
+"""Seconds within which a process that is running releases SQLite's write lock."""
 _REDIS_FLAGS = ("--appendonly", "yes", "--appendfsync", "always", "--repl-diskless-sync-delay", "0")
 _SENTINEL_SETTINGS = ("sentinel down-after-milliseconds main 8000", "sentinel failover-timeout main 5000")
 _CLIENTS = "FROM pg_stat_activity WHERE backend_type = 'client backend' AND pid <> pg_backend_pid()"
@@ -81,6 +83,20 @@ class Stores:
 
     async def count_connections(self):
         return dict(await self._sql(f"SELECT application_name, count(*) {_CLIENTS} GROUP BY 1"))
+
+    async def is_sqlite_locked(self):
+        """Return whether the SQLite file is in use, and a process holds its write lock for longer than a write."""
+        if not self.sqlite.exists():
+            return False
+        with closing(sqlite3.connect(self.sqlite, LONGEST_WRITE, check_same_thread=False)) as connection:
+            try:
+                # One call, so that the lock is not held while this task waits for its turn.
+                await in_thread(connection.executescript, "BEGIN IMMEDIATE; ROLLBACK")
+            except sqlite3.OperationalError as error:
+                if error.sqlite_errorcode != sqlite3.SQLITE_BUSY:
+                    raise
+                return True
+        return False
 
     async def cancel_standby_waits(self):
         await self._sql(f"SELECT pg_cancel_backend(pid) {_CLIENTS} AND wait_event = 'SyncRep'")

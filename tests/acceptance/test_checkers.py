@@ -5,7 +5,7 @@ from __future__ import annotations
 import attrs
 import pytest
 
-from tests.acceptance._checkers import CHECKERS, Violation, check
+from tests.acceptance._checkers import CHECKERS, Violation, check, once
 from tests.acceptance._events import (
     ASYNC_JOB,
     CRON_JOB,
@@ -176,6 +176,34 @@ def test_only_a_fault_of_its_process_or_store_excuses_a_repeat(story, outcome, p
     story.run(JOB, 4)
     story.add(since + 0.5, process, Fault, kind, since, store)
     story.passes() if is_excuse else story.violates("once", problem)
+
+
+@pytest.mark.parametrize("outcome", ["ok", "Cancelled"])
+@pytest.mark.parametrize(("start", "is_excused"), [(9.999, True), (10.001, True), (10.5, False)])
+def test_a_paused_host_may_start_a_turn_that_was_taken_over_only_as_it_continues(story, start, outcome, is_excused):
+    story.add(10, "a", Fault, "pause", 2)
+    story.run(TRANSFER, 7, process="b")
+    story.run(TRANSFER, start, outcome=outcome)
+    story.passes() if is_excused else story.violates("once", "ran again after it succeeded in b")
+
+
+@pytest.mark.parametrize("before", ["another turn", "a warning"])
+def test_a_paused_host_that_has_run_again_may_not_start_a_turn_that_was_taken_over(story, before):
+    story.add(10, "a", Fault, "pause", 2)
+    story.run(TRANSFER, 7, process="b")
+    if before == "another turn":
+        story.run(like(READ, key="bob"), 10.001, 10.1)
+    else:
+        story.add(10.001, "a", Logged, "WARNING", "Disconnected")
+    story.run(TRANSFER, 10.002)
+    story.violates("once", "ran again after it succeeded in b")
+
+
+def test_a_pause_may_delay_the_record_of_a_start(story):
+    story.add(10, "a", Fault, "pause", 2)
+    story.run(TRANSFER, 7, process="b")
+    story.run(TRANSFER, 2.001, 10.001, "Cancelled")
+    assert list(once(History(story.events))) == []  # The events are in the order in which they were written.
 
 
 def test_a_blocking_job_excuses_no_repeat(story):
