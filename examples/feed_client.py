@@ -15,16 +15,13 @@ from typing import TYPE_CHECKING
 import trio
 from trio_websocket import ConnectionClosed, WebSocketServer, open_websocket_url
 
-from actors import Actor, ActorStopped, Backoff, Call, Child, Inbox, Ref, handles, method, one_for_one, open_system
+from actors import Actor, ActorStopped, Call, Child, Inbox, Ref, handles, keep_restarting, method, open_system
 
 if TYPE_CHECKING:
     from trio_websocket import WebSocketRequest
 
 TIMEOUT = 1.0
 """Seconds for connecting, sending and closing, and of silence after which the connection counts as dead."""
-
-RECONNECT = one_for_one(max_restarts=100, within=60, backoff=Backoff(0.05, max=2, jitter=0.2))
-"""This backoff makes under 50 attempts a minute, so the supervisor never gives up."""
 
 
 class FeedClient(Actor[Call["FeedClient"] | str]):
@@ -110,7 +107,7 @@ async def main() -> None:
         url = f"ws://127.0.0.1:{listener.getsockname()[1]}/"
         async with trio.open_nursery() as servers:
             async with open_system() as system:
-                supervision = await system.supervise(RECONNECT)
+                supervision = await system.supervise(keep_restarting())
                 client = await supervision.start(Child(FeedClient, url, set[Ref[str]](), name="feed"))
                 client.tell(FeedClient.subscribe(await system.spawn(once)))
                 client.tell(FeedClient.subscribe(await system.spawn(show, seen)))

@@ -7,8 +7,8 @@ from functools import partial
 import trio
 from trio_websocket import serve_websocket
 
-from actors import Child, open_system
-from examples.feed_client import RECONNECT, FeedClient
+from actors import Child, keep_restarting, open_system
+from examples.feed_client import FeedClient
 
 
 async def test_input_that_is_queued_at_a_crash_does_not_reach_the_next_instance(nursery):
@@ -53,6 +53,6 @@ async def test_input_that_is_queued_at_a_crash_does_not_reach_the_next_instance(
     server = await nursery.start(partial(serve_websocket, handle, "127.0.0.1", 0, None))
     async with open_system() as system:
         subscribers = {await system.spawn(collect)}
-        await system.supervise(RECONNECT, Child(Client, f"ws://127.0.0.1:{server.port}/", subscribers))
+        await system.supervise(keep_restarting(), Child(Client, f"ws://127.0.0.1:{server.port}/", subscribers))
         await is_received.wait()
     assert texts[0] == "connection 2"

@@ -106,19 +106,20 @@ async def test_bad_messages_do_not_drop_the_connection(autojump_clock, capsys):
     assert (len(connections), capsys.readouterr().out) == (1, "received: good\n")
 
 
-async def test_an_outage_in_a_shutdown_uses_up_the_restart_limit_and_says_so(autojump_clock, caplog):
-    caplog.set_level(logging.WARNING, "tenure.actors")
-    recipe = definitions("async def start_client(", replacing={"max_restarts=100": "max_restarts=20"})
+async def test_an_outage_in_a_shutdown_is_retried_until_the_timeout_and_reported(autojump_clock):
+    recipe, attempts = definitions("async def start_client("), []
 
     def open_websocket_url(url, **_timeouts):
+        attempts.append(trio.current_time() - start)
         raise ConnectionRefusedError
 
-    recipe["open_websocket_url"] = open_websocket_url
-    async with open_system() as system:
+    recipe["open_websocket_url"], start = open_websocket_url, trio.current_time()
+    async with open_system(shutdown_within=10) as system:
         (await recipe["start_client"](system, "ws://127.0.0.1/")).tell(recipe["Client"].say("queued"))
         await trio.sleep(1)
+    assert attempts[-1] > 8
     assert not system.report.is_healthy()
-    assert caplog.text.count("exceeded the restart limit (20 in 60 s) while draining") == 1
+    assert system.dead_letters.count == 1
 
 
 async def test_a_client_that_connects_on_demand_survives_an_outage_in_a_shutdown(autojump_clock, monkeypatch):

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import json
 import logging
-import re
 import signal
 import socket
 import threading
@@ -21,11 +20,11 @@ import trio
 import websockets.sync.server
 from websockets import ConnectionClosed
 
-from actors import Child, Inbox
+from actors import Child, Inbox, keep_restarting
 from tests._polling import wait_for
 from tests._ports import free_port
 from tests._subprocess import Child as Process
-from tests.project._recipes import definitions, program_with
+from tests.project._recipes import definitions
 from tests.project.tutorial_runner import marked_blocks
 
 pytestmark = pytest.mark.system  # Each test has thousands of restarts, or a real process.
@@ -76,7 +75,7 @@ async def wait_out_the_outage(system, start, message):
 
 
 async def test_twenty_feeds_survive_an_outage_of_an_hour(actor_system, capsys):
-    strategy, network = definitions("async def start_client(")["RECONNECT"], Network()
+    supervision, network = await actor_system.supervise(keep_restarting()), Network()
 
     async def feed(inbox: Inbox[str], host):
         inbox.ready()
@@ -85,7 +84,7 @@ async def test_twenty_feeds_survive_an_outage_of_an_hour(actor_system, capsys):
             print(line, "by", connection)
 
     async def start_feed(system, host):
-        return await (await system.supervise(strategy)).start(Child(feed, host))
+        return await supervision.start(Child(feed, host))
 
     await wait_out_the_outage(actor_system, start_feed, "queued")
     assert sorted(capsys.readouterr().out.splitlines()) == sorted(f"queued by {host}" for host in HOSTS)
@@ -106,15 +105,15 @@ import trio
 import websockets.sync.client
 
 import actors
-from actors import Actor, Backoff, Call, Child, method, one_for_one
+from actors import Actor, Call, Child, keep_restarting, method
 from lifecycle import ThreadStop
 
 URL = sys.argv[1]
-{strategy}
+
 {feed}
 
 async def serve(system):
-    await system.supervise(RECONNECT, Child(Feed))
+    await system.supervise(keep_restarting(), Child(Feed))
     await system.wait_stopped()
 
 actors.run(serve, service=True)
@@ -151,8 +150,7 @@ def test_a_blocking_client_survives_an_outage_and_a_busy_sigterm(tmp_path, is_up
         wait_for(lambda: "".join(service.errors).count("crashed: ConnectionRefusedError") >= refusals + more)
 
     (feed,), port = marked_blocks("test_a_blocking_client_survives_an_outage_and_a_busy_sigterm"), free_port()
-    strategy = re.search("^RECONNECT = .*", program_with("async def echo_once("), re.MULTILINE)[0]
-    (tmp_path / "feed.py").write_text(FEED_SERVICE.format(strategy=strategy, feed=feed))
+    (tmp_path / "feed.py").write_text(FEED_SERVICE.format(feed=feed))
     with Process("feed.py", f"ws://127.0.0.1:{port}", cwd=tmp_path) as service, ExitStack() as stack:
         wait_for_refusals(1)
         with endless_feed(port, "first"):
