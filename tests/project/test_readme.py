@@ -10,7 +10,11 @@ import sys
 from pathlib import Path
 
 import pytest
+import trio
 
+from actors import open_system
+from examples import components
+from tests._polling import until
 from tests.examples.programs import run
 from tests.project.tutorial_runner import PORTS, File, follow, steps
 from tools.conformance import ROOT
@@ -18,6 +22,7 @@ from tools.conformance import ROOT
 README = (ROOT / "README.md").read_text()
 BLOCKS = re.findall(r"^```(\w*)\n(.*?)^```$", README, re.MULTILINE | re.DOTALL)
 COMMANDS, INSTALLATION = (block.splitlines() for language, block in BLOCKS if language == "sh")
+COMPONENTS = "LeaseKeepalive", "MetadataIo", "TubeServer", "ProducerActor", "ConsumerActor", "ScheduledTask"
 PORTS_UNCHANGED = {port: port for port in PORTS}  # The README starts no server.
 
 
@@ -37,15 +42,39 @@ def test_first_screen_has_the_two_commands() -> None:
 
 def test_drawing_shows_the_same_tree_as_that_of_the_examples() -> None:
     def tree(text: str) -> list[str]:
-        drawing = re.search(r"^\[shop\]\n.*?^```", text, re.MULTILINE | re.DOTALL)[0]
+        drawing = re.search(r"^\[recent\]\n.*?^```", text, re.MULTILINE | re.DOTALL)[0]
         return [line[:21].rstrip() if line.startswith(("├", "└")) else line for line in drawing.splitlines()]
 
     assert tree(README) == tree((ROOT / "examples/README.md").read_text())
 
 
+async def test_drawing_shows_the_running_example(tmp_path, monkeypatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    async with open_system() as system, trio.open_nursery() as nursery:
+        nursery.start_soon(components.serve, system)
+        await until(lambda: {actor.body for actor in system.dump().actors} >= {"ConsumerActor", "ScheduledTask"})
+        actors = system.dump().actors
+        system.drain()
+
+    # The drawing leaves out what differs between runs, and the actors that the components use internally.
+    running = {}
+    for actor in actors:
+        _, top, *below = re.sub(r"kv [^/]*", "kv HOST:PID", actor.path).split("/")
+        if below:
+            running.setdefault(top, {})[re.sub(r"-\d+$", "", below[-1])] = actor.body
+    numbered = {}
+    for top, lines in re.findall(r"^\[(.*)\]\n((?:[├└].*\n)+)", README, re.MULTILINE):
+        drawn = dict(re.findall(r"── (\w+) +(\d?)", lines))
+        bodies = running.pop(top)
+        assert set(drawn) <= set(bodies)
+        numbered |= {int(number): bodies[name] for name, number in drawn.items() if number}
+    assert running == {}
+    assert numbered == dict(enumerate(COMPONENTS, 1))
+
+
 def test_drawing_shows_the_children_of_the_example_in_order() -> None:
     children = re.findall(r'Child\(.*name="(\w+)"', (ROOT / "examples/components.py").read_text())
-    assert re.findall(r"^[├└]── ([a-z]+) ", README, re.MULTILINE) == children
+    assert re.findall(r"^[├└]── ([a-z]+) ", README.partition("\n[shop]\n")[2], re.MULTILINE) == children
 
 
 @pytest.mark.system

@@ -156,9 +156,10 @@ async def leader_example(harness):
 
 
 async def schedule_under_a_lock(harness):
-    program = harness.load('leases.claim("poller")', {"embedded:": ETCD, "east.stop()": "trio.sleep_forever()"})
-    await harness.start(program.main)
-    await harness.disrupt("ScheduledTask", "poller")
+    for name in ("east", "west"):
+        program = harness.load('leases.claim("poller")', {"sqlite:locks.db": ETCD, "polling": f"{name} polls"})
+        await harness.start(in_system, program.serve)
+    await harness.disrupt("ScheduledTask", "_Leader")
     await harness.prints_again()
     harness.lines.clear()
     await trio.sleep(30)
@@ -216,7 +217,7 @@ async def work_queue(harness):
     store = {"sqlite:queue.db": POSTGRES}
     report = {'frame.payload, "from", frame.headers["camera"]': '"done", frame.payload'}
     worker = harness.load('ChannelWorker(client, "frames", process', store | report)
-    producer = harness.load("class Camera(", store | {"system.drain()": "await send_frames(camera)"})
+    producer = harness.load("async def camera(", store | {'door.send(b"frame 2")': "send_frames(door)"})
 
     async def send_frames(camera):
         for number in count():
@@ -225,8 +226,8 @@ async def work_queue(harness):
 
     producer.send_frames = send_frames
     await harness.start(in_system, worker.work)
-    await harness.start(producer.main)
-    await harness.disrupt("Camera", "ProducerActor", "ConsumerActor", "ChannelWorker")
+    await harness.start(in_system, producer.serve)
+    await harness.disrupt("camera", "ProducerActor", "ConsumerActor", "ChannelWorker")
     await check_delivery(harness, "stored", "done")
 
 
@@ -235,20 +236,17 @@ async def components_example(harness):
         'Path("shop-data")': 'Path("/data")',
         '(DATA / "tubes").mkdir(parents=True, exist_ok=True)': "",
         'DATA / "tubes"': "DATA",
+        'DATA / "recent"': '"/state/recent"',
         "unix:{DATA}/tubes.sock": "127.0.0.1:11300",
-        "(ADDRESS, 0)": '("127.0.0.1", 11300)',
         "sqlite:{DATA}/shop.db": POSTGRES,
     }
     program = harness.load("examples/components.py", simulated_resources | {"FixedRate(0.5)": "FixedRate(3)"})
     await harness.start(in_system, program.serve)
     await harness.disrupt(
-        *("announce", "LeaseKeepalive", "MetadataIo", "tube_server", "Owner", "TubeWorker"),
+        *("LeaseKeepalive", "MetadataIo", "TubeServer", "Owner", "TubeWorker"),
         *("ProducerActor", "ConsumerActor", "ChannelWorker", "ScheduledTask"),
     )
     await check_delivery(harness, "accepted", "recorded")
-    await trio.sleep(15)  # The key of an earlier lease has now expired.
-    async with open_leases(POSTGRES) as leases:
-        await until(partial(leases.store.get, "shop/address"))
 
 
 # ---------------------------------------------------------------- apps

@@ -64,8 +64,8 @@ def test_ten_failures_an_outage_and_sigterm_with_a_backlog_lose_nothing(tmp_path
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
 def test_a_signal_during_startup_is_a_normal_end(tmp_path, number) -> None:
     write_files(ROOT / "docs/howto/run-a-service.md", tmp_path)
-    script, line = tmp_path / "squares.py", "        worker = await stages.start("
-    pause = "        print('starting', flush=True); await system.stopping.wait()\n"
+    script, line = tmp_path / "squares.py", "    worker = await stages.start("
+    pause = "    print('starting', flush=True); await system.stopping.wait()\n"
     script.write_text(script.read_text().replace(line, pause + line))
     with Child("squares.py", cwd=tmp_path) as service:
         service.expect("starting")
