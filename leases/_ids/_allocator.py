@@ -15,6 +15,7 @@ from leases._store._values import NO_LEASE, KeyValue
 from lifecycle._util._backoff import backoff_delay
 from lifecycle._util._environment import new_random
 from lifecycle._util._rate_limited_log import RateLimitedLog
+from lifecycle._util._shielded_cleanup import shielded_cleanup
 from lifecycle._util._validation import is_integer
 
 from ._block import AllocatorState, CachedIds
@@ -192,7 +193,7 @@ class IdAllocator:
         """
         self._closed = True
         self._request_scope.cancel()
-        with trio.CancelScope(shield=True, deadline=trio.current_time() + CLOSE_TIMEOUT):
+        with shielded_cleanup(CLOSE_TIMEOUT):
             async with self._lock:
                 await self._update_cache(closing=True)
         await trio.lowlevel.checkpoint_if_cancelled()

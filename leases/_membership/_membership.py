@@ -31,6 +31,7 @@ from lifecycle._util._backoff import backoff_delay
 from lifecycle._util._durations import to_optional_whole_seconds
 from lifecycle._util._environment import id_random
 from lifecycle._util._logs import get_logger
+from lifecycle._util._shielded_cleanup import shielded_cleanup
 
 from ._member import Member, MemberInfo, cluster_prefix, member_key, pack_member
 
@@ -307,7 +308,7 @@ async def join(
             finally:
                 unsubscribe()
                 covered.cancel_callbacks.pop(membership, None)
-                with trio.move_on_after(LEAVE_TIMEOUT, shield=True):
+                with shielded_cleanup(LEAVE_TIMEOUT):
                     await membership.leave()
                 membership.warn()
                 if leftovers is not None and membership.may_be_seen:
@@ -365,7 +366,7 @@ async def publish(
         raise AssertionError("unreachable")
     except BaseException:
         if sent:
-            with trio.move_on_after(LEAVE_TIMEOUT, shield=True):
+            with shielded_cleanup(LEAVE_TIMEOUT):
                 await _roll_back(store, key, record)
             if leftovers is not None:  # The lease lives on, and the write may still arrive.
                 leftovers.delete(store, Compare.value_is(key, record), late=True)
