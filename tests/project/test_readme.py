@@ -42,7 +42,7 @@ def test_first_screen_has_the_two_commands() -> None:
 
 def test_drawing_shows_the_same_tree_as_that_of_the_examples() -> None:
     def tree(text: str) -> list[str]:
-        drawing = re.search(r"^\[recent\]\n.*?^```", text, re.MULTILINE | re.DOTALL)[0]
+        drawing = re.search(r"^\[state file recent\]\n.*?^```", text, re.MULTILINE | re.DOTALL)[0]
         return [line[:21].rstrip() if line.startswith(("├", "└")) else line for line in drawing.splitlines()]
 
     assert tree(README) == tree((ROOT / "examples/README.md").read_text())

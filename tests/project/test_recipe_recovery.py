@@ -159,7 +159,7 @@ async def schedule_under_a_lock(harness):
     for name in ("east", "west"):
         program = harness.load('leases.claim("poller")', {"sqlite:locks.db": ETCD, "polling": f"{name} polls"})
         await harness.start(in_system, program.serve)
-    await harness.disrupt("ScheduledTask", "_Leader")
+    await harness.disrupt("ScheduledTask", "Leader")
     await harness.prints_again()
     harness.lines.clear()
     await trio.sleep(30)

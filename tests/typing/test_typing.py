@@ -20,6 +20,7 @@ FILES = (
     "planted.py",
     "methods_planted.py",
     "scripts_planted.py",
+    "composing_planted.py",
     "runtime_surface.py",
     "runtime_planted.py",
     "leases_surface.py",
