@@ -218,7 +218,7 @@ class Membership:
         self._ended = True
         if self._reason is not None:
             return
-        self._delete_error = f"no reply within {LEAVE_TIMEOUT:g} s"
+        self._delete_error = f"no reply within {LEAVE_TIMEOUT:g} s or by the shutdown deadline"
         try:
             await self._store.delete(self._member.key, created_at=self.incarnation)
             self._delete_error = None

@@ -15,6 +15,7 @@ from actors import Actor, ActorStopped, Call, StartFailed, SystemStopped, method
 from actors.mq import open_channels
 from leases import ClaimLost, open_leases
 from lifecycle import ContractViolation, leaves, open_runtime
+from tests._subprocess import Child
 
 
 @asynccontextmanager
@@ -111,6 +112,7 @@ async def test_managers_see_system_stopped_after_an_incomplete_program(autojump_
             await trio.sleep_forever()
     assert events == [("manager", SystemStopped)]
     assert ("A service must end with" in caplog.text) == (ending == "block cut short")
+    assert ("because the program was interrupted" in caplog.text) == (ending == "kill")
 
 
 async def test_a_failed_exit_is_raised_and_outer_managers_see_it(autojump_clock, opened):
@@ -259,3 +261,26 @@ def test_under_run_a_manager_sees_an_exception_exactly_if_the_status_is_not_zero
     is_normal = service or body in (returns, exits_with_zero)
     assert (status == 0) == is_normal
     assert events == [("manager", None if is_normal else SystemStopped)]
+
+
+EXITING_PROGRAM = """
+import contextlib, sys
+
+@contextlib.contextmanager
+def transaction():
+    yield
+    print("committed")
+
+async def main(system):
+    await system.enter(transaction())
+    sys.exit({status})
+"""
+
+
+@pytest.mark.system
+@pytest.mark.parametrize(("status", "output"), [(0, "committed"), (3, "")])
+def test_under_tenure_run_sys_exit_commits_only_with_status_zero(tmp_path, status, output):
+    (tmp_path / "program.py").write_text(EXITING_PROGRAM.format(status=status))
+    with Child("-m", "actors.cli", "run", "program:main", cwd=tmp_path) as child:
+        ended = child.finish()
+    assert (ended[0], ended[1].strip()) == (status, output)
