@@ -34,7 +34,7 @@ TEST_RESULTS := build/test-results.jsonl
 # those, and the tests of `make check`.
 UNSCALED := build/unscaled-tests.txt
 # The tests of the actor model, `lifecycle` and `actors.net`. Those of stored calls need PostgreSQL.
-CORE := tests/lifecycle $(addprefix tests/actors/,core mailbox methods net program routing stopping supervision telemetry)
+CORE := tests/lifecycle $(addprefix tests/actors/,core mailbox methods net per_key program routing stopping supervision telemetry)
 CORE += --ignore=tests/actors/methods/test_entities.py
 SCENARIOS := tests/acceptance/test_scenarios.py
 # Disabled rules: 9xx requires a checkpoint in every function, but the docstrings say which functions have one. 124 forbids

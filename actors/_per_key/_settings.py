@@ -1,0 +1,90 @@
+"""The checked arguments of `per_key`."""
+
+from __future__ import annotations
+
+from math import inf
+from typing import TYPE_CHECKING, Any, Final
+
+import attrs
+
+from actors._core._actor import is_actor
+from actors._core._body import body_of, mailbox_of
+from actors._errors import InvalidSetting, InvalidStrategy, NotABody
+from actors._supervision._backoff import Backoff
+from actors._supervision._child import check_arguments
+from actors._supervision._policy import NO_LIMIT, one_for_one
+from lifecycle._util._durations import to_optional_seconds
+from lifecycle._util._validation import is_integer, is_number
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+    from datetime import timedelta
+
+    from actors._mailbox._settings import Mailbox
+    from actors._supervision._policy import Strategy
+
+_DEFAULT_STRATEGY: Final = one_for_one(5, within=60, backoff=Backoff(0.1, max=5))
+_DEFAULT_POLLER_STRATEGY: Final = attrs.evolve(_DEFAULT_STRATEGY, max_restarts=NO_LIMIT)
+
+
+@attrs.frozen(kw_only=True)
+class KeySettings:
+    """What the actors of one `PerKey` have in common."""
+
+    body: Callable[..., Any]
+    args: tuple[object, ...]
+    body_name: str
+    mailbox: Mailbox
+    inline: bool | None
+    strategy: Strategy
+    poller_strategy: Strategy
+    """The strategy of a key that no message would start again."""
+    idle_timeout: float
+    max_keys: int
+
+
+def check_settings(
+    body: Callable[..., Any],
+    args: tuple[object, ...],
+    *,
+    mailbox: Mailbox | None,
+    inline: bool | None,
+    strategy: Strategy | None,
+    idle_timeout: float | timedelta | None,
+    max_keys: int,
+) -> KeySettings:
+    """Return the settings, or raise `InvalidSetting` or `NotABody`."""
+    if strategy is not None:
+        _check_strategy(strategy)
+    seconds = to_optional_seconds(idle_timeout)
+    if seconds is not None and not (is_number(seconds, allow_inf=True) and seconds > 0):
+        raise InvalidSetting(f"idle_timeout must be None or a number of seconds above 0 (got {idle_timeout!r})")
+    if not is_integer(max_keys, 1):
+        raise InvalidSetting(f"max_keys must be an integer of at least 1 (got {max_keys!r})")
+    if is_actor(body):
+        raise NotABody(repr(body), "a single instance, which all keys would share")
+    sample = body_of(body, (None, *args), inline=True)
+    if not sample.accepts_arguments():  # Nobody waits for a key's first start, so nobody else would raise this.
+        raise InvalidSetting(
+            f"per_key() passes a key and {len(args)} more arguments, which {sample.name} cannot take. Give it a"
+            " parameter for the key, before the others."
+        )
+    return KeySettings(
+        body=body,
+        args=args,
+        body_name=sample.name,
+        mailbox=mailbox_of(body, mailbox),
+        inline=inline,
+        strategy=strategy or _DEFAULT_STRATEGY,
+        poller_strategy=strategy or _DEFAULT_POLLER_STRATEGY,
+        idle_timeout=seconds or inf,
+        max_keys=max_keys,
+    )
+
+
+def _check_strategy(strategy: Strategy) -> None:
+    check_arguments(strategy, ())
+    if strategy.kind != "one_for_one":
+        raise InvalidStrategy(f"Keys fail separately, so per_key() requires one_for_one() (got {strategy.kind})")
+    if "escalate" in strategy.on.values():
+        raise InvalidStrategy('Keys fail separately, so per_key() cannot "escalate". Use "restart" or "stop".')
