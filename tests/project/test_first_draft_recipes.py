@@ -25,6 +25,26 @@ async def test_the_pool_survives_errors_that_its_members_do_not_declare(autojump
     assert sorted(capsys.readouterr().out.splitlines()) == ["fetched one", "fetched three", "fetched two"]
 
 
+async def test_the_pollers_outlast_an_outage_and_a_url_that_always_fails(autojump_clock):
+    polled = set()
+
+    class Failing(definitions("system.per_key(Poller)")["Poller"]):
+        @method
+        async def poll(self):
+            if self.url == "/bad" or trio.current_time() < 600:
+                raise ConnectionError
+            polled.add(self.url)
+
+    urls = {f"/{number}" for number in range(20)}
+    async with open_system() as system:
+        pollers = await system.per_key(Failing)
+        for url in [*urls, "/bad"]:
+            pollers.start_soon(url)
+        await trio.sleep(700)
+    assert polled == urls
+    assert system.report.is_healthy()
+
+
 async def test_resuming_does_not_start_a_failed_background_task_again(autojump_clock):
     class Poller(Actor[Call["Poller"]]):
         polls = 0
