@@ -21,6 +21,7 @@ FILES = (
     "methods_planted.py",
     "scripts_planted.py",
     "composing_planted.py",
+    "per_key_planted.py",
     "runtime_surface.py",
     "runtime_planted.py",
     "leases_surface.py",
