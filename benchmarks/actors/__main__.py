@@ -11,12 +11,12 @@ from collections.abc import Sequence
 
 from benchmarks._common import _command, _idle, _trio_baseline
 from benchmarks._common._harness import Case, CaseFailed, interleave
-from benchmarks._common._results import document, table
+from benchmarks._common._results import FIGURES, document, table
 from benchmarks._environments import PEERS
-from benchmarks.actors import _aio, _beam, _cases, _fan_out
+from benchmarks.actors import _aio, _beam, _cases, _fan_out, _per_key
 from benchmarks.actors._peer_cases import benches
 
-_PARTS = ("raw", "tenure", "peers", "beam", "aio")
+_PARTS = ("raw", "tenure", "keys", "churn", "peers", "beam", "aio")
 
 
 def main(argv: Sequence[str] | None = None) -> int:
@@ -24,7 +24,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     parser = _command.parser(
         "actors", "Measure the actor model.", "smaller cases, and only the peers that have an environment"
     )
-    parser.add_argument("--only", metavar="PARTS", help="comma-separated: raw, tenure, peers, beam, aio or peer names")
+    parser.add_argument("--only", metavar="PARTS", help=f"comma-separated: {', '.join(_PARTS)} or peer names")
     options = parser.parse_args(argv)
     rounds, scale = _command.size(options)
     parts = set(options.only.split(",")) if options.only else {*_PARTS}
@@ -39,6 +39,10 @@ def main(argv: Sequence[str] | None = None) -> int:
             cases += _cases.cases() + _fan_out.cases()
         if parts >= {"raw", "tenure"}:
             cases += _idle.cases(_command.idle_count(options))
+        if "keys" in parts:
+            cases += stack.enter_context(_per_key.ask_cases(scale))
+        if "churn" in parts:
+            cases.append(_per_key.churn_case(scale))
         if "aio" in parts:
             cases += stack.enter_context(_aio.cases())
         if "beam" in parts:
@@ -51,10 +55,13 @@ def main(argv: Sequence[str] | None = None) -> int:
             cases += bench.cases()
         results = interleave(cases, rounds, scale=scale, progress=_command.progress)
 
-    print(table(results, peers, left_out))
+    figures = (*FIGURES, *_per_key.FIGURES)
+    print(table(results, peers, left_out, figures))
     if options.json is not None:
-        figures = document(results, peers, quick=options.quick, rounds=rounds, scale=scale, left_out=left_out)
-        _command.write(figures, options.json)
+        values = document(
+            results, peers, quick=options.quick, rounds=rounds, scale=scale, left_out=left_out, figures=figures
+        )
+        _command.write(values, options.json)
     return 0
 
 
