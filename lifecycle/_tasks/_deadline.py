@@ -26,6 +26,9 @@ MAX_CLEANUP_FRACTION = 0.1
 FORCED_RETURN_SECONDS = 0.3
 """Seconds after a second signal in which workers can return their jobs. The runtime waits a little longer."""
 
+STOPS_OF_A_SERVICE = ("signal", "pre_stop")
+"""The reasons of a shutdown that an operator has asked for, which does not answer for earlier failures."""
+
 _log = get_logger("tenure.lifecycle")
 
 
@@ -68,6 +71,11 @@ class ShutdownDeadline:
     def reason(self) -> str | None:
         """The reason passed to the first `freeze`, or None."""
         return self._reason
+
+    @property
+    def stops_a_service_(self) -> bool:
+        """Whether a signal or `/drainz` has requested the shutdown."""
+        return self._reason in STOPS_OF_A_SERVICE
 
     @property
     def frozen(self) -> bool:

@@ -369,15 +369,44 @@ async def test_pollers_stop_together(autojump_clock):
     assert system.report.is_healthy()
 
 
-@pytest.mark.parametrize("is_signaled", [False, True])
-def test_a_signal_to_a_service_excuses_an_earlier_loss(is_signaled):
-    async def broken(inbox, key):
-        raise OSError
+async def broken(inbox, key):
+    raise OSError
 
+
+async def lose_at_the_restart_limit(spawner):
+    keys = await spawner.per_key(broken, strategy=one_for_one(0))
+    keys.tell("a", 1)
+    await keys.start_soon("a").wait_stopped()
+
+
+async def lose_in_a_drain(system):
+    keys = await system.per_key(broken, strategy=one_for_one(0))
+    keys.tell("a", 1)
+    await keys.drain("a")
+
+
+async def lose_in_a_hook(system):
+    class Saver(Writer):
+        async def stopping(self, reason):
+            raise OSError
+
+    keys = await system.per_key(Saver, Ledger(), idle_timeout=0.001)
+    await keys.start_soon("a").wait_stopped()
+
+
+async def lose_below_an_actor_that_stops(system):
+    owner = await system.spawn(Writer, "owner", Ledger())
+    await owner.ask(Writer.run(lambda actor: lose_at_the_restart_limit(actor.context)))
+    await owner.stop()
+
+
+@pytest.mark.parametrize("is_signaled", [False, True])
+@pytest.mark.parametrize(
+    "lose", [lose_at_the_restart_limit, lose_in_a_drain, lose_in_a_hook, lose_below_an_actor_that_stops]
+)
+def test_a_signal_to_a_service_excuses_an_earlier_loss(lose, is_signaled, capsys):
     async def main(system):
-        keys = await system.per_key(broken, strategy=one_for_one(0))
-        keys.tell("a", 1)
-        await system.wait_idle()
+        await lose(system)
         if is_signaled:
             signal.raise_signal(signal.SIGTERM)
             await system.wait_stopped()
@@ -390,6 +419,7 @@ def test_a_signal_to_a_service_excuses_an_earlier_loss(is_signaled):
     finally:
         signal.signal(signal.SIGTERM, handler)
     assert status == (0 if is_signaled else 1)
+    assert ("-keys-1 lost 1 " in capsys.readouterr().err) != is_signaled
 
 
 async def test_keys_of_an_actor_stop_with_it(system):
@@ -404,6 +434,39 @@ async def test_keys_of_an_actor_stop_with_it(system):
     assert (ledger.seen, keys.keys) == ([("a", 0, 0)], ())
 
 
+async def test_a_drain_restarts_a_function_that_returns_with_messages_left(system):
+    async def session(inbox, key):
+        async for word in inbox:
+            if word == "bye":
+                return
+            seen.append(word)
+
+    seen = []
+    keys = await system.per_key(session)
+    for word in ("a", "bye", "b", "c"):
+        keys.tell("key", word)
+    await keys.drain("key")
+    assert (seen, keys.keys) == (["a", "b", "c"], ())
+
+
+async def test_a_stashed_ask_is_not_sent_to_the_next_actor(autojump_clock):
+    class Postponer(Actor[Call["Postponer"]]):
+        def __init__(self, key):
+            starts.append(key)
+
+        @method
+        def fetch(self):
+            self.context.stash()
+
+    starts = []
+    async with open_system() as system, trio.open_nursery() as nursery:
+        keys = await system.per_key(Postponer)
+        nursery.start_soon(after, 1, keys.drain, "a")
+        with pytest.raises(ActorStopped):
+            await keys.ask("a", Postponer.fetch(), timeout=60)
+    assert starts == ["a"]
+
+
 class Tenant(Actor[Call["Tenant"]]):
     def __init__(self, key: str, suffix: str) -> None:
         self.name = key + suffix
@@ -411,6 +474,10 @@ class Tenant(Actor[Call["Tenant"]]):
     @method
     def identify(self) -> tuple[str, int]:
         return self.name, os.getpid()
+
+    @method
+    def leave(self) -> None:
+        self.context.drain()
 
     @method
     def die(self) -> None:
@@ -430,4 +497,19 @@ async def test_each_key_can_have_a_process_that_restarts_and_stops_by_itself():
         _, replaced = await keys.ask("a", Tenant.identify())
         assert len({os.getpid(), first, other, restarted, replaced}) == 5
         assert await keys.ask("b", Tenant.identify()) == ("b!", other)
+    assert system.report.is_healthy()
+
+
+@pytest.mark.system
+async def test_messages_for_a_process_that_has_ended_itself_reach_the_next_one():
+    async with open_system() as system:
+        keys = await system.per_key(in_process(Tenant), "!")
+        _, first = await keys.ask("a", Tenant.identify())
+        await keys.ask("a", Tenant.leave())
+        keys.tell("a", Tenant.identify())
+        _, second = await keys.ask("a", Tenant.identify())
+        assert second != first
+        await keys.ask("a", Tenant.leave())
+        await system.wait_idle()
+        assert (keys.keys, system.dead_letters.count) == ((), 0)
     assert system.report.is_healthy()
