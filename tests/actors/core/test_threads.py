@@ -109,3 +109,13 @@ async def test_the_handle_has_the_result_and_the_name_of_the_function():
     async with open_system() as system:
         await (await system.spawn(body)).wait_stopped()
     assert results == ["getrefcount", int]
+
+
+@pytest.mark.parametrize(("status", "warnings"), [(None, 1), (0, 1), (3, 0)])
+async def test_sys_exit_ends_the_program_and_warns_if_the_status_shows_no_failure(caplog, status, warnings):
+    with pytest.raises(SystemExit) as caught:
+        async with open_system() as system:
+            await system.spawn(Reader, lambda reader, stop: sys.exit(status), [])
+            await trio.sleep_forever()
+    assert caught.value.code == status
+    assert sum("called sys.exit(), which ends the whole program" in text for text in caplog.messages) == warnings
