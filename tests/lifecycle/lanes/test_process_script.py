@@ -109,3 +109,27 @@ def test_failed_import_fails_each_call_that_needs_the_script(run):
 def test_program_without_a_file_is_refused_with_advice(run):
     output = run("", "-c", DEFINITIONS + GUARD + "    print(*trio.run(call_each, (grow, 1), (repr, Box(1))))")
     assert output.count("has no source file") == 2
+
+
+LOADS_A_PICKLE = """
+import pickle, sys, trio
+from lifecycle import LanePolicy, open_runtime
+
+class Model:
+    pass
+
+def train():
+    return pickle.dumps(Model())
+
+async def main():
+    async with open_runtime() as context:
+        return await context.lanes.processes("work", LanePolicy(max_concurrency=1, task_timeout=60)).run(train)
+
+if __name__ == "__main__":
+    assert "multiprocessing" not in sys.modules  # It would add the same name for the script.
+    print(type(pickle.loads(trio.run(main))) is Model)
+"""
+
+
+def test_script_loads_what_a_worker_has_pickled(run):
+    assert run(LOADS_A_PICKLE) == "True\n"
