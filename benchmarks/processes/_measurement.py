@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import time
+from collections.abc import Sequence
 
 WORKERS = 4
 
@@ -36,9 +37,9 @@ def read_clocks(workers: list[int]) -> tuple[float, float]:
     return time.perf_counter(), sum(map(time.clock_gettime, clocks))
 
 
-def report(began: tuple[float, float], workers: list[int]) -> None:
-    """Print the times since `began`, and the mean memory of a worker, as JSON."""
-    wall, cpu = (now - then for then, now in zip(began, read_clocks(workers), strict=True))
+def report(began: tuple[float, float], workers: list[int], servers: Sequence[int] = ()) -> None:
+    """Print the times since `began`, and the mean memory of a worker, as JSON. The CPU time of `servers` counts too."""
+    wall, cpu = (now - then for then, now in zip(began, read_clocks([*workers, *servers]), strict=True))
     import json
 
     print(json.dumps({"wall": wall, "cpu": cpu, "bytes_each": sum(map(_memory_of, workers)) / len(workers)}))
