@@ -12,9 +12,8 @@ from enum import Enum
 from functools import cached_property, lru_cache
 from typing import Any, final
 
-from transport.wire._builtins import builtin_scalar, type_of, values_getter
+from transport.wire._builtins import COLLECTION_DICTS, builtin_scalar, type_of, values_getter
 from transport.wire._type_check import class_of, custom_of
-from transport.wire._value_check import COLLECTION_DICTS
 
 from ._process_format import codec_of, has_shared_node
 from ._value_walk import declared_parts_of, items_of, serialized_parts_of, walk

@@ -17,14 +17,13 @@ from enum import Enum, auto
 from functools import lru_cache, partial
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
 
+from transport.wire._builtins import flattened_dicts
 from transport.wire._codec import TypeCodec, build_codec
 from transport.wire._custom import REGISTERED
 from transport.wire._invalid import WrongValue
-from transport.wire._pydantic import is_model
-from transport.wire._pydantic._classes import classes_of
+from transport.wire._pydantic import classes_of, is_model
 from transport.wire._type_check import Kind, UnsupportedType, class_of, field_kinds, nested_kinds, omitted_fields
 from transport.wire._union_tags import UntaggedResolver
-from transport.wire._value_check import flattened_dicts
 
 from ._value_walk import declared_parts_of, walk
 

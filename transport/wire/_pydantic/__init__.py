@@ -6,12 +6,13 @@ restored copy, and `_union_members` stores the classes that a union would otherw
 
 from __future__ import annotations
 
-from ._classes import declared_classes, extra_kind, is_model, is_pydantic_dataclass, is_root_model
+from ._classes import classes_of, declared_classes, extra_kind, is_model, is_pydantic_dataclass, is_root_model
 from ._format import ROOT, UNSET, dataclass_reader, pack_as_field, read_model, write_model
 
 __all__ = [
     "ROOT",
     "UNSET",
+    "classes_of",
     "dataclass_reader",
     "declared_classes",
     "extra_kind",
