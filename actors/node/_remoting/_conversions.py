@@ -9,14 +9,18 @@ from __future__ import annotations
 import sys
 from collections.abc import Mapping
 from enum import Enum
-from functools import cached_property, lru_cache
-from typing import Any, final
+from functools import cached_property, lru_cache, partial
+from typing import TYPE_CHECKING, Any, final
 
-from transport.wire._builtins import COLLECTION_DICTS, builtin_scalar, type_of, values_getter
+from transport.wire._builtins import COLLECTION_DICTS, builtin_scalar, converted_multidicts, type_of
+from transport.wire._invalid import WrongValue
 from transport.wire._type_check import class_of, custom_of
 
-from ._process_format import codec_of, has_shared_node
+from ._process_format import Reason, Written, choose_format, codec_of, has_shared_node, write_if_fit
 from ._value_walk import declared_parts_of, items_of, serialized_parts_of, walk
+
+if TYPE_CHECKING:
+    from transport.wire._codec import TypeCodec
 
 
 @final
@@ -27,17 +31,32 @@ class Conversions:
         self.converts_plain_data = converts_plain_data
         """Whether a field without a type is converted too, because its message is pickled only to avoid a loss."""
         self.has_checked = False
-        """Whether `add_checked` has been called."""
+        """Whether a value fits its annotation, and is pickled only because that would lose something."""
         self.annotated: list[object] = list(annotated)
         """Values whose records are sent by their own annotations, also from within lists and dictionaries."""
         self._unvisited: list[object] = []
         self._serialized_parts: dict[int, object] = {}
         self._declared_parts: dict[int, object] = {}
+        self._multidicts: dict[int, Any] = {}
+        """What the checks made of each `MultiDict`. Only its annotation says whether the values become lists."""
 
-    def add_checked(self, value: object) -> None:
-        """Add a value that fits its annotation, and is pickled only because that would lose something."""
-        self.has_checked = True
-        self._unvisited.append(value)
+    def try_annotation(self, value: object, kind: Any, codec: TypeCodec, whole: object = None) -> Written | Reason:
+        """Apply `choose_format` to a part of a message. Raises `WrongValue` if it contradicts its annotation."""
+        token = converted_multidicts.set(self._multidicts)
+        try:
+            chosen = choose_format(value, (kind,), partial(write_if_fit, codec, value), whole)
+            if chosen is Reason.OMITTED_FIELD:  # It has not been written, and so not checked.
+                codec.checker.check(value)
+        except WrongValue:
+            raise
+        except (ValueError, RecursionError):
+            return Reason.UNFIT
+        finally:
+            converted_multidicts.reset(token)
+        if chosen is Reason.OMITTED_FIELD or chosen is Reason.FLATTENED_DICT:
+            self.has_checked = True
+            self._unvisited.append(value)
+        return chosen
 
     def is_checked(self, value: object) -> bool:
         """Return whether `value` is a part that the annotation of a checked value describes."""
@@ -64,7 +83,7 @@ class Conversions:
             is_numpy_scalar = issubclass(cls, getattr(sys.modules.get("numpy"), "generic", ()))
             return builtin_scalar(value) if is_numpy_scalar and id(value) in self._declared_parts else value
         if issubclass(cls, Mapping):
-            return dict(value.items())
+            return self._multidicts.get(id(value)) or dict(value.items())
         return list(value) if issubclass(cls, list) else builtin_scalar(value)
 
     @cached_property
@@ -79,6 +98,5 @@ class Conversions:
 @lru_cache(maxsize=1024)
 def _keeps_class(cls: type[Any]) -> bool:
     """Return whether the instances of `cls` are never converted to a built-in type."""
-    has_several_values_per_key = values_getter(cls) is not None
     has_own_format = issubclass(cls, Enum) or class_of(cls) is not None or custom_of(cls) is not None
-    return cls in COLLECTION_DICTS or has_several_values_per_key or has_own_format
+    return cls in COLLECTION_DICTS or has_own_format

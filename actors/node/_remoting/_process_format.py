@@ -14,8 +14,8 @@ Rejected:
 from __future__ import annotations
 
 from enum import Enum, auto
-from functools import lru_cache, partial
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
+from functools import lru_cache
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
 from transport.wire._builtins import flattened_dicts
 from transport.wire._codec import TypeCodec, build_codec
@@ -47,10 +47,6 @@ class Reason(Enum):
     """A `Counter`, `defaultdict` or `OrderedDict` in place of `Any` would become a `dict`, whose methods differ."""
 
 
-FITS_ANNOTATION: Final = (Reason.OMITTED_FIELD, Reason.FLATTENED_DICT)
-"""The reasons for which `try_annotation` has checked the value, and found that its annotation describes it."""
-
-
 def choose_format(
     value: object, kinds: tuple[Kind, ...], write: Callable[[], Written | None], whole: object = None
 ) -> Written | Reason:
@@ -71,19 +67,6 @@ def choose_format(
     if (written := write()) is None:
         return Reason.UNFIT
     return written if flattened_dicts.get() == flattened else Reason.FLATTENED_DICT
-
-
-def try_annotation(value: object, kind: Kind, codec: TypeCodec, whole: object = None) -> Written | Reason:
-    """Apply `choose_format` to a part of a message. Raises `WrongValue` if it contradicts its annotation."""
-    chosen = choose_format(value, (kind,), partial(write_if_fit, codec, value), whole)
-    if chosen is Reason.OMITTED_FIELD:  # It has not been written, and so not checked.
-        try:
-            codec.checker.check(value)
-        except WrongValue:
-            raise
-        except (ValueError, RecursionError):
-            return Reason.UNFIT
-    return chosen
 
 
 def write_if_fit(codec: TypeCodec, value: object) -> Written | None:

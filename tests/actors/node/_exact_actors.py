@@ -37,6 +37,13 @@ class Tally:
 
 
 @dataclass
+class Visit:
+    headers: dict[str, str]
+    query: dict[str, list[str]]
+    size: int = field(init=False, default=0)
+
+
+@dataclass
 class Cached:
     numbers: list[int]
 
@@ -153,6 +160,10 @@ class Receiver(Actor[Call["Receiver"] | Deposit | Batch[Account] | list]):
     @method
     def take_tally(self, tally: Tally) -> Tally:
         return tally
+
+    @method
+    def take_visit(self, visit: Visit) -> Any:
+        return Plain(visit)
 
     @method
     def give_loose(self, holder):

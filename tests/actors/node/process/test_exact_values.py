@@ -17,6 +17,7 @@ import pytest
 import requests
 import trio
 from hypothesis import Phase, example, given, settings, strategies as st
+from werkzeug.datastructures import MultiDict
 
 from actors.node import NotSerializable, in_process
 from actors.testing import eventually, open_test_system
@@ -36,6 +37,7 @@ from tests.actors.node._exact_actors import (
     Slotted,
     Tally,
     Topic,
+    Visit,
     account,
     cached,
 )
@@ -257,6 +259,16 @@ async def test_value_that_is_pickled_for_a_field_with_init_false_is_still_checke
 async def test_value_that_is_pickled_to_avoid_a_loss_can_still_be_written_as_json(receiver):
     tally = await receiver.ask(Receiver.take_tally(Tally(np.int64(2), UserDict(a=np.float32(0.5)))))
     assert json.dumps(attrs.asdict(tally)) == '{"hits": 2, "extra": {"a": 0.5}, "double": 4}'
+
+
+async def test_multidict_in_a_value_that_is_pickled_to_avoid_a_loss_becomes_the_declared_dict(receiver):
+    arrived, _ = (await receiver.ask(Receiver.take_loose([MultiDict({"page": "1"}), Counter("a")]))).content
+    assert_same(arrived, [{"page": "1"}, Counter("a")])
+
+    visit = Visit(MultiDict({"host": "shop"}), MultiDict({"tag": "new"}))
+    visit.size = 7
+    arrived = (await receiver.ask(Receiver.take_visit(visit))).content
+    assert_same(vars(arrived), {"headers": {"host": "shop"}, "query": {"tag": ["new"]}, "size": 7})
 
 
 async def test_what_pickle_refuses_is_sent_as_its_fields_and_the_rest_stays_exact(receiver, caplog):
