@@ -12,7 +12,7 @@ from enum import Enum
 from functools import cached_property, lru_cache, partial
 from typing import TYPE_CHECKING, Any, final
 
-from transport.wire._builtins import COLLECTION_DICTS, builtin_scalar, converted_multidicts, type_of
+from transport.wire._builtins import COLLECTION_DICTS, builtin_scalar, converted_multidicts, is_scalar_subclass, type_of
 from transport.wire._invalid import WrongValue
 from transport.wire._type_check import class_of, custom_of
 
@@ -97,6 +97,7 @@ class Conversions:
 
 @lru_cache(maxsize=1024)
 def _keeps_class(cls: type[Any]) -> bool:
-    """Return whether the instances of `cls` are never converted to a built-in type."""
+    """Return whether the instances of `cls` are never converted to a built-in type, and so need no walk."""
     has_own_format = issubclass(cls, Enum) or class_of(cls) is not None or custom_of(cls) is not None
-    return cls in COLLECTION_DICTS or has_own_format
+    is_convertible = issubclass(cls, Mapping | list) or is_scalar_subclass(cls)
+    return cls in COLLECTION_DICTS or has_own_format or not is_convertible

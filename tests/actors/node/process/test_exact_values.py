@@ -8,6 +8,7 @@ import pickle
 import socket
 import threading
 from collections import Counter, OrderedDict, UserDict, defaultdict
+from datetime import date
 from fractions import Fraction
 from functools import partial
 
@@ -20,6 +21,7 @@ from hypothesis import Phase, example, given, settings, strategies as st
 from werkzeug.datastructures import MultiDict
 
 from actors.node import NotSerializable, in_process
+from actors.node._remoting._conversions import Conversions
 from actors.testing import eventually, open_test_system
 from tests._scale import scaled
 from tests.actors.node._exact_actors import (
@@ -269,6 +271,13 @@ async def test_multidict_in_a_value_that_is_pickled_to_avoid_a_loss_becomes_the_
     visit.size = 7
     arrived = (await receiver.ask(Receiver.take_visit(visit))).content
     assert_same(vars(arrived), {"headers": {"host": "shop"}, "query": {"tag": ["new"]}, "size": 7})
+
+
+async def test_value_with_nothing_to_convert_is_pickled_without_a_walk(receiver, monkeypatch):
+    monkeypatch.setattr(Conversions, "is_checked", lambda *_: pytest.fail("The walk takes longer than the pickle."))
+    visit = Visit({}, {})
+    visit.size = date(2020, 1, 1)
+    assert (await receiver.ask(Receiver.take_visit(visit))).content == visit
 
 
 async def test_what_pickle_refuses_is_sent_as_its_fields_and_the_rest_stays_exact(receiver, caplog):
