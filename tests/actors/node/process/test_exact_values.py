@@ -314,9 +314,11 @@ async def test_ref_in_a_pickled_dataclass_takes_its_messages(system, receiver):
     assert received == [Done(250)]
 
 
-async def test_exception_that_wraps_another_keeps_its_text(receiver):
+async def test_exception_that_wraps_another_keeps_its_text_and_can_be_sent_on(receiver):
     with socket.socket() as not_listening:
         not_listening.bind(("127.0.0.1", 0))
         port = not_listening.getsockname()[1]
-        with pytest.raises(requests.ConnectionError, match=f"host='127.0.0.1', port={port}"):
+        with pytest.raises(requests.ConnectionError, match=f"host='127.0.0.1', port={port}") as raised:
             await receiver.ask(Receiver.fetch(f"http://127.0.0.1:{port}/"))
+    assert type(pickled(raised.value)) is requests.ConnectionError
+    assert type((await receiver.ask(Receiver.take_loose(raised.value))).content[0]) is requests.ConnectionError
