@@ -71,6 +71,7 @@ class Commit:
 
 class Topic(pydantic.BaseModel):
     parents: list[Topic]
+    extra: Any = None
 
 
 @dataclass

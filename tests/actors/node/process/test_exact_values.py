@@ -280,6 +280,11 @@ async def test_value_with_nothing_to_convert_is_pickled_without_a_walk(receiver,
     assert (await receiver.ask(Receiver.take_visit(visit))).content == visit
 
 
+async def test_counter_in_place_of_any_in_a_model_keeps_its_class(receiver):
+    topic = await receiver.ask(Receiver.take_topic(Topic(parents=[], extra={"words": Counter("aa")})))
+    assert_same(topic.extra, {"words": Counter("aa")})
+
+
 async def test_what_pickle_refuses_is_sent_as_its_fields_and_the_rest_stays_exact(receiver, caplog):
     locked = cached([1], threading.Lock())
     holder, _ = (await receiver.ask(Receiver.take_loose(Plain([account(250), locked, account(3)])))).content
