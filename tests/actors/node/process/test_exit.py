@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+import trio
 
 from actors import open_system
 from actors.node import in_process
@@ -31,6 +32,15 @@ async def test_process_with_an_endless_thread_is_killed_with_a_warning(tmp_path,
     assert system.report.is_healthy()  # Five seconds would exceed the short deadline.
     (warning,) = caplog.messages
     assert "Killed the process of actor /uploader" in warning
+
+
+async def test_shutdown_that_begins_during_the_exit_shortens_the_wait(tmp_path):
+    async with open_system(shutdown_within=3.5) as system:
+        uploader = await system.spawn(in_process(Uploader))
+        await uploader.ask(Uploader.upload(tmp_path, 3600))
+        with trio.move_on_after(0.5):
+            await uploader.stop()
+    assert system.report.is_healthy()
 
 
 SHARES_MEMORY = """
