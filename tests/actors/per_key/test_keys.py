@@ -369,6 +369,34 @@ async def test_pollers_stop_together(autojump_clock):
     assert system.report.is_healthy()
 
 
+@pytest.mark.parametrize(("seconds", "is_complete"), [(0.1, True), (1, False)])
+async def test_results_that_a_needed_actor_refuses_are_a_loss(autojump_clock, seconds, is_complete):
+    async def record(inbox):
+        async for url in inbox:
+            await trio.sleep(seconds)
+            recorded.append(url)
+
+    class Poller(Actor[Call["Poller"]]):
+        def __init__(self, url):
+            self.url = url
+
+        async def started(self):
+            self.context.send_every(60, Poller.poll(), first=0)
+
+        @method
+        async def poll(self):
+            await recorder.send(self.url)
+
+    recorded = []
+    async with open_system() as system:
+        recorder = await system.spawn(record, mailbox=Mailbox(1))
+        pollers = await system.per_key(Poller, needs=[recorder])
+        for url in range(50):
+            pollers.start_soon(url)
+        await trio.sleep(0.05)
+    assert (len(recorded) == 50, system.report.is_healthy()) == (is_complete, is_complete)
+
+
 async def broken(inbox, key):
     raise OSError
 
