@@ -22,6 +22,8 @@ if TYPE_CHECKING:
     from types import FrameType
 
 KIT: Final = __name__.rpartition(".")[0]
+IN_FIXTURE: Final = "an await"
+"""The `interruption_site` of a test whose system belongs to a fixture, so that its line is unknown."""
 _LOCKS: Final = (type(threading.Lock()), type(threading.RLock()), threading.Condition, threading.Semaphore)
 
 
@@ -114,7 +116,7 @@ def interruption_site(error: BaseException) -> str | None:
     ours = ("contextlib", "outcome", "pytest_trio", "_tenure", KIT)
     test = next((frame for frame, _ in walk_tb(error.__traceback__) if not module_of(frame).startswith(ours)), None)
     if test is None or module_of(test).startswith("trio."):  # A fixture, which is cancelled apart from its test.
-        return "an await"
+        return IN_FIXTURE
     is_cancellation = all(isinstance(each, trio.Cancelled) for each in leaves(error))
     # Cleanup may have replaced or wrapped the cancellation that ended the block. The original comes last.
     for each in reversed(list(related_errors(error))):
