@@ -25,6 +25,7 @@ from actors.testing import (
     simulated,
 )
 from leases import open_leases
+from lifecycle import LanePolicy
 from tests._scale import scaled
 
 PAUSE = 0.005
@@ -47,7 +48,7 @@ class Sleeper(Actor[Call["Sleeper"]]):
 
     @method
     async def in_lane(self) -> None:
-        await self.context.run_blocking(time.sleep, PAUSE)
+        await self.context.service.lanes.storage_io.run(time.sleep, PAUSE)
 
     @method
     def in_place(self) -> None:
@@ -68,7 +69,7 @@ async def lane(system, folder):
 
 @asynccontextmanager
 async def asyncio_loop(system, folder):
-    yield lambda: call_asyncio(asyncio.sleep, PAUSE)
+    yield lambda: call_asyncio(asyncio.sleep(PAUSE))
 
 
 @asynccontextmanager
@@ -101,7 +102,8 @@ async def child_process(system, folder):
 
 @asynccontextmanager
 async def process_pool(system, folder):
-    PROCESS_POOL
+    pool = system.service.lanes.processes("sleep", LanePolicy(max_concurrency=1))
+    yield lambda: pool.run(time.sleep, PAUSE)
 
 
 SLOW = [pytest.param(each, marks=[pytest.mark.system, pytest.mark.smoke]) for each in (child_process, process_pool)]

@@ -64,7 +64,7 @@ def test_the_summary_lists_only_a_crash_that_no_code_received(tmp_path):
     assert done.returncode == 0, done.stdout
     [line] = listed_crashes(done.stdout)
     assert line.startswith("test_it.py::test_unseen: ")
-    assert line.endswith("test_it.py:11")
+    assert line.endswith("test_it.py:11 in report")
     assert "cuont" in line
 
 

@@ -52,7 +52,7 @@ class Teller(Actor[Call["Teller"]]):
 async def outlast_the_limits():
     """Keep the clock moving for longer than the limits, and for several of the watchdog's checks."""
     end = time.monotonic() + 3 * LIMIT
-    while time.monotonic() < end or trio.current_time() < 2000:
+    while time.monotonic() < end or trio.current_time() < 2000:  # noqa: ASYNC110 (the sleeps are the work)
         await trio.sleep(1)
 
 
@@ -128,7 +128,7 @@ def test_a_thread_that_never_stops_fails_the_test(where):
             elif where == "to_thread":
                 await trio.to_thread.run_sync(block)
             else:
-                await self.context.run_blocking(block)
+                await self.context.service.lanes.storage_io.run(block)
 
     async def main():
         async with open_test_system() as system:
