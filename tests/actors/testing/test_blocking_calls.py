@@ -12,6 +12,7 @@ import trio
 
 from actors import Actor, Call, method
 from actors.aio import call_asyncio
+from actors.app import App
 from actors.metadata_io import open_state_file
 from actors.node import in_process
 from actors.testing import (
@@ -123,6 +124,23 @@ def test_a_short_call_takes_no_virtual_time(open_callee, tmp_path):
         return [*times, trio.current_time()]
 
     assert run_virtual(main, wait_for_blocking_calls=True) == [0, 1000, 2000, 3000]
+
+
+def test_a_def_job_takes_no_virtual_time():
+    app, times = App("sleeper"), []
+
+    @app.job
+    def pause() -> None:
+        time.sleep(PAUSE)
+        times.append(trio.from_thread.run_sync(trio.current_time))
+
+    async def main():
+        async with app.open(store="embedded:"):
+            await pause.enqueue()
+            await eventually(lambda: times)
+
+    run_virtual(main, wait_for_blocking_calls=True)
+    assert times == [0]
 
 
 async def calls_a_thread(system):
