@@ -124,11 +124,13 @@ def test_the_setting_is_the_default_of_wait_for_blocking_calls(tmp_path):
 
 
 SHUTDOWNS = """
+import trio
+
 from actors.testing import open_test_system
 
 async def test_as_first_written(actor_system):
     actor_system.drain()
-    await actor_system.wait_stopped()
+    await trio.sleep(10)
     assert actor_system.report.is_healthy()
 
 async def test_as_advised(actor_system):

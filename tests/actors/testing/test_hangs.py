@@ -7,6 +7,7 @@ import time
 
 import pytest
 import trio
+import trio.testing
 
 from actors import Actor, Call, method
 from actors.testing import Deadlocked, UncleanSystem, open_test_system, run_virtual
@@ -133,7 +134,8 @@ def test_a_thread_that_never_stops_fails_the_test(where):
     async def main():
         async with open_test_system() as system:
             (await system.spawn(Poller)).tell(Poller.poll())
-            await trio.to_thread.run_sync(began.wait)
+            await trio.testing.wait_all_tasks_blocked()
+            began.wait()  # Blocks the loop, so that the clock cannot jump to the lane's timeout.
 
     try:
         with pytest.raises(UncleanSystem):
