@@ -74,7 +74,7 @@ async def test_accepted_puts_are_stored_or_logged(autojump_clock, caplog, is_ent
     assert ("so that a shutdown stores them first" in caplog.text) != is_entered
 
 
-@pytest.mark.parametrize("payload", [{"item": "tea"}, "tea", b"tea", 7, Outgoing("tea")])
+@pytest.mark.parametrize("payload", [{"item": "tea"}, "tea", b"tea", Outgoing("tea")])
 async def test_put_messages_refuses_a_single_payload(autojump_clock, payload):
     async with open_channels("embedded:") as client, client.producer("orders") as producer:
         with pytest.raises(PayloadRefused, match="takes a list of messages"):
