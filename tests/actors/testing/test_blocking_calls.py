@@ -237,6 +237,22 @@ def test_a_loop_of_blocking_polls_does_not_stop_the_clock_forever():
     assert run_virtual(main, wait_for_blocking_calls=True) == 3600
 
 
+@pytest.mark.parametrize("wait", ["ask", "wait_idle"])
+def test_a_batch_that_the_test_waits_for_takes_no_virtual_time(wait, monkeypatch):
+    monkeypatch.setattr("actors.testing._blocking_calls.MAX_SERIES", PAUSE)
+
+    async def main():
+        async with open_test_system() as system:
+            await system.spawn(Ticker)
+            sleeper = await system.spawn(Sleeper)
+            for _ in range(10):
+                sleeper.tell(Sleeper.in_thread())
+            await (sleeper.ask(Sleeper.in_thread()) if wait == "ask" else system.wait_idle())
+            return trio.current_time()
+
+    assert run_virtual(main, wait_for_blocking_calls=True) == 0
+
+
 def test_a_probe_and_eventually_wait_for_a_dedicated_thread():
     seen = []
 
