@@ -113,6 +113,18 @@ def test_with_the_option_a_timeout_allows_a_long_wait():
     assert run_virtual(main, wait_for_blocking_calls=True) >= 2000
 
 
+@pytest.mark.parametrize("wait", ["ask", "wait_idle"])
+def test_with_the_option_a_long_wait_for_a_handler_that_makes_progress_passes(wait):
+    async def main():
+        async with open_test_system() as system:
+            teller = await system.spawn(Teller)
+            teller.tell(Teller.count())
+            await (teller.ask(Teller.count()) if wait == "ask" else system.wait_idle())
+        return trio.current_time()
+
+    assert run_virtual(main, wait_for_blocking_calls=True) >= 2000
+
+
 @pytest.mark.parametrize("where", ["start_thread", "to_thread", "lane"])
 def test_a_thread_that_never_stops_fails_the_test(where):
     began, release = threading.Event(), threading.Event()
