@@ -57,6 +57,11 @@ async def outlast_the_limits():
         await trio.sleep(1)
 
 
+async def in_a_nursery():
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(outlast_the_limits)
+
+
 def test_a_deadlock_beside_a_timer_says_who_waits_for_whom():
     async def main():
         async with open_test_system() as system:
@@ -74,7 +79,7 @@ def test_a_deadlock_beside_a_timer_says_who_waits_for_whom():
     assert waits["test"] == "for the reply of /right"
 
 
-@pytest.mark.parametrize("worker", ["actor", "task of the test", "test"])
+@pytest.mark.parametrize("worker", ["actor", "task of the test", "nested task", "test"])
 def test_a_long_wait_that_makes_progress_passes_beside_a_blocked_actor(worker):
     async def main():
         async with open_test_system() as system:
@@ -86,7 +91,7 @@ def test_a_long_wait_that_makes_progress_passes_beside_a_blocked_actor(worker):
                 await outlast_the_limits()
             else:
                 async with trio.open_nursery() as nursery:
-                    nursery.start_soon(outlast_the_limits)
+                    nursery.start_soon(in_a_nursery if worker == "nested task" else outlast_the_limits)
             done.set()
         return trio.current_time()
 
