@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 def claim_at_pace(
     tx: JobTransaction, worker: WorkerDeclaration, queue: str, claim: Callable[[int], list[ClaimedJob]]
 ) -> tuple[list[ClaimedJob], RateWait | None]:
-    """Call `claim` with the number of starts that the limit allows now. Return its jobs, and the wait if none is left."""
+    """Call `claim` with the number of starts that are allowed now. Return its jobs, and the wait if none is left."""
     execute, gap = tx.connection.execute, worker.gaps[queue]
     query = "SELECT pace FROM tenure_job_paces WHERE app = ? AND name = ?"
     stored: float = (execute(query, (tx.app, queue)).fetchone() or (-inf,))[0]

@@ -4,8 +4,8 @@ Invariants: Only the store enforces a limit. A wrong time here costs a store cal
 
 Design: The worker that has got a start asks for the next one, as long as it has a free slot. A worker that has lost a
 start to another *stands by*: it skips a random number of starts, which grows with the number of workers. All of those
-together then ask for about every second start, however many there are, and one of them soon takes over from a worker
-that is full or gone. The end of a call ends its worker's standby, because slow calls need the slots of many workers.
+together then ask for about every fourth start, however many there are, and one of them soon takes over from a worker
+that is full or gone. If the calls are too slow for one worker's slots, the end of each also ends its worker's standby.
 
 Rejected: Every worker asks for every start, which cost ten workers eleven store calls for each.
 """
@@ -26,7 +26,7 @@ MIN_WAIT: Final = 0.005
 """In seconds. It is within `PACE_SLACK`, so a high rate is claimed in batches without loss."""
 MAX_WAIT: Final = 30.0
 """In seconds. No hint says that another worker has given a start back, and Trio's clock stops during a suspend."""
-MAX_SKIPPED_PER_RIVAL: Final = 4
+MAX_SKIPPED_PER_RIVAL: Final = 8
 """A standby skips up to this many starts for each other worker."""
 MAX_GAP_WITH_THREAD: Final = 10.0
 """A queue with up to this many seconds between its starts keeps a thread. A rarer start is not worth an idle one."""
@@ -72,9 +72,9 @@ class RateWaits:
             self.ends[slots] = -inf
             self._next_starts.pop(slots, None)
 
-    def end_standby(self, slots: Slots) -> None:
-        """Compete for the next start again, if the queue stands by."""
-        if slots in self._standing_by:
+    def note_ended_call(self, slots: Slots) -> None:
+        """Compete for the next start again, if the worker that has the starts is bound to run out of slots."""
+        if slots in self._standing_by and slots.is_too_slow_for_rate:
             self.cut_short(slots)
 
     def take_due(self, now: float) -> list[Slots]:
