@@ -33,6 +33,7 @@ Checkers (`_checkers`; `_excuses` says what a fault excuses):
                   A free lock key and a free place under `global_concurrency` are taken as promptly.
     options       `lock=`, `unique=`, `global_concurrency=`, `at=`, `enqueue_many`, `Retry(counts=False)`, `cancel` and
                   `pause` hold. While live workers declare different limits, any of those may apply.
+                  By a trigger's record, no second has more claims than `rate_limit=` allows.
     transactions  No enqueue aborts or stalls the application's transaction, each run sees its callers' rows, and
                   PostgreSQL's log has no deadlock.
     availability  Calls fail and processes exit only during a fault that affects them.

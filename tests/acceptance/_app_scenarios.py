@@ -7,7 +7,7 @@ from functools import partial
 import trio
 
 from tests.acceptance._driver import ACCOUNTS
-from tests.acceptance._events import ASYNC_JOB, CONCURRENCY, DEF_JOB, LIMITED_JOB, SMALL_CAPACITY, SMALL_JOB
+from tests.acceptance._events import ASYNC_JOB, CONCURRENCY, DEF_JOB, LIMITED_JOB, SMALL_CAPACITY, SMALL_JOB, Claimed
 from tests.acceptance._scenario import scenarios_of
 
 SCENARIOS = []
@@ -161,6 +161,33 @@ async def app_options_with_a_kill(driver):
 @scenario("postgresql", processes=2)
 async def app_options_with_a_database_crash(driver):
     await _survive(driver, lambda _: driver.inject("crash", 3, store="postgresql"))
+
+
+@scenario("sqlite", "postgresql", processes=3)
+async def app_rate_limit(driver):
+    """A backlog with retries and snoozes waits for a rate limit, while the worker that has the starts fails."""
+
+    async def busiest_worker():
+        """Wait for a second's worth of starts, and return the process that had the last."""
+        known = driver.starts(*jobs)
+        await driver.require(lambda: driver.starts(*jobs) >= min(known + 14, len(jobs)), "further starts")
+        return [each for each in driver.history.executions if each.work.target == LIMITED_JOB][-1].process.name
+
+    driver.configure(is_app=True, global_concurrency=None, starts_per_second=14)
+    for _ in range(3):
+        await driver.start(*WORKER)
+    stores = driver.platform.stores
+    await stores.record_claims()
+    behaviors = [{}] * 8 + [{"action": "raise", "times": 1}, {"action": "snooze", "times": 1}]
+    jobs = await driver.call(*(driver.job(LIMITED_JOB, **each) for each in behaviors * 14))
+    await driver.inject("pause", 2, await busiest_worker())
+    await driver.kill(await busiest_worker())
+    if "postgresql" in stores.servers:
+        for fault in "crash", "failover":
+            await busiest_worker()
+            await driver.inject(fault, 1, store="postgresql")
+    await driver.settle()
+    driver.record(Claimed, await stores.recorded_claims())
 
 
 @scenario("sqlite", "postgresql", processes=2)

@@ -65,7 +65,11 @@ class AppService(EntityService):
         async def handle_small_job(job: Job) -> None:
             await handlers.run(job.checked_work())
 
-        @app.job(name=LIMITED_JOB, concurrency=CONCURRENCY[LIMITED_JOB], global_concurrency=config.global_concurrency)
+        limits = {"concurrency": CONCURRENCY[LIMITED_JOB], "global_concurrency": config.global_concurrency}
+        if config.starts_per_second:  # Earlier releases lack the option.
+            limits["rate_limit"] = f"{config.starts_per_second}/s"
+
+        @app.job(name=LIMITED_JOB, **limits)
         async def handle_limited_job(job: Job) -> None:
             await handlers.run(job.checked_work())
 

@@ -8,7 +8,15 @@ from itertools import groupby, pairwise
 from math import ceil, floor, inf
 
 from tests.acceptance._contention import HOLD, Contention
-from tests.acceptance._events import APP_JOBS, CONCURRENCY, GLOBAL_CONCURRENCY, PLANNED_FAILURE, SMALL_JOB, SNOOZE
+from tests.acceptance._events import (
+    APP_JOBS,
+    CONCURRENCY,
+    GLOBAL_CONCURRENCY,
+    LIMITED_JOB,
+    PLANNED_FAILURE,
+    SMALL_JOB,
+    SNOOZE,
+)
 from tests.acceptance._excuses import COMMIT_WITHIN, RECOVERY, START_WITHIN, Excuses
 from tests.acceptance._limits import lowest_limit
 
@@ -16,6 +24,8 @@ STEP = 0.1
 """The resolution in seconds at which free slots are sampled."""
 STORED_MESSAGES_PER_TYPE = 512
 FIRST_BACKOFF = 1.2
+MAX_SKIPPED_STARTS = 8
+"""For each worker, the starts under a rate limit that can go unused when another takes over."""
 
 
 def delay(history):
@@ -128,6 +138,8 @@ class _Slots:
                 return False
             if not caller and self._running((work.target, ""), time) >= lowest_limit(self._history, work.target, time):
                 return False
+            if not caller and self._may_wait_for_rate(work, time):
+                return False
             if not caller and any(pause.since <= time <= resume.time for pause, resume in pauses):
                 return False
             return caller is not None or any(self._has_slot(each, work, time) for each in processes)
@@ -141,6 +153,15 @@ class _Slots:
             if free:
                 period = list(steps)
                 yield period[0] * STEP, period[-1] * STEP
+
+    def _may_wait_for_rate(self, work, time):
+        """Return whether a job with a rate limit has started so recently that a worker need not have asked again."""
+        processes = self._history.processes.values()
+        rate = max(each.config.starts_per_second or 0 for each in processes)
+        if work.target != LIMITED_JOB or not rate:
+            return False
+        starts, longest_wait = self._starts[work.target, ""], MAX_SKIPPED_STARTS * len(processes) / rate
+        return bisect_right(starts, time) > bisect_right(starts, time - longest_wait)
 
     def _running(self, group, time):
         return bisect_right(self._starts[group], time) - bisect_right(self._ends[group], time)

@@ -152,7 +152,8 @@ class Config:
     unserved: tuple[str, ...] = ()
     """The jobs of the `App` that a worker does not serve."""
     global_concurrency: int | None = GLOBAL_CONCURRENCY[LIMITED_JOB]
-    """What it declares for `LIMITED_JOB`."""
+    starts_per_second: int | None = None
+    """The `global_concurrency` and the `rate_limit` that it declares for `LIMITED_JOB`."""
     has_database: bool = False
     """Whether the application has tables of its own in the store's PostgreSQL database."""
     is_old: bool = False
@@ -241,6 +242,12 @@ class Controlled(Event):
     error: str = ""
 
 
+class Claimed(Event):
+    """The store has recorded claims of `LIMITED_JOB` at these times of its own clock."""
+
+    times: list[float]
+
+
 class Completed(Event):
     """A request ended. `error` is what aborted its transaction."""
 
@@ -315,6 +322,7 @@ decode = msgspec.json.Decoder(
     | Ended
     | Read
     | Controlled
+    | Claimed
     | Completed
     | Deadlock
     | Fault

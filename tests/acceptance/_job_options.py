@@ -5,18 +5,34 @@ from __future__ import annotations
 from math import inf
 
 from tests.acceptance._contention import Contention
-from tests.acceptance._events import APP_JOBS, SNOOZE, Completed, Controlled, DeadLetter
+from tests.acceptance._events import APP_JOBS, LIMITED_JOB, SNOOZE, Claimed, Completed, Controlled, DeadLetter
 from tests.acceptance._excuses import Excuses
 from tests.acceptance._limits import highest_limit
 from tests.actors.app.model import _controls, _options
 
+ROUNDING = 1e-5
+"""The error in seconds of adding up times since the epoch."""
+
 
 def options(history):
-    """Lock keys, unique keys, global limits, start times, batches, cancels and pauses hold over all processes."""
+    """Lock keys, unique keys, both limits, start times, batches, cancels and pauses hold over all processes."""
     excuses = Excuses(history)
     enqueues = [*_enqueues(history, excuses)]
     yield from _options.violations(enqueues, excuses.is_disturbed, history.slack)
     yield from _controls.violations(enqueues, [*_bans(history)], excuses.is_disturbed, history.slack)
+    yield from _rate_limit(history)
+
+
+def _rate_limit(history):
+    """No second of the store's clock has more claims than the limit, and every start had a claim."""
+    for claimed in history.all(Claimed):
+        limit = max(each.config.starts_per_second or 0 for each in history.processes.values())
+        for first, last in zip(claimed.times, claimed.times[limit:], strict=False):
+            if last - first < 1 - ROUNDING:
+                yield f"{LIMITED_JOB} had {limit + 1} claims within {last - first:.4f} s, from {first} by the store"
+        starts = sum(each.work.target == LIMITED_JOB for each in history.executions)
+        if starts > len(claimed.times):
+            yield f"{LIMITED_JOB} started {starts} times, but the store has only {len(claimed.times)} claims"
 
 
 def _enqueues(history, excuses):

@@ -12,6 +12,7 @@ import trio
 
 from actors.testing import eventually
 from tests._postgres import PostgresServer, sql, until
+from tests.acceptance._events import LIMITED_JOB
 from tests.acceptance._server_log import LOG_SETTINGS, deadlocks
 from tests.leases._etcd import EtcdServer
 from tests.leases.payload._redis import RedisServer, SentinelServer
@@ -22,6 +23,17 @@ LONGEST_WRITE = 1.0
 _REDIS_FLAGS = ("--appendonly", "yes", "--appendfsync", "always", "--repl-diskless-sync-delay", "0")
 _SENTINEL_SETTINGS = ("sentinel down-after-milliseconds main 8000", "sentinel failover-timeout main 5000")
 _CLIENTS = "FROM pg_stat_activity WHERE backend_type = 'client backend' AND pid <> pg_backend_pid()"
+
+_CLAIM_TRIGGER = "CREATE TRIGGER claims AFTER UPDATE OF runs ON tenure_jobs FOR EACH ROW WHEN (new.runs > old.runs AND"
+_RECORD_CLAIMS = {
+    "sqlite": f"""CREATE TABLE claims (at REAL);
+        {_CLAIM_TRIGGER} new.queue = (SELECT id FROM tenure_job_queues WHERE name = '{LIMITED_JOB}'))
+        BEGIN INSERT INTO claims VALUES (new.started_at); END""",
+    "postgresql": f"""CREATE TABLE claims (at float8);
+        CREATE FUNCTION record_claim() RETURNS trigger LANGUAGE plpgsql
+        AS 'BEGIN INSERT INTO claims VALUES (new.started_at); RETURN NULL; END';
+        {_CLAIM_TRIGGER} new.queue = '{LIMITED_JOB}') EXECUTE FUNCTION record_claim()""",
+}
 
 # Blocking the driver would also block the proxies of all scenarios.
 in_thread = trio.to_thread.run_sync
@@ -83,6 +95,21 @@ class Stores:
 
     async def count_connections(self):
         return dict(await self._sql(f"SELECT application_name, count(*) {_CLIENTS} GROUP BY 1"))
+
+    async def record_claims(self):
+        """From now on, have a trigger record the time of each claim of `LIMITED_JOB`, even if no handler starts."""
+        if "postgresql" in self.servers:
+            await self._sql(_RECORD_CLAIMS["postgresql"])
+        else:
+            with closing(sqlite3.connect(self.sqlite, TIMEOUT, check_same_thread=False)) as connection:
+                await in_thread(connection.executescript, _RECORD_CLAIMS["sqlite"])
+
+    async def recorded_claims(self):
+        query = "SELECT at FROM claims ORDER BY at"
+        if "postgresql" in self.servers:
+            return [at for (at,) in await self._sql(query)]
+        with closing(sqlite3.connect(self.sqlite, TIMEOUT)) as connection:
+            return [at for (at,) in connection.execute(query)]
 
     async def is_sqlite_locked(self):
         """Return whether the SQLite file is in use, and a process holds its write lock for longer than a write."""

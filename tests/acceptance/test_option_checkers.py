@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from attrs import evolve
 
-from tests.acceptance._events import ASYNC_JOB, LIMITED_JOB, Completed, Controlled, Deadlock, Read, Stall, Work
+from tests.acceptance._events import ASYNC_JOB, LIMITED_JOB, Claimed, Completed, Controlled, Deadlock, Read, Stall, Work
 from tests.acceptance._server_log import deadlocks
 from tests.acceptance._story import Story
 
@@ -57,6 +57,13 @@ def test_another_limit_applies_only_while_its_worker_lives(app, limit, stopped):
         start = 10.1 if limit is None else 10.1 + 3 * number
         app.job(Work(f"job-{number}", "job", LIMITED_JOB), 10, start, start + 2.9, process="ab"[number % 2])
     judge(app, stopped < 10, *(("options", "the limit of renders") if limit is None else ("delay", "waited")))
+
+
+@pytest.mark.parametrize("third", [10.99, 11.0])
+def test_no_second_has_more_claims_than_the_rate_limit(app, third):
+    app.launch(1, "limited", starts_per_second=2)
+    app.add(12, "", Claimed, [10.0, 10.5, third])
+    judge(app, third < 11, "options", "3 claims within 0.99")
 
 
 @pytest.mark.parametrize("is_old", [False, True])

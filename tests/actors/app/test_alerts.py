@@ -33,6 +33,10 @@ async def shop(jobs):
     @app.job
     async def mail() -> None: ...
 
+    @app.job(rate_limit="6/m", concurrency=1)
+    async def notify(seconds: float) -> None:
+        await trio.sleep(seconds)
+
     @app.cron("*/5 * * * *")
     async def report() -> None: ...
 
@@ -40,11 +44,11 @@ async def shop(jobs):
         return (await client.get("/metrics")).content
 
     async with client_of(app.admin) as client, app.open():
-        yield ship, mail, scrape
+        yield (ship, mail, notify), scrape
 
 
 async def test_the_metrics_cover_the_store_from_a_process_that_serves_nothing(autojump_clock):
-    async with shop("none") as (ship, _, scrape):
+    async with shop("none") as ((ship, *_), scrape):
         for delay in 0, 0, 3600:
             await ship.options(delay=delay).enqueue(1)
         await trio.sleep(30)
@@ -55,7 +59,7 @@ async def test_the_metrics_cover_the_store_from_a_process_that_serves_nothing(au
 
 
 async def test_durations_and_ticks_are_reported(autojump_clock):
-    async with shop("all") as (ship, _, scrape):
+    async with shop("all") as ((ship, *_), scrape):
         for seconds in 2, 20:
             await ship.enqueue(seconds)
         await trio.sleep(400)
@@ -66,23 +70,23 @@ async def test_durations_and_ticks_are_reported(autojump_clock):
     assert found["tick_overdue_seconds", "shop", "report"] == 0
 
 
-async def healthy(ship, mail, _):
+async def healthy(ship, mail, *_):
     await ship.enqueue(1000)  # long, but nothing waits for it
     await ship.options(delay=86_400).enqueue(1)
     await mail.options(delay=700).enqueue()
 
 
-async def paused(ship, mail, _):
+async def paused(ship, mail, *_):
     for job in ship, mail:
         await job.pause()
     await ship.enqueue(1), await mail.enqueue()
 
 
-async def due_tomorrow(_, mail, __):
+async def due_tomorrow(_, mail, *__):
     await mail.options(delay=86_400).enqueue()
 
 
-async def unserved(_, mail, __):
+async def unserved(_, mail, *__):
     await trio.sleep(400)
     for _ in range(37):
         await mail.enqueue()
@@ -93,6 +97,16 @@ async def slow(ship, *_):
         await ship.enqueue(60)
 
 
+async def at_its_rate_limit(_, __, notify, ___):
+    for _ in range(100):
+        await notify.enqueue(0)
+
+
+async def below_its_rate_limit(_, __, notify, ___):
+    for _ in range(100):
+        await notify.enqueue(60)
+
+
 async def failing(ship, *_):
     await ship.enqueue(-1)
 
@@ -101,7 +115,7 @@ async def nothing(*_):
     pass
 
 
-async def outage(_, __, monkeypatch):
+async def outage(_, __, ___, monkeypatch):
     async def broken(self, concurrency):
         raise OSError("no route")
 
@@ -114,6 +128,8 @@ SCENARIOS = [
     (["ship"], due_tomorrow, {}),
     (["ship"], unserved, {"JobsNotServed": "mail"}),
     ("all", slow, {"JobsFallBehind": "ship"}),
+    ("all", at_its_rate_limit, {}),
+    ("all", below_its_rate_limit, {"JobsFallBehind": "notify"}),
     ("all", failing, {"JobsFailed": "ship"}),
     ("none", nothing, {"JobTickMissed": "report"}),
     ("all", outage, {"JobStoreUnreadable": ""}),
@@ -134,8 +150,8 @@ async def test_only_an_incident_raises_its_alert(
 ):
     series = {}
     async with AsyncExitStack() as stack:
-        ship, mail, scrape = await stack.enter_async_context(shop(jobs))
-        (await stack.enter_async_context(trio.open_nursery())).start_soon(scenario, ship, mail, monkeypatch)
+        defined, scrape = await stack.enter_async_context(shop(jobs))
+        (await stack.enter_async_context(trio.open_nursery())).start_soon(scenario, *defined, monkeypatch)
         for minute in range(MINUTES + 1):
             for name, value in re.findall(r"(?m)^(tenure_(?:jobs|channels)_\S+) (\S+)$", (await scrape()).decode()):
                 series.setdefault(name, ["_"] * (MINUTES + 1))[minute] = f"{float(value):f}"

@@ -141,6 +141,20 @@ def test_long_tasks_do_not_exhaust_a_pool_and_a_blocked_thread_delays_no_timeout
     assert "state=RUNNING" not in "".join(worker.errors)
 
 
+@pytest.mark.system
+def test_the_tasks_of_a_queue_share_its_rate_limit(project):
+    queues = {"QUEUES": ["default", "heavy"], "OPTIONS": {"queues": {"heavy": {"rate_limit": "1/h"}}}}
+    project.settings["TASKS"] = {"default": {"BACKEND": "actors.django.TaskBackend", **queues}}
+    project.manage("migrate")
+    project.shell("for text in 'first', 'second': tasks.say.using(queue_name='heavy').enqueue(text)")
+    with project.start("tenure_worker") as worker:
+        assert worker.read_line().startswith("said first")
+        project.shell("tasks.say.enqueue('unlimited')")
+        assert worker.read_line().startswith("said unlimited")
+    queues["OPTIONS"]["queues"]["heavy"]["rate_limit"] = 10
+    assert '"14/s"' in project.manage("tenure_worker", status=1)
+
+
 @on_sqlite
 @pytest.mark.parametrize(
     "selection", [pytest.param(("--queues", "heavy"), marks=pytest.mark.smoke), ("--jobs", "django.h*")]

@@ -11,10 +11,11 @@ from __future__ import annotations
 from collections import Counter
 from dataclasses import dataclass, replace
 from itertools import count
+from math import inf
 from operator import attrgetter
 from random import Random
 
-from msgspec.structs import astuple
+from msgspec.structs import astuple, replace as replace_fields
 
 from actors._job_table._values import (
     ISOLATE_AFTER,
@@ -31,8 +32,10 @@ from actors._job_table._values import (
 from ._table import new, stored
 
 AGE = 1000
-QUEUES = {"plain": (12, None), "limited": (8, 2), "small": (3, None)}
+QUEUES = {"plain": (12, None), "limited": (8, 2), "small": (3, None), "paced": (6, 3)}
 """The capacity and `max_running` of each."""
+GAPS = ({"paced": 600}, {"paced": 1500}, {})
+"""The rate limits of the three workers. Like delays, they lie between the multiples of `AGE`."""
 UNFINISHED = State.SCHEDULED, State.READY, State.SUSPECT, State.BLOCKED, State.RUNNING
 
 
@@ -55,6 +58,7 @@ class Job:
     lock_key: str = ""
     unique_key: str = ""
     holds: bool = False
+    started_at: int = 0
 
     def return_to_place(self):
         self.state, self.owner = self.due_state(), None
@@ -72,6 +76,8 @@ class Model:
     def __init__(self):
         self.jobs = {}
         self.epochs = {}
+        self.gaps = {}
+        self.paces = {}
         self.now = 0
         self._serial = count()
 
@@ -149,13 +155,21 @@ class Model:
         claims = [(queue, State.READY, most) for queue, most in wanted] + [(suspect, State.SUSPECT, 1)] * bool(suspect)
         claimed = []
         for queue, state, most in claims:
+            gap = self.gaps[worker].get(queue)
+            if gap is not None:  # Idle time saves up no starts, so a gap this long allows at most one.
+                most = int(self.paces.get(queue, -inf) + gap <= self.now)
             for job in self.select(queue, state)[: min(most, self.places(queue))]:
+                job.started_at = self.now
+                if gap is not None:
+                    self.paces[queue] = self.now
                 job.state, job.owner, job.runs, job.unique_key = State.RUNNING, worker, job.runs + 1, ""
                 claimed.append((job.id, job.queue, job.runs, job.failures, job.crashes))
         return claimed
 
     def _settle(self, job, settlement):
         job.return_to_place()
+        if settlement.refund and self.paces.get(job.queue, inf) <= job.started_at:
+            self.paces[job.queue] -= settlement.refund
         if settlement.failure:
             job.failures += 1
             job.record_attempt()
@@ -233,8 +247,9 @@ class Run:
 
     async def run(self, steps):
         await self.jobs.declare([QueueDeclaration(name, *limits, True) for name, limits in QUEUES.items()])
-        for _ in range(3):
-            self.workers.append(worker := await self.table.worker(tuple(QUEUES)))
+        for gaps in GAPS:
+            self.workers.append(worker := await self.table.worker(tuple(QUEUES), gaps=gaps))
+            self.model.gaps[worker.id] = gaps
             self.model.epochs[worker.id], self.claims[worker] = worker.epoch, {}
         names, weights = zip(*self.WEIGHTS, strict=True)
         for step, name in enumerate(self.random.choices(names, weights, k=steps)):
@@ -299,7 +314,7 @@ class Run:
             claims = [*dict([self.random.choice(self.past_claims[-10:]), *claims]).items()]
         endings = [("succeeded",), ("failed", 0, Failure()), ("waiting",), ("waiting", 1500, Failure())]
         endings += [("succeeded",), ("crashed", self.random.choice([0, 1500]))]
-        settlements = [Settlement(*claim, *self.random.choice(endings)) for claim in claims]
+        settlements = [self.with_refund(worker, Settlement(*claim, *self.random.choice(endings))) for claim in claims]
         wanted = [
             (name, self.random.randint(1, 3)) for name in self.random.sample([*QUEUES], self.random.randint(0, 2))
         ]
@@ -311,6 +326,12 @@ class Run:
             if not self.chance(0.1):  # Otherwise the reply is lost.
                 kept = {id: runs for id, runs in self.claims[worker].items() if (id, runs) not in claims}
                 self.claims[worker] = kept | {job.id: job.runs for job in claimed}
+
+    def with_refund(self, worker, settlement):
+        """A job that returns to its queue without a failure gives its start back."""
+        gap = self.model.gaps[worker.id].get(self.queue_of[settlement.id], 0)
+        is_returned = settlement.outcome == "waiting" and not settlement.failure
+        return replace_fields(settlement, refund=gap) if is_returned else settlement
 
     async def join(self, worker, _):
         is_late = self.chance(0.2)
@@ -336,6 +357,7 @@ class Run:
 
     async def age(self, worker, _):
         await self.table.age(AGE)
+        await self.table.shift_paces(-AGE)
         self.model.now += AGE
         for job in self.model.jobs.values():
             if job.failed_before is not None:  # The table does not age the failed job inside a held one.

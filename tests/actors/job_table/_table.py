@@ -148,6 +148,14 @@ class Table:
             return await self.store.run_sql_("test", lambda db: db.execute(statement).fetchall(), write=True)
         return await trio.to_thread.run_sync(_postgres_sql, self.url, statement)
 
+    async def shift_paces(self, seconds):
+        """Move the pace of every queue with a rate limit."""
+        if self.kind == "postgres":
+            change = f"finished = finished + {seconds} * 1e6"
+            await self.sql(f"UPDATE tenure_job_counts SET {change} WHERE queue LIKE 'rate:%'")
+        else:
+            await self.sql(f"UPDATE tenure_job_paces SET pace = pace + {seconds}")
+
     async def age(self, seconds):
         """Make every job older."""
         columns = "at", "enqueued_at", "scheduled_at", "started_at"

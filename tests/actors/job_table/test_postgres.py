@@ -116,6 +116,15 @@ async def test_a_claim_respects_one_that_has_not_committed(table, other, max_run
     assert [ids(jobs) for jobs in calls.results] == [["a"], second]
 
 
+async def test_a_rate_limit_counts_a_claim_that_has_not_committed(table, other):
+    await table.add("a", "b")
+    workers = [await table.worker(gaps={"q": 3600.0}) for _ in range(2)]
+    async with gate(other) as calls:
+        for worker in workers:
+            await calls.start(worker.claim, 1)
+    assert [ids(jobs) for jobs in calls.results] == [["a"], []]
+
+
 @pytest.mark.parametrize("call", ["join", "leave"])
 async def test_a_join_and_a_leave_return_the_claims_of_an_exchange_that_is_still_running(table, other, call):
     await table.add("a")
