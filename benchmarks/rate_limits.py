@@ -37,8 +37,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     options = parser.parse_args(argv)
     window = WINDOW / 4 if options.quick else WINDOW
     figures: dict[str, dict[str, float]] = {}
-    server = PostgresServer()  # type: ignore[no-untyped-call]
-    with tempfile.TemporaryDirectory(prefix="tenure-") as folder, server:
+    with tempfile.TemporaryDirectory(prefix="tenure-") as folder, PostgresServer() as server:
         for store, url in {"sqlite": f"sqlite:{folder}/jobs.db", "postgres": server.create_database()}.items():
             _command.progress(store)
             figures |= {f"{store}_{case}": found for case, found in _measure(url, window).items()}
