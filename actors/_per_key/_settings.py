@@ -12,7 +12,7 @@ from actors._core._body import body_of, mailbox_of
 from actors._errors import InvalidSetting, InvalidStrategy, NotABody
 from actors._supervision._backoff import Backoff
 from actors._supervision._child import check_arguments
-from actors._supervision._policy import NO_LIMIT, one_for_one
+from actors._supervision._policy import one_for_one
 from lifecycle._util._durations import to_optional_seconds
 from lifecycle._util._validation import is_integer, is_number
 
@@ -24,7 +24,8 @@ if TYPE_CHECKING:
     from actors._supervision._policy import Strategy
 
 _DEFAULT_STRATEGY: Final = one_for_one(5, within=60, backoff=Backoff(0.1, max=5))
-_DEFAULT_POLLER_STRATEGY: Final = attrs.evolve(_DEFAULT_STRATEGY, max_restarts=NO_LIMIT)
+_DEFAULT_POLLER_STRATEGY: Final = attrs.evolve(_DEFAULT_STRATEGY, max_restarts=1_000_000)
+"""The limit is out of reach, but finite, so that a drain, which applies the default, counts the earlier restarts."""
 
 
 @attrs.frozen(kw_only=True)
