@@ -7,6 +7,8 @@ import re
 import shutil
 import subprocess
 from contextlib import AsyncExitStack, asynccontextmanager
+from itertools import count
+from math import inf
 
 import pytest
 import trio
@@ -14,11 +16,14 @@ import yaml
 
 from actors.app import App
 from actors.app._monitor import ChannelJobs
+from lifecycle import DiagnosticsSources, FixedRate, RuntimeMetrics, Schedule, diagnose, open_runtime
 from tests._prometheus import numbers_of
 from tests._subprocess import ROOT
 from tests.actors.aio.test_admin_access import client_of
 
 MINUTES = 15
+HOUR, DAY, SCRAPE_INTERVAL = 60, 24 * 60, 2
+"""In minutes."""
 
 
 @asynccontextmanager
@@ -175,6 +180,75 @@ async def test_only_an_incident_raises_its_alert(
         "tests": [{"interval": "1m", "input_series": inputs, "alert_rule_test": checks}],
     }
     evaluate(promtool, tmp_path, rules, test)
+
+
+async def scrape_schedule(period, durations, minutes):
+    """Return promtool's input series for a schedule that runs beside a healthy one. All times are in minutes.
+
+    `durations` maps the number of a run, from 0, to its duration. The other runs end at once.
+    """
+    numbers, series, finished = count(), {}, trio.Event()
+
+    async def run():
+        with trio.move_on_after(60 * durations.get(next(numbers), 0)):
+            await finished.wait()
+
+    async with open_runtime() as context:
+        schedules = context.schedules("maintenance")
+        schedules.add(Schedule("observed", run, FixedRate(60 * period)))
+        schedules.add(Schedule("healthy", trio.lowlevel.checkpoint, FixedRate(300)))
+        metrics = RuntimeMetrics(lambda: diagnose(context, sources=DiagnosticsSources(schedules=(schedules,))))
+        await trio.sleep(1)  # No scrape coincides with a tick.
+        for _ in range(0, minutes + 1, SCRAPE_INTERVAL):
+            page = metrics.render()[1].decode()
+            for name, value in re.findall(r"(?m)^(tenure_schedule_(?:ticks|runs)_\S+) (\S+)$", page):
+                series.setdefault(name, []).append(value)
+            await trio.sleep(60 * SCRAPE_INTERVAL)
+        finished.set()
+    return [{"series": name, "values": " ".join(values)} for name, values in series.items()]
+
+
+@pytest.mark.parametrize(
+    ("period", "durations", "minutes", "quiet", "firing"),
+    [
+        pytest.param(1, {5: inf}, 60, [(0, 20)], [(24, 60)], id="hung, every minute"),
+        pytest.param(1, dict.fromkeys(range(60), 1.2), 60, [(0, 14)], [(20, 60)], id="slow, every minute"),
+        pytest.param(10, {1: inf}, 2 * HOUR, [(0, 34)], [(40, 2 * HOUR)], id="hung, every 10 minutes"),
+        pytest.param(30, {1: inf}, 4 * HOUR, [(0, 74)], [(78, 4 * HOUR)], id="hung, every half hour"),
+        pytest.param(HOUR, {0: inf}, 5 * HOUR, [(0, 74)], [(78, 5 * HOUR)], id="hung, hourly"),
+        pytest.param(
+            DAY,
+            {0: inf},
+            50 * HOUR,
+            [(0, DAY + 14)],
+            [(DAY + 18, 50 * HOUR)],
+            id="hung, daily",
+            marks=pytest.mark.system,
+        ),
+        pytest.param(HOUR, {0: 61}, 5 * HOUR, [(0, 74), (146, 5 * HOUR)], [(78, 140)], id="one miss, hourly"),
+        pytest.param(1, {30: 3.5}, 2 * HOUR, [(0, 2 * HOUR)], [], id="one slow run, every minute"),
+        pytest.param(1, {0: 3.5}, HOUR, [(0, HOUR)], [], id="slow first run, every minute"),
+        pytest.param(1, {}, HOUR, [(0, HOUR)], [], id="healthy, every minute"),
+        pytest.param(HOUR, dict.fromkeys(range(5), 59.5), 4 * HOUR, [(0, 4 * HOUR)], [], id="healthy, hourly"),
+    ],
+)
+async def test_ticks_missed_fires_for_a_stalled_schedule_of_any_period(
+    autojump_clock, promtool, tmp_path, period, durations, minutes, quiet, firing
+):
+    inputs = await scrape_schedule(period, durations, minutes)
+    checks = [
+        {"eval_time": f"{minute}m", "alertname": "TicksMissed", "exp_alerts": alerts}
+        for spans, alerts in ((quiet, []), (firing, [{"exp_labels": {"why": "skipped"}}]))
+        for first, last in spans
+        for minute in range(first, last + 1)
+    ]
+    (group,) = yaml.safe_load((ROOT / "docs/prometheus/alerts.yml").read_text())["groups"]
+    group["rules"] = [rule for rule in group["rules"] if rule["alert"] == "TicksMissed"]  # The others only cost time.
+    test = {
+        "rule_files": ["rules.yml"],
+        "tests": [{"interval": f"{SCRAPE_INTERVAL}m", "input_series": inputs, "alert_rule_test": checks}],
+    }
+    evaluate(promtool, tmp_path, yaml.safe_dump({"groups": [group]}), test)
 
 
 def evaluate(promtool, folder, rules, test):
