@@ -40,6 +40,8 @@ APP_FAILOVER = 30.0
 """Seconds in which the jobs of a dead process of an `App` run again."""
 APP_SILENCE = 15.0
 """Seconds without a call after which a process of an `App` can be taken for dead: the TTL, less one heartbeat."""
+READY_SILENCE = 5.0 * 2 / 3
+"""Seconds without a renewal after which a consumer may no longer be ready: the TTL of 5 s, less one renewal period."""
 DATA_LOSS = ("lost commits", "restore", "deleted log")
 """The faults that destroy acknowledged writes."""
 
@@ -235,7 +237,30 @@ class Excuses:
         if self._detection == 1 and fault.kind != "kill":
             return Hold(fault.start, until, until)
         detected = self._expiry(fault, self._detection + 1)
-        return Hold(fault.start, detected + self._history.slack(fault.start, detected), until)
+        catches = detected + self._history.slack(fault.start, detected)
+        # If no consumer is ready, producers write to all of them: "Detecting dead consumers" in FORMATS.md.
+        puts = self._history.calls_of.get(work.id, ()) if self._detection > 1 else ()
+        others = [each for each in self._history.processes.values() if each is not process]
+        for put in puts:
+            if put.start <= until and not any(self._is_ready_consumer(each, put) for each in others):
+                catches = max(catches, put.end)
+        return Hold(fault.start, catches, until)
+
+    def _is_ready_consumer(self, process, put):
+        """Return whether `process` is a worker that must have had its ready lease throughout the call `put`."""
+        is_running = process.ready <= put.start and put.end < min(process.terminated, process.exited)
+        if "worker" not in process.config.roles or not is_running:
+            return False
+        for each in self.faults + self.blocks:
+            keeps_lease = each.store == "redis" or each.kind == "slow replies"
+            if each.process != process.name or keeps_lease or not each.affects(put.work):
+                continue
+            expired = each.start + READY_SILENCE - self._history.slack(each.start, each.end)
+            renewed = each.end + (RECOVERY if each.store else COMMIT_WITHIN)
+            renewed += self._history.slack(each.end, renewed)
+            if expired <= min(each.end, put.end) and put.start <= renewed:
+                return False
+        return True
 
     def _rescue(self, fault, victim):
         """Return when another worker takes the jobs of `victim`. Unless it sees the death, it must run for a while."""

@@ -286,6 +286,42 @@ def test_only_jobs_that_a_dead_worker_may_hold_wait_for_its_lease(story, put, st
     story.passes() if is_excused else story.violates("delay", "for its start")
 
 
+def pause_one_worker_and_block_another(seconds):
+    """Return a story in which "b" is paused from 10 s to 200 s, and "a" blocks its loop from 30 s on."""
+    story = Story("postgresql")
+    story.launch(0, "web", roles=("web",))
+    story.add(200, "b", Fault, "pause", 10)
+    story.run(like(JOB, id="blocking", action="block", seconds=seconds), 30, 30 + seconds)
+    story.add(30.1 + seconds, "a", Logged, "WARNING", f"QueueService.handle_job took {seconds} s")
+    return story
+
+
+@pytest.mark.parametrize(
+    ("block", "put", "start", "is_excused"),
+    [
+        pytest.param(7, 36, 101, True, id="no consumer is ready"),
+        pytest.param(7, 36, 110, False, id="longer than the ttl"),
+        pytest.param(7, 25, 101, False, id="before the block"),
+        pytest.param(7, 32, 101, False, id="before the ready lease expires"),
+        pytest.param(7, 39, 101, False, id="after the block"),
+        pytest.param(3, 33.5, 101, False, id="the block is too short"),
+    ],
+)
+def test_a_job_may_wait_for_a_paused_worker_only_if_no_consumer_was_ready(block, put, start, is_excused):
+    story = pause_one_worker_and_block_another(block)
+    story.call(JOB, put, reply=JOB.id, process="web")
+    story.run(JOB, start)
+    story.passes() if is_excused else story.violates("delay", "for its start")
+
+
+def test_a_job_may_not_wait_for_a_paused_worker_if_a_third_was_ready():
+    story = pause_one_worker_and_block_another(7)
+    story.launch(0, "c", roles=("worker",))
+    story.call(JOB, 36, reply=JOB.id, process="web")
+    story.run(JOB, 101)
+    story.violates("delay", "for its start")
+
+
 @pytest.mark.parametrize(("restart", "is_in_time"), [(101, True), (110, False)])
 def test_an_interrupted_job_restarts_after_the_failover(story, restart, is_in_time):
     story.job(JOB, 1, 1.1, outcome=None, process="b")
