@@ -25,10 +25,20 @@ HANDSHAKE = (
 )
 MASKED_PING = b"\x89\x80\x00\x00\x00\x00"
 
+WITH_LONG_HANDSHAKE_TIMEOUT = """
+from functools import partial
+from examples import websocket_gateway as example
+
+example.listen = partial(example.listen, handshake_timeout=3600)
+example.main(example.serve)
+"""
+
 
 @pytest.fixture
-async def gateway():
-    with _subprocess.Child("-m", "examples.websocket_gateway") as process, ExitStack() as process.sockets:
+async def gateway(request):
+    """Run the example, or the Python arguments that a test passes as an indirect parameter."""
+    arguments = getattr(request, "param", ("-m", "examples.websocket_gateway"))
+    with _subprocess.Child(*arguments) as process, ExitStack() as process.sockets:
         process.port = int(process.read_line().removeprefix("listening on 127.0.0.1:"))
         yield process
 
@@ -128,6 +138,8 @@ async def test_accepted_clients_are_served_while_descriptors_run_out(gateway, nu
     await finish(gateway)
 
 
+# The stalled handshake must still be open at the shutdown, which a loaded machine can delay beyond the default of 10 s.
+@pytest.mark.parametrize("gateway", [("-c", WITH_LONG_HANDSHAKE_TIMEOUT)], ids=["long_handshake"], indirect=True)
 async def test_sigterm_gives_pipelining_clients_the_same_lines_without_a_gap(gateway, nursery):
     async def pipeline(number, websocket, lines):
         count = 0
@@ -169,8 +181,7 @@ async def test_sigterm_gives_pipelining_clients_the_same_lines_without_a_gap(gat
             lines = []
             tasks.start_soon(pipeline, number, client, lines)
             tasks.start_soon(read, client, lines)
-    expected = ("stopped, and discarded", "handshake_timeout")  # On a loaded machine, the stalled handshake times out.
-    assert [line for line in (await finish(gateway)).splitlines() if not any(each in line for each in expected)] == []
+    assert [line for line in (await finish(gateway)).splitlines() if "stopped, and discarded" not in line] == []
     ((received, code),) = results
     assert code == 1001
     lines = [tuple(map(int, line.split())) for line in received]
