@@ -50,6 +50,12 @@ async def test_a_member_takes_items_again_as_soon_as_it_is_free(autojump_clock):
         assert trio.current_time() == 37  # 22 + 3 * 5
 
 
+async def test_a_member_that_is_removed_takes_its_slot_along(autojump_clock):
+    async with open_system() as system:
+        pool = await system.pool(Converter, size=3, strategy=one_for_one(on={ValueError: "stop"}))
+        assert await failures_of(pool, Converter.convert, [-1] + [5] * 60, seconds=9) == [-1]
+
+
 async def test_a_batch_ends_if_all_members_hang(autojump_clock):
     async with open_system() as system:
         pool = await system.pool(Converter, size=2)
