@@ -5,7 +5,8 @@ Invariants: Only the store enforces a limit. A wrong time here costs a store cal
 Design: The worker that has got a start asks for the next one, as long as it has a free slot. A worker that has lost a
 start to another *stands by*: it skips a random number of starts, which grows with the number of workers. All of those
 together then ask for about every fourth start, however many there are, and one of them soon takes over from a worker
-that is full or gone. If the calls are too slow for one worker's slots, the end of each also ends its worker's standby.
+that is full or gone. If the calls are too slow for one worker's slots, workers must take over from each other all the
+time. A standby is then shorter, and the end of a call also ends it.
 
 Rejected: Every worker asks for every start, which cost ten workers eleven store calls for each.
 """
@@ -55,7 +56,7 @@ class RateWaits:
         # A worker that has only asked too early finds the same next start as before.
         has_lost = wait.rivals > 0 and next_start > self._next_starts.get(slots, inf) + slots.gap / 2
         self._next_starts[slots] = next_start
-        skipped = self._random.randint(0, MAX_SKIPPED_PER_RIVAL * wait.rivals) if has_lost else 0
+        skipped = self._random.randint(0, _most_skipped(slots, wait.rivals)) if has_lost else 0
         self.begin(slots, wait.seconds + skipped * slots.gap, now)
         if skipped:
             self._standing_by.add(slots)
@@ -73,8 +74,10 @@ class RateWaits:
             self._next_starts.pop(slots, None)
 
     def note_ended_call(self, slots: Slots) -> None:
-        """Compete for the next start again, if the worker that has the starts is bound to run out of slots."""
-        if slots in self._standing_by and slots.is_too_slow_for_rate:
+        """Compete for the next start again, if this worker was full or the one with the starts is bound to be."""
+        if slots.used + 1 == slots.concurrency:  # It could not ask, so it has not lost the starts that others took.
+            self._next_starts.pop(slots, None)
+        if slots in self._standing_by and slots.workers_for_rate > 1:
             self.cut_short(slots)
 
     def take_due(self, now: float) -> list[Slots]:
@@ -85,3 +88,13 @@ class RateWaits:
             del self.ends[slots]
             self._standing_by.discard(slots)
         return due
+
+
+def _most_skipped(slots: Slots, rivals: int) -> int:
+    """Return the longest standby, in starts."""
+    needed = slots.workers_for_rate
+    if needed <= 1:
+        return MAX_SKIPPED_PER_RIVAL * rivals
+    # Only workers with free slots can take over, and the one with the starts is full after `concurrency` of them.
+    free_rivals = max(rivals + 1 - needed, 0) if needed < inf else rivals
+    return int(min(MAX_SKIPPED_PER_RIVAL, slots.concurrency) * free_rivals)

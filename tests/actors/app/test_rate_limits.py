@@ -133,6 +133,22 @@ async def test_ten_workers_use_the_limit_with_few_calls(simulation, monkeypatch,
 
 
 @simulated
+@pytest.mark.parametrize(
+    ("workers", "concurrency", "seconds"), [(2, 1, 1.6), (3, 1, 2.5), (4, 2, 6)], ids=["two", "three", "four"]
+)
+async def test_workers_that_are_often_full_use_the_limit(simulation, workers, concurrency, seconds):
+    app, send, starts = limited(SIMULATED, "1/s", concurrency=concurrency)
+    for number in range(workers):
+        await start(simulation, f"worker-{number}", app)
+    async with app.open(jobs="none"):
+        await app.enqueue_many([send.prepare(number, seconds) for number in range(70)])
+    await trio.sleep(20)
+    before, window = len(starts), 40
+    await trio.sleep(window)
+    assert len(starts) - before >= 0.9 * window
+
+
+@simulated
 async def test_another_worker_takes_over_and_the_limit_outlasts_a_crash(simulation):
     app, send, starts = limited(SIMULATED, "1/s")
     first = await start(simulation, "first", app)
