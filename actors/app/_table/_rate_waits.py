@@ -6,7 +6,7 @@ Design: The worker that has got a start asks for the next one, as long as it has
 start to another *stands by*: it skips a random number of starts, which grows with the number of workers. All of those
 together then ask for about every fourth start, however many there are, and one of them soon takes over from a worker
 that is full or gone. If the calls are too slow for one worker's slots, workers must take over from each other all the
-time. A standby is then shorter, and the end of a call also ends it.
+time. A standby is then shorter, and at the end of each call, its worker looks whether a start is unused.
 
 Rejected: Every worker asks for every start, which cost ten workers eleven store calls for each.
 """
@@ -74,11 +74,13 @@ class RateWaits:
             self._next_starts.pop(slots, None)
 
     def note_ended_call(self, slots: Slots) -> None:
-        """Compete for the next start again, if this worker was full or the one with the starts is bound to be."""
+        """Compete again if this worker was full, or look for an unused start if the one with the starts may be."""
         if slots.used + 1 == slots.concurrency:  # It could not ask, so it has not lost the starts that others took.
             self._next_starts.pop(slots, None)
         if slots in self._standing_by and slots.workers_for_rate > 1:
-            self.cut_short(slots)
+            self.ends[slots] = -inf  # The call that writes the result asks too. A refusal begins another standby.
+            if 2 * slots.used >= slots.concurrency:  # Only busy workers compete, so the calls collect in a few.
+                self._next_starts.pop(slots, None)
 
     def take_due(self, now: float) -> list[Slots]:
         """End the waits that are due, and return their queues."""

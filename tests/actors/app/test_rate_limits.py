@@ -9,13 +9,17 @@ import threading
 import time
 from contextlib import AsyncExitStack, closing
 from itertools import pairwise
+from types import SimpleNamespace
 
 import pytest
 import trio
 
 from actors import InvalidSetting, aio
 from actors._job_table._sqlite._store import _Session
+from actors._job_table._values import RateWait
 from actors.app import App, Retry, current_job
+from actors.app._table._rate_waits import RateWaits
+from actors.app._table._slots import Slots
 from tests._polling import wait_for
 from tests._postgres import sql
 from tests._subprocess import ROOT, Child
@@ -146,6 +150,20 @@ async def test_workers_that_are_often_full_use_the_limit(simulation, workers, co
     before, window = len(starts), 40
     await trio.sleep(window)
     assert len(starts) - before >= 0.9 * window
+
+
+@pytest.mark.parametrize(("running", "competes"), [(1, False), (4, True)])
+def test_only_a_busy_worker_leaves_its_standby_when_a_slow_call_ends(running, competes):
+    slots = Slots(limited("embedded:", "14/s")[1]._definition)
+    slots.measured(2)
+    waits = RateWaits(SimpleNamespace(randint=max))
+    for now in 0, 1:
+        waits.follow(slots, RateWait(0.05, rivals=9), now)
+    slots.used = running
+    waits.note_ended_call(slots)
+    assert waits.take_due(2) == [slots]
+    waits.follow(slots, RateWait(0.05, rivals=9), 2)
+    assert bool(waits.take_due(2.1)) == competes
 
 
 @simulated
