@@ -9,13 +9,17 @@ import threading
 import time
 from contextlib import AsyncExitStack, closing
 from itertools import pairwise
+from types import SimpleNamespace
 
 import pytest
 import trio
 
 from actors import InvalidSetting, aio
 from actors._job_table._sqlite._store import _Session
+from actors._job_table._values import RateWait
 from actors.app import App, Retry, current_job
+from actors.app._table._rate_waits import RateWaits
+from actors.app._table._slots import Slots
 from tests._polling import wait_for
 from tests._postgres import sql
 from tests._subprocess import ROOT, Child
@@ -130,6 +134,36 @@ async def test_ten_workers_use_the_limit_with_few_calls(simulation, monkeypatch,
     count = len(starts) - before
     assert least_used * 14 * window <= count <= 14 * window
     assert count <= calls["exchange"] <= 3 * count
+
+
+@simulated
+@pytest.mark.parametrize(
+    ("workers", "concurrency", "seconds"), [(2, 1, 1.6), (3, 1, 2.5), (4, 2, 6)], ids=["two", "three", "four"]
+)
+async def test_workers_that_are_often_full_use_the_limit(simulation, workers, concurrency, seconds):
+    app, send, starts = limited(SIMULATED, "1/s", concurrency=concurrency)
+    for number in range(workers):
+        await start(simulation, f"worker-{number}", app)
+    async with app.open(jobs="none"):
+        await app.enqueue_many([send.prepare(number, seconds) for number in range(70)])
+    await trio.sleep(20)
+    before, window = len(starts), 40
+    await trio.sleep(window)
+    assert len(starts) - before >= 0.9 * window
+
+
+@pytest.mark.parametrize(("running", "competes"), [(1, False), (4, True)])
+def test_only_a_busy_worker_leaves_its_standby_when_a_slow_call_ends(running, competes):
+    slots = Slots(limited("embedded:", "14/s")[1]._definition)
+    slots.measured(2)
+    waits = RateWaits(SimpleNamespace(randint=max))
+    for now in 0, 1:
+        waits.follow(slots, RateWait(0.05, rivals=9), now)
+    slots.used = running
+    waits.note_ended_call(slots)
+    assert waits.take_due(2) == [slots]
+    waits.follow(slots, RateWait(0.05, rivals=9), 2)
+    assert bool(waits.take_due(2.1)) == competes
 
 
 @simulated
