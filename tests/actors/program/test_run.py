@@ -288,3 +288,11 @@ def test_mistaken_calls_say_what_to_do(caplog):
     assert caplog.text == ""
     with pytest.raises(TypeError, match="requires an async function"):
         actors.run(lambda system: None)
+
+
+def test_a_main_function_without_a_parameter_is_told_to_take_the_system():
+    async def main():
+        pass
+
+    with pytest.raises(TypeError, match=r"write `async def main\(system\)`"):
+        actors.run(main)
