@@ -309,7 +309,7 @@ async def join(
                 unsubscribe()
                 covered.cancel_callbacks.pop(membership, None)
                 with shielded_cleanup(LEAVE_TIMEOUT):
-                    await membership.leave()
+                    await membership.leave()  # noqa: ASYNC102 (shielded)
                 membership.warn()
                 if leftovers is not None and membership.may_be_seen:
                     leftovers.delete(store, membership.compare())
@@ -367,7 +367,7 @@ async def publish(
     except BaseException:
         if sent:
             with shielded_cleanup(LEAVE_TIMEOUT):
-                await _roll_back(store, key, record)
+                await _roll_back(store, key, record)  # noqa: ASYNC102 (shielded)
             if leftovers is not None:  # The lease lives on, and the write may still arrive.
                 leftovers.delete(store, Compare.value_is(key, record), late=True)
         raise
