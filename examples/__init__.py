@@ -1,1 +1,1 @@
-"""Runnable examples. Start one with `python -m examples.NAME`."""
+"""Runnable examples. Start one with `python examples/NAME.py` or `python -m examples.NAME`."""

@@ -70,7 +70,10 @@ async def etcd_server() -> AsyncGenerator[Etcd, None]:
         command += [f"--advertise-client-urls=http://127.0.0.1:{client}"]
         command += [f"--initial-advertise-peer-urls=http://127.0.0.1:{peer}"]
         command += [f"--initial-cluster=example=http://127.0.0.1:{peer}"]
-        process = await trio.lowlevel.open_process(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        # With its own process group, it does not get the terminal's Ctrl-C, so its clients can still shut down.
+        process = await trio.lowlevel.open_process(
+            command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, process_group=0
+        )
         try:
             await _wait_until_ready(process, client)
             yield Etcd(f"etcd://127.0.0.1:{client}/example", process)

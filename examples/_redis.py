@@ -48,7 +48,10 @@ async def redis_server(*flags: str) -> AsyncGenerator[Redis, None]:
     (port,) = free_ports(1)
     with tempfile.TemporaryDirectory(prefix="tenure-redis-") as directory:
         command = [str(program), "--port", str(port), "--bind", "127.0.0.1", "--dir", directory, "--save", "", *flags]
-        process = await trio.lowlevel.open_process(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        # With its own process group, it does not get the terminal's Ctrl-C, so its clients can still shut down.
+        process = await trio.lowlevel.open_process(
+            command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, process_group=0
+        )
         try:
             await _wait_until_ready(process, port)
             yield Redis(f"redis://127.0.0.1:{port}", process)

@@ -20,7 +20,8 @@ from typing import Never
 import attrs
 import trio
 
-from actors import Child, Inbox, one_for_one, open_system
+import actors
+from actors import Child, Inbox, System, one_for_one
 from actors.mq import ChannelClient, ChannelWorker, Message, open_channels
 from leases import MemoryPayloads, MemoryStore
 
@@ -48,10 +49,12 @@ class Tally:
 
 
 async def produce(inbox: Inbox[Never], client: ChannelClient, count: int, tally: Tally) -> None:
-    """Put numbered messages, then stop."""
+    """Put `count` numbered messages, or fewer if a shutdown begins."""
     inbox.ready()
     async with client.producer("frames", ttl=TTL, retention=RETENTION) as frames:
         for number in range(count):
+            if inbox.context.stopping:
+                return
             payload = f"{inbox.context.name} {number}".encode()
             await frames.put(payload)
             tally.put.add(payload)
@@ -75,16 +78,13 @@ async def crash(store: MemoryStore, payloads: MemoryPayloads, tally: Tally, afte
         print(f"{name} processed {tally.by[name]} messages, and died with {len(held)} in flight")
 
 
-async def show(count: int) -> bool:
+async def show(system: System, count: int) -> bool:
     """Run the producers and consumers. Return True if no message was lost."""
     tally = Tally()
     store, payloads = MemoryStore(), MemoryPayloads()
     print(f"{len(PRODUCERS)} producers put {count} messages each, {len(CONSUMERS)} consumers share them")
-    async with (
-        open_system(name="channel") as system,
-        open_channels(store, payload=payloads, instance="main", system=system) as client,
-        trio.open_nursery() as nursery,
-    ):
+    client = await system.enter(open_channels(store, payload=payloads, instance="main"))
+    async with trio.open_nursery() as nursery:
         nursery.start_soon(crash, store, payloads, tally, count // 10)
         consumers = await system.supervise(one_for_one(), name="consumers")
         for name in CONSUMERS[1:]:
@@ -108,7 +108,10 @@ def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m examples.channel", description="Consumers crash, nothing is lost.")
     parser.add_argument("--messages", type=int, default=2000, help="messages per producer (default: 2000)")
     options = parser.parse_args()
-    sys.exit(0 if trio.run(show, options.messages) else 1)
+    try:
+        sys.exit(0 if actors.run(show, options.messages) else 1)
+    except KeyboardInterrupt:
+        sys.exit(130)  # the usual status after Ctrl-C, without a traceback
 
 
 if __name__ == "__main__":

@@ -10,12 +10,14 @@ from __future__ import annotations
 import itertools
 import logging
 import socket
+import sys
 from typing import TYPE_CHECKING
 
 import trio
 from trio_websocket import ConnectionClosed, WebSocketServer, open_websocket_url
 
-from actors import Actor, ActorStopped, Call, Child, Inbox, Ref, handles, keep_restarting, method, open_system
+import actors
+from actors import Actor, ActorStopped, Call, Child, Inbox, Ref, System, handles, keep_restarting, method
 
 if TYPE_CHECKING:
     from trio_websocket import WebSocketRequest
@@ -100,33 +102,31 @@ async def once(inbox: Inbox[str]) -> None:
         return
 
 
-async def main() -> None:
+async def main(system: System) -> None:
     seen, wait_seen = trio.open_memory_channel[str](100)
     with socket.socket() as listener:
         listener.bind(("127.0.0.1", 0))  # Until it listens, connections are refused.
         url = f"ws://127.0.0.1:{listener.getsockname()[1]}/"
         async with trio.open_nursery() as servers:
-            async with open_system() as system:
-                supervision = await system.supervise(keep_restarting())
-                client = await supervision.start(Child(FeedClient, url, set[Ref[str]](), name="feed"))
-                client.tell(FeedClient.subscribe(await system.spawn(once)))
-                client.tell(FeedClient.subscribe(await system.spawn(show, seen)))
-                client.tell("a request that waited for the first connection")
-                await trio.sleep(0.3)
+            supervision = await system.supervise(keep_restarting())
+            client = await supervision.start(Child(FeedClient, url, set[Ref[str]](), name="feed"))
+            client.tell(FeedClient.subscribe(await system.spawn(once)))
+            client.tell(FeedClient.subscribe(await system.spawn(show, seen)))
+            client.tell("a request that waited for the first connection")
+            await trio.sleep(0.3)
 
-                async with trio.open_nursery() as first:
-                    first.start_soon(serve, listener, "server 1", 2)
-                    for _ in range(2):
-                        await wait_seen.receive()
-                    await trio.sleep(0.2)
-                    first.cancel_scope.cancel()
-
-                servers.start_soon(serve, listener, "server 2", 1)
-                for _ in range(2):  # The second connection follows the idle timeout.
+            async with trio.open_nursery() as first:
+                first.start_soon(serve, listener, "server 1", 2)
+                for _ in range(2):
                     await wait_seen.receive()
+                await trio.sleep(0.2)
+                first.cancel_scope.cancel()
+
+            servers.start_soon(serve, listener, "server 2", 1)
+            for _ in range(2):  # The second connection follows the idle timeout.
+                await wait_seen.receive()
+            await supervision.stop()  # Otherwise the client would lose its connection once more.
             servers.cancel_scope.cancel()
-    assert system.report is not None
-    print(str(system.report).splitlines()[0])
 
 
 class OneLine(logging.Formatter):
@@ -139,4 +139,7 @@ class OneLine(logging.Formatter):
 if __name__ == "__main__":
     logging.basicConfig()
     logging.root.handlers[0].setFormatter(OneLine())
-    trio.run(main)
+    try:
+        actors.run(main)
+    except KeyboardInterrupt:
+        sys.exit(130)  # the usual status after Ctrl-C, without a traceback

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-import trio
+import sys
 
-from actors import Inbox, open_system
+import actors
+from actors import Inbox, System
 
 
 async def greeter(inbox: Inbox[str]) -> None:
@@ -12,13 +13,14 @@ async def greeter(inbox: Inbox[str]) -> None:
         print(f"Hello, {name}!")
 
 
-async def main() -> None:
-    async with open_system(name="hello") as system:
-        ref = await system.spawn(greeter)
-        ref.tell("world")
-        await system.wait_idle()
-    print(system.report)
+async def main(system: System) -> None:
+    ref = await system.spawn(greeter)
+    ref.tell("world")
+    await system.wait_idle()
 
 
 if __name__ == "__main__":
-    trio.run(main)
+    try:
+        actors.run(main)
+    except KeyboardInterrupt:
+        sys.exit(130)  # the usual status after Ctrl-C, without a traceback

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-import trio
+import sys
 
+import actors
+from actors import System
 from actors.app import App, Retry, current_job
 
 app = App("photos", store="embedded:")  # With sqlite:photos.db or a PostgreSQL URL, jobs survive a restart.
@@ -16,10 +18,13 @@ def resize(photo: str) -> str:
     return f"resized {photo} in attempt {current_job().attempt}"
 
 
-async def main() -> None:
-    async with app.open():
-        print(await resize.result(await resize.enqueue("cat.jpg")))
+async def main(system: System) -> None:
+    await system.enter(app.open())
+    print(await resize.result(await resize.enqueue("cat.jpg")))
 
 
 if __name__ == "__main__":
-    trio.run(main)
+    try:
+        actors.run(main)
+    except KeyboardInterrupt:
+        sys.exit(130)  # the usual status after Ctrl-C, without a traceback

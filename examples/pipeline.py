@@ -1,32 +1,100 @@
-"""Run the `tenure demo` pipeline: file readers, a worker pool with injected crashes, and checkpointed totals.
+"""A pipeline of two actors: a parser passes rows to a writer, which writes them in batches.
 
-`python -m examples.pipeline [DIRECTORY]`; the default is a part of Python's standard library. The pipeline itself is in
-`actors/demo`; begin with `_pipeline.py` there.
+    python -m examples.pipeline
+
+One line is invalid, and the database is down at first, but no valid row is lost. At Ctrl-C, the pipeline takes no more
+lines, and writes those that it has accepted.
 """
 
 from __future__ import annotations
 
-import logging
 import sys
-import tempfile
-from pathlib import Path
 
-from actors.demo import DemoError, Settings, run, standard_library
+import trio
+
+import actors
+from actors import Actor, Call, Child, Exit, Mailbox, Ref, System, method, one_for_one
+
+LINES = ("1", "2", "oops", "3", "4", "5", "6", "7", "8", "9", "10")
+BATCH_SIZE = 3
+MAX_DELAY = 2.0
+"""Seconds that a row waits for its batch to fill."""
 
 
-def main() -> None:
-    directory = Path(sys.argv[1]) if len(sys.argv) > 1 else standard_library() / "email"
-    with tempfile.TemporaryDirectory() as place:
-        settings = Settings(directory, Path(place) / "checkpoint", fault_rate=0.2, terminal=sys.stderr)
-        print(f"Counting {directory}; {settings.fault_rate:.0%} of attempts crash their worker.")
+class Database:
+    """Stands in for a database that refuses the first two connections."""
+
+    def __init__(self) -> None:
+        self.attempts = 0
+
+    async def insert(self, rows: list[int]) -> None:
+        await trio.sleep(0.05)
+        self.attempts += 1
+        if self.attempts <= 2:
+            raise ConnectionError("connection refused")
+        print("wrote", rows)
+
+
+class Writer(Actor[Call["Writer"]]):
+    """Writes its rows when the batch is full, when a timer expires, and at the shutdown."""
+
+    def __init__(self, database: Database) -> None:
+        self.database = database
+        self.rows: list[int] = []
+
+    @method
+    async def add(self, row: int) -> None:
+        self.rows.append(row)
+        if len(self.rows) == 1:
+            self.timer = self.context.send_after(MAX_DELAY, Writer.write())
+        if len(self.rows) >= BATCH_SIZE:
+            await self.write()
+
+    async def stopping(self, reason: Exit) -> None:
+        await self.write()
+
+    @method
+    async def write(self) -> None:
+        """Retry instead of crashing, because a restart would discard the rows."""
+        while self.rows:
+            self.timer.cancel()
+            try:
+                with trio.fail_after(5):
+                    await self.database.insert(self.rows)
+                self.rows = []
+            except (OSError, trio.TooSlowError) as error:
+                print(f"cannot write {self.rows}, retrying: {error!r}")
+                await trio.sleep(0.1)
+
+
+class Parser(Actor[Call["Parser"]]):
+    def __init__(self, writer: Ref[Call[Writer]]) -> None:
+        self.writer = writer
+
+    @method
+    async def parse(self, line: str) -> None:
         try:
-            result = run(settings)
-        except DemoError as error:
-            sys.exit(f"examples.pipeline: {error}")
-    print(result.render())
-    sys.exit(0 if result.is_good else 1)
+            row = int(line)
+        except ValueError:
+            print(f"skipped the invalid line {line!r}")
+        else:
+            await self.writer.send(Writer.add(row))
+
+
+async def main(system: System) -> None:
+    # `send` waits while a mailbox is full, so a slow database pauses the earlier stages (backpressure).
+    writers = await system.supervise(one_for_one(), name="writers")
+    writer = await writers.start(Child(Writer, Database(), name="writer", mailbox=Mailbox(2)))
+    # With `needs=`, a shutdown stops the writer only after the parser has passed on its last row.
+    parsers = await system.supervise(one_for_one(), name="parsers", needs=[writer])
+    parser = await parsers.start(Child(Parser, writer, name="parser", mailbox=Mailbox(2)))
+    for line in LINES:
+        await parser.send(Parser.parse(line))
+    await system.wait_idle()
 
 
 if __name__ == "__main__":
-    logging.disable(logging.ERROR)  # hide the tracebacks of the injected crashes
-    main()
+    try:
+        actors.run(main)
+    except KeyboardInterrupt:
+        sys.exit(130)  # the usual status after Ctrl-C, without a traceback

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import logging
+import sys
 import time
 from typing import Never
 
-import trio
-
+import actors
 from actors import (
     Actor,
     ActorCrashed,
@@ -23,7 +23,6 @@ from actors import (
     method,
     one_for_all,
     one_for_one,
-    open_system,
 )
 
 BEGAN = time.monotonic()
@@ -106,18 +105,23 @@ async def thief(inbox: Inbox[Never]) -> None:
         pass
 
 
-async def main() -> None:
+async def show(system: System) -> None:
+    await restarts(system)
+    await choices(system)
+    await escalation(system)
+
+
+def main() -> None:
     try:
-        async with open_system(name="supervision") as system:
-            await restarts(system)
-            await choices(system)
-            await escalation(system)
+        actors.run(show)
     except RestartLimitExceeded as error:
-        print("The top supervisor has no parent, so open_system raises its failure with all the causes:")
+        print("The top supervisor has no parent, so actors.run raises its failure with all the causes:")
         for cause in error.exceptions:
             log(f"{cause!r}")
         print("That failure makes the shutdown report unhealthy, as intended:")
         print(error.report)
+    except KeyboardInterrupt:
+        sys.exit(130)  # the usual status after Ctrl-C, without a traceback
 
 
 def log(text: str) -> None:
@@ -126,4 +130,4 @@ def log(text: str) -> None:
 
 if __name__ == "__main__":
     logging.disable(logging.ERROR)  # hide the expected crash logs and unhealthy report
-    trio.run(main)
+    main()

@@ -7,10 +7,14 @@ Other clients connect to ws://127.0.0.1:7000/. Pages of other sites are refused.
 
 from __future__ import annotations
 
+import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, Never
 
 import trio
+
+if __name__ == "__main__" and not __package__:  # Started by its path, so Python cannot find the package `examples`.
+    sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
 from actors import Mailbox, handles
 from actors.net import Connection, WebSocketConnection, listen
