@@ -51,4 +51,7 @@ def test_manual_and_examples_use_the_standard_names():
     files = [ROOT / "README.md", *ROOT.glob("docs/**/*.md"), *ROOT.glob("examples/**/*.py")]
     found = {str(file.relative_to(ROOT)): pattern.findall(file.read_text()) for file in files}
     found.pop("docs/reference/names.md", None)  # it has the table of both names
+    found["docs/operations/index.md"] = [  # Readers search this page for the name that a traceback shows.
+        word for word in found["docs/operations/index.md"] if word != "NotPortable"
+    ]
     assert {name: words for name, words in found.items() if words} == {}
