@@ -202,7 +202,8 @@ def test_sqlite_backup_commands_run(tmp_path: Path) -> None:
 
 @pytest.mark.system
 def test_sample_export_can_be_imported(tmp_path: Path) -> None:
-    (export,) = marked_blocks("test_sample_export_can_be_imported")
+    section = (ROOT / "FORMATS.md").read_text().partition("### Export format")[2]
+    export = section.partition("```text\n")[2].partition("```")[0]
     (tmp_path / "backup.jsonl").write_text(export)
     shell("tenure entities import sqlite:shop.db backup.jsonl", tmp_path)
     shown = shell("tenure entities show sqlite:shop.db Cart alice", tmp_path)
