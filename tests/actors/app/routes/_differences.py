@@ -39,7 +39,7 @@ BATCH = Situation(
     entity=Raises(RuntimeError, "not part of an entity's turn"),
 )
 LARGE_ARGUMENTS = Situation(
-    "limited to 1 MB",
+    "lower size limit",
     "Stores the job",
     entity=Raises(ValueError, "bytes"),
 )
