@@ -217,7 +217,7 @@ async def work_queue(harness):
     store = {"sqlite:queue.db": POSTGRES}
     report = {'frame.payload, "from", frame.headers["camera"]': '"done", frame.payload'}
     worker = harness.load('ChannelWorker(client, "frames", process', store | report)
-    producer = harness.load("async def camera(", store | {'door.send(b"frame 2")': "send_frames(door)"})
+    producer = harness.load("class Camera(", store | {"system.wait_idle()": "send_frames(camera)"})
 
     async def send_frames(camera):
         for number in count():
@@ -226,8 +226,8 @@ async def work_queue(harness):
 
     producer.send_frames = send_frames
     await harness.start(in_system, worker.work)
-    await harness.start(in_system, producer.serve)
-    await harness.disrupt("camera", "ProducerActor", "ConsumerActor", "ChannelWorker")
+    await harness.start(producer.main)
+    await harness.disrupt("Camera", "ProducerActor", "ConsumerActor", "ChannelWorker")
     await check_delivery(harness, "stored", "done")
 
 
