@@ -84,6 +84,8 @@ async def run_command(hub: Ref[Call[Hub]], connection: AnyRef, line: bytes) -> N
         elif command == b"/tell":
             name, _, text = argument.partition(b" ")
             await hub.ask(Hub.send_to(name, text))
+        elif command.startswith(b"/"):  # A mistyped /tell must not reach everyone.
+            raise BadRequestError("the commands are /name and /tell")
         else:
             await hub.ask(Hub.broadcast(line))
     except BadRequestError as error:

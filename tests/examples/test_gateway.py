@@ -112,6 +112,13 @@ def test_names_are_unique_and_free_again_after_a_departure(gateway):
     until(takes_the_name, gateway.process)
 
 
+def test_a_mistyped_command_is_not_relayed(gateway):
+    ada, other = gateway.connect(), gateway.connect()
+    ada.socket.sendall(b"/tel ben secret\npublic\n")
+    assert ada.lines.readline() == b"* error: the commands are /name and /tell\n"
+    assert other.lines.readline() == b"public\n"
+
+
 @pytest.mark.system
 def test_bad_requests_and_a_stalled_reader_do_not_affect_the_other_clients(gateway):
     bad, stalled, *others = [gateway.connect() for _ in range(20)]
