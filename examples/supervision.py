@@ -118,8 +118,7 @@ def main() -> None:
         print("The top supervisor has no parent, so actors.run raises its failure with all the causes:")
         for cause in error.exceptions:
             log(f"{cause!r}")
-        print("That failure makes the shutdown report unhealthy, as intended:")
-        print(error.report)
+        print("That failure has made the shutdown report above unhealthy, as intended.")
     except KeyboardInterrupt:
         sys.exit(130)  # the usual status after Ctrl-C, without a traceback
 
@@ -129,5 +128,5 @@ def log(text: str) -> None:
 
 
 if __name__ == "__main__":
-    logging.disable(logging.ERROR)  # hide the expected crash logs and unhealthy report
+    logging.disable(logging.ERROR)  # hide the expected crash logs
     main()
