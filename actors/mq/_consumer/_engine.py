@@ -58,9 +58,11 @@ class ConsumerEngine(EndpointEngine):
     ) -> None:
         super().__init__(context, target, role, settings, keep_shared_leases)
         self._options: ConsumerOptions = options
-        self.accepts_other_settings: bool = options.accepts_other_settings
-        self.joins_in_caller: bool = options.joins_in_caller
-        self.delays_shutdown: bool = options.delays_shutdown
+        is_worker = options.worker is not None
+        self.accepts_other_settings: bool = is_worker
+        self.joins_in_caller: bool = is_worker
+        self.delays_shutdown: bool = is_worker
+        """Whether a shutdown waits for its messages in flight even if nothing else needs the client."""
         self.receiver: MessageReceiver = MessageReceiver(context, options)
         self.is_draining: bool = False
         """Whether delivery was stopped on request, so that `async for` ends without an error."""

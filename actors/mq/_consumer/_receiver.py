@@ -41,37 +41,34 @@ Delivery = Literal["at-least-once", "at-most-once"]
 
 
 @attrs.frozen(kw_only=True)
-class ConsumerOptions:
-    """A consumer's validated options.
+class WorkerOptions:
+    """The options of a consumer that a `ChannelWorker` opens. Every such consumer differs from others in these ways:
 
-    `ChannelClient.open_consumer` describes the public ones. Only `ChannelWorker` sets those that are described here.
+    - `ack_within` does not apply.
+    - It sets `EndpointEngine.accepts_other_settings` and `EndpointEngine.joins_in_caller`.
+    - A shutdown waits for its messages in flight even if nothing else needs the client.
+    - It sets `BacklogLimits.makes_last_attempt` and `BacklogLimits.logs_failures`.
+    - The process remembers lost acknowledgments, so that it does not handle those messages again.
+    - Delivery pauses while the commits of the offsets lag behind.
     """
+
+    delivers_crashed: bool
+    """Whether a message that crashes make a dead letter is delivered first. Its `nack` does that, and is not logged."""
+    backoff: Callable[[int], float] | None
+    """Returns the seconds to wait after a number of crashes. With it, later messages overtake an isolated one."""
+
+
+@attrs.frozen(kw_only=True)
+class ConsumerOptions:
+    """A consumer's validated options. `ChannelClient.open_consumer` describes all but `worker`."""
 
     prefetch: int = 16
     window: int = 256
     ack_within: float = attrs.field(default=1800.0, converter=to_seconds)
     delivery: Delivery = "at-least-once"
     stall_after: float = attrs.field(default=1800.0, converter=to_seconds)
-    has_ack_timeout: bool = True
-    """Whether `ack_within` applies."""
-    accepts_other_settings: bool = False
-    """See `EndpointEngine.accepts_other_settings`."""
-    joins_in_caller: bool = False
-    """See `EndpointEngine.joins_in_caller`."""
-    delays_shutdown: bool = False
-    """Whether a shutdown waits for its messages in flight even if nothing else needs the client."""
-    makes_last_attempt: bool = False
-    """Whether a message found at `max_deliveries` failures is still delivered, so that its dead letter has an error."""
-    delivers_crashed: bool = False
-    """Whether a message that crashes make a dead letter is delivered first. Its `nack` does that, and is not logged."""
-    logs_failures: bool = False
-    """Whether to log messages that crashes have isolated, and dead letters that have no error or are dropped."""
-    remembers_results: bool = False
-    """Whether the process remembers lost acknowledgments, so that it does not handle those messages again."""
-    waits_for_lagging_commits: bool = False
-    """Whether delivery pauses while the commits of the offsets lag behind."""
-    backoff: Callable[[int], float] | None = None
-    """Returns the seconds to wait after a number of crashes. With it, later messages overtake an isolated one."""
+    worker: WorkerOptions | None = None
+    """Set only by `ChannelWorker`."""
 
     def __attrs_post_init__(self) -> None:
         for setting, least in (("prefetch", 0), ("window", 1)):
@@ -101,11 +98,12 @@ class MessageReceiver:
         self._lost_ack: str = ""  # the id of a message whose ack was lost, until a flush has reported it
         self._lost_acks: WeakKeyDictionary[trio.lowlevel.Task, str] = WeakKeyDictionary()  # the same, by acking task
         self._options: ConsumerOptions = options
+        self._is_worker: bool = options.worker is not None
         self._order: list[SubChannelReader] = []
         self._cursor: int = 0
         self._calls: int = 0
         self._yield_at: float = 0.0
-        self._ack_within: float = options.ack_within if options.has_ack_timeout else inf
+        self._ack_within: float = inf if self._is_worker else options.ack_within
         self._process: ProcessJobs = process_jobs()
         self._ready: trio.lowlevel.ParkingLot = trio.lowlevel.ParkingLot()
         self._is_waking: bool = False  # whether a getter was unparked and has not run yet
@@ -121,17 +119,16 @@ class MessageReceiver:
         """Create the feed of a sub-channel claimed at revision `token`. The caller runs it."""
         options = self._options
         resident = max(BacklogLimits().resident, 2 * (options.window + options.prefetch))
-        limits = BacklogLimits(
-            options.window,
-            self._ack_within,
-            membership.meta.max_deliveries,
-            resident,
-            makes_last_attempt=options.makes_last_attempt,
-            delivers_crashed=options.delivers_crashed,
-            logs_failures=options.logs_failures,
-            backoff=options.backoff,
-            handled=self._process.attempts if options.remembers_results else (),
-        )
+        limits = BacklogLimits(options.window, self._ack_within, membership.meta.max_deliveries, resident)
+        if options.worker is not None:
+            limits = attrs.evolve(
+                limits,
+                makes_last_attempt=True,
+                delivers_crashed=options.worker.delivers_crashed,
+                logs_failures=True,
+                backoff=options.worker.backoff,
+                handled=self._process.attempts,
+            )
         feed = self.feeds[sub] = SubChannelReader(
             self._context,
             membership,
@@ -204,7 +201,9 @@ class MessageReceiver:
                 lost = next((item.id_in(feed.sub) for item in feed.unwritten_acks()), lost)
         if not self._order:
             await trio.lowlevel.checkpoint()
-        lost, self._lost_ack = self._lost_acks.pop(trio.lowlevel.current_task(), lost) or self._lost_ack, ""
+        lost = self._lost_acks.pop(trio.lowlevel.current_task(), lost)
+        lost = lost or self._lost_ack
+        self._lost_ack = ""
         if lost:
             raise DeliveryEnded(lost)
 
@@ -215,7 +214,7 @@ class MessageReceiver:
         for item in items:
             assert item.acked_by is not None
             self._lost_ack = self._lost_acks[item.acked_by] = item.id_in(feed.sub)
-            if self._options.remembers_results:
+            if self._is_worker:
                 self._process.remember(self._lost_ack, Attempt("done"))
         name = feed.membership.name
         message = "Channel %s: %d acknowledgments were not written, so their messages may be redelivered. Cause: %s"
@@ -233,7 +232,7 @@ class MessageReceiver:
             await trio.lowlevel.checkpoint()
             self._yield_at = trio.current_time() + YIELD_AFTER
         while True:
-            if self._options.waits_for_lagging_commits and (feed := self._lagging_feed()) is not None:
+            if self._is_worker and (feed := self._lagging_feed()) is not None:
                 await feed.wait_for_commit()  # this bounds the work that a crash repeats, and lets lease renewals run
             elif (message := self.take(wanted)) is None:
                 await self._ready.park()
