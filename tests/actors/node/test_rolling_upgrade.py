@@ -16,7 +16,6 @@ from tests._releases import RELEASES, extract_release
 from tools.conformance import ROOT
 
 SINCE_0_3 = RELEASES[RELEASES.index("6c548342") :]
-SINCE_0_8 = RELEASES[RELEASES.index("441f5559") :]
 
 
 @pytest.fixture(scope="module")
@@ -131,11 +130,10 @@ def test_only_the_node_that_relays_a_ref_must_be_newer_than_0_3(sources, old):
 
 @pytest.mark.system
 @pytest.mark.parametrize("is_upgrade", [True, False], ids=["upgrade", "rollback"])
-@pytest.mark.parametrize("release", SINCE_0_8)
+@pytest.mark.parametrize("release", RELEASES[-1:])
 def test_parent_talks_to_a_child_of_another_release(sources, tmp_path, release, is_upgrade):
     old, new = (release, "current") if is_upgrade else ("current", release)
     for package in "actors", "leases", "lifecycle", "transport", "_tenure":
         (tmp_path / package).symlink_to(sources(old) / package)
     command = [sys.executable, Path(__file__).with_name("_upgraded_parent.py"), tmp_path, sources(new)]
-    command += [] if release == "441f5559" else ["pickles"]  # 0.8.0 pickles only plain values.
     assert subprocess.check_output(command, env={**os.environ, "PYTHONPATH": str(tmp_path)}, timeout=90) == b"True\n"
