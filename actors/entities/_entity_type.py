@@ -246,15 +246,16 @@ def _message_types(cls: type[object], protocol: object) -> dict[type[object], Me
         name = title = _stored_name(message)
         if is_call(message):
             title, reply = f"{cls.__name__}.{message.__name__}", Call.__tenure_reply__(kind)
+        codec = _codec(f"the message {title}", kind)
         found[message] = MessageType(
-            name,
-            title,
-            (table.async_handlers if awaits else table.sync_handlers)[message],
-            awaits,
-            table.shields(message),
-            codec := _codec(f"the message {title}", kind),
-            _codec(f"the reply to {title}", reply),
-            codec.decode,
+            name=name,
+            title=title,
+            handler=(table.async_handlers if awaits else table.sync_handlers)[message],
+            is_async=awaits,
+            is_shielded=table.shields(message),
+            codec=codec,
+            reply_codec=_codec(f"the reply to {title}", reply),
+            decode=codec.decode,
         )
     return found
 
