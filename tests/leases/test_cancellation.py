@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import asynccontextmanager
 from functools import partial
 from itertools import product
-from typing import TYPE_CHECKING, Literal, get_args
+from typing import TYPE_CHECKING, Literal, NamedTuple, get_args
 
 import pytest
 import trio
@@ -43,10 +43,20 @@ WATCHES = ("slow", "error", "lost_watch", "partition", "restart")
 NEVER = 1_000_000
 
 
+class Outcome(NamedTuple):
+    has_finished: bool
+    """Whether the call finished before the step at which it would have been cancelled."""
+    has_hit_fault: bool
+    """Also true for a run without a fault."""
+    violations: list[str]
+
+
 @asynccontextmanager
-async def handle(a: Process, given: LeaseHandle | None) -> AsyncGenerator[None, None]:
+async def handle(claimant: Process, given: LeaseHandle | None) -> AsyncGenerator[None, None]:
     made = await (
-        a.manager.grant(a.client, TTL) if given is None else a.manager.register(given.lease_id, TTL, a.client)
+        claimant.manager.grant(claimant.client, TTL)
+        if given is None
+        else claimant.manager.register(given.lease_id, TTL, claimant.client)
     )
     try:
         yield
@@ -54,67 +64,77 @@ async def handle(a: Process, given: LeaseHandle | None) -> AsyncGenerator[None, 
         made.release()
 
 
-def holding(a: Process, kind: Kind, given: LeaseHandle | None) -> AbstractAsyncContextManager[object]:
+def holding(claimant: Process, kind: Kind, given: LeaseHandle | None) -> AbstractAsyncContextManager[object]:
     match kind:
         case "grant" | "register":
-            return handle(a, given)
+            return handle(claimant, given)
         case "claim":
-            return a.claim(lease=given)
+            return claimant.claim(lease=given)
         case "mutex":
-            return Mutex(a.client, a.manager, a.hub, "orders", ttl=TTL)
+            return Mutex(claimant.client, claimant.manager, claimant.hub, "orders", ttl=TTL)
         case "election":
-            return Election(a.client, a.manager, a.hub, "orders", ttl=TTL).campaign(b"x", lease=given)
+            return Election(claimant.client, claimant.manager, claimant.hub, "orders", ttl=TTL).campaign(
+                b"x", lease=given
+            )
         case "member":
             return join(
-                a.client, a.manager, a.hub, "c", MemberInfo("w", "h:1"), ttl=None if given else TTL, lease=given
+                claimant.client,
+                claimant.manager,
+                claimant.hub,
+                "c",
+                MemberInfo("w", "h:1"),
+                ttl=None if given else TTL,
+                lease=given,
             )
 
 
 async def cancelled_at(
     step: int, kind: Kind, *, leave: bool, shares: bool, fault: FaultKind | None, operation: Operation, delay: float
-) -> tuple[bool, bool, list[str]]:
-    """Cancel at a step. Return whether the call finished first, whether it hit the fault, and any violations."""
-    store, wrong, over = MemoryStore(seed=0), list[str](), False
-    async with process(store) as a:
-        given = await a.manager.grant(a.client, TTL) if shares else None
+) -> Outcome:
+    """Cancel at a step, and check that nothing is left behind."""
+    store = MemoryStore(seed=0)
+    violations: list[str] = []
+    has_finished = False
+    async with process(store) as claimant:
+        given = await claimant.manager.grant(claimant.client, TTL) if shares else None
         if fault is not None:
-            a.client.faults.next(operation, fault, delay=delay)
+            claimant.client.faults.next(operation, fault, delay=delay)
         canceller = CancelAtStep(step)
         trio.lowlevel.add_instrument(canceller)
         try:
             with canceller.scope:
                 canceller.task = trio.lowlevel.current_task()
-                async with holding(a, kind, given):
+                async with holding(claimant, kind, given):
                     if not leave:
                         canceller.task = None
-                        over = True
-                over = True
+                        has_finished = True
+                has_finished = True
         except LeasesError:
-            over = canceller.left > 0
+            has_finished = canceller.left > 0
         finally:
             trio.lowlevel.remove_instrument(canceller)
         await trio.testing.wait_all_tasks_blocked()
-        if a.contributions() != (given is not None):
-            wrong.append("a handle is held")
+        if claimant.contributions() != (given is not None):
+            violations.append("a handle is held")
         await trio.sleep(delay + 0.1)
-        met = fault is None or bool(a.client.faults.injected)
-        a.client.faults.clear()
+        has_hit_fault = fault is None or bool(claimant.client.faults.injected)
+        claimant.client.faults.clear()
         if shares and kind == "member":
             await trio.sleep(3)  # keys left under a live lease are deleted in the background
-        wrong += [f"{item.key} has no lease" for item in (await store.range("")).items if not item.lease]
+        violations += [f"{item.key} has no lease" for item in (await store.range("")).items if not item.lease]
         try:
             with trio.fail_after(3 * TTL):
-                async with holding(a, kind, given):
+                async with holding(claimant, kind, given):
                     pass
         except (LeasesError, trio.TooSlowError) as error:
-            wrong.append(f"the next attempt: {error!r}")
+            violations.append(f"the next attempt: {error!r}")
         if given is not None:
             given.release()
             del given
         await trio.sleep(TTL + 1)
         if store.state().leases or store.state().keys:
-            wrong.append(f"left: {await keys(store, '')}")
-    return over, met, wrong
+            violations.append(f"left: {await keys(store, '')}")
+    return Outcome(has_finished, has_hit_fault, violations)
 
 
 CASES: list[tuple[Kind, bool]] = [
@@ -139,9 +159,11 @@ def test_cancelled_at_every_step_with_every_fault(kind: Kind, shares: bool, leav
         # A short run tries every step without a fault, and with each fault a different sample of the steps.
         stride = 1 if fault is None else scaled(11, 1)
         for step in (NEVER, *range(1 + number % stride, 80, stride)):
-            over, met, wrong = trio.run(partial(run, step), clock=trio.testing.MockClock(autojump_threshold=0))
-            assert wrong == [], f"{fault} of {operation}, {delay:g} s, cancelled at step {step}"
-            if (step == NEVER and not met) or (step != NEVER and over):
+            outcome = trio.run(partial(run, step), clock=trio.testing.MockClock(autojump_threshold=0))
+            assert outcome.violations == [], f"{fault} of {operation}, {delay:g} s, cancelled at step {step}"
+            is_fault_unreachable = step == NEVER and not outcome.has_hit_fault
+            is_past_last_step = step != NEVER and outcome.has_finished
+            if is_fault_unreachable or is_past_last_step:
                 break
         else:
             pytest.fail("it does not come to an end")
