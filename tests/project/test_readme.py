@@ -40,12 +40,11 @@ def test_first_screen_has_the_two_commands() -> None:
     assert set(COMMANDS) <= set(README.splitlines()[:20])
 
 
-def test_drawing_shows_the_same_tree_as_that_of_the_examples() -> None:
-    def tree(text: str) -> list[str]:
-        drawing = re.search(r"^\[state file recent\]\n.*?^```", text, re.MULTILINE | re.DOTALL)[0]
-        return [line[:21].rstrip() if line.startswith(("├", "└")) else line for line in drawing.splitlines()]
-
-    assert tree(README) == tree((ROOT / "examples/README.md").read_text())
+def test_examples_link_to_the_drawing_instead_of_repeating_it() -> None:
+    examples = (ROOT / "examples/README.md").read_text()
+    assert "[its drawing](../README.md#six-components-in-one-tree)" in examples
+    assert "[state file recent]" in README
+    assert "[state file recent]" not in examples
 
 
 async def test_drawing_shows_the_running_example(tmp_path, monkeypatch) -> None:
