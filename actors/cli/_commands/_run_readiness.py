@@ -87,8 +87,8 @@ async def run_topology(
                 break
             if not will_wait and trio.current_time() >= give_up:
                 _log.warning(
-                    "Assuming that the topology is ready after %g s. To report readiness exactly, end it with "
-                    "`await system.wait_stopped()` or call `task_status.started()`.",
+                    "Assuming that the service is ready after %g s. To report readiness exactly, end its function "
+                    "with `await system.wait_stopped()` or call `task_status.started()`.",
                     ASSUME_STARTED_AFTER,
                 )
                 break
