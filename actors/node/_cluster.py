@@ -163,7 +163,7 @@ class Cluster:
     ) -> None:
         """Replace this node's published capabilities or metadata.
 
-        The values are kept for later rejoins, even if the call is canceled. Raises the errors of `Membership.update`.
+        The values are kept for later rejoins, even if the call is cancelled. Raises the errors of `Membership.update`.
         While the node is not a member, it only stores the values.
         """
         if capabilities is not None:
@@ -196,7 +196,7 @@ class Cluster:
     # -- lifecycle
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Maintain the membership until canceled. Called by `ClusterActor`.
+        """Maintain the membership until cancelled. Called by `ClusterActor`.
 
         Reports `started` after the first join. After a store error or a lost lease, the node rejoins as a new
         incarnation. Other errors, such as invalid settings, propagate.
@@ -475,7 +475,7 @@ class ClusterActor(Actor[GetMembers]):
     async def started(self) -> None:
         ready = trio.Event()
         self.context.start_service(self._run, ready, name="membership")
-        await ready.wait()  # Canceled if joining fails permanently.
+        await ready.wait()  # Cancelled if joining fails permanently.
 
     async def _run(self, ready: trio.Event) -> None:
         stopping = self.context.service.stopping

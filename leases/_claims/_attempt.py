@@ -64,7 +64,7 @@ class Attempt:
     """One attempt to acquire and hold a claim.
 
     The caller runs `enter`, then `wait_until_first` concurrently with `follow`, and always finishes with `leave`.
-    `scope` is canceled when the queue entry is lost. Setting `leaving` marks a deliberate release, after which no loss
+    `scope` is cancelled when the queue entry is lost. Setting `leaving` marks a deliberate release, after which no loss
     is reported.
     """
 

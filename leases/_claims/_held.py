@@ -48,7 +48,7 @@ class HeldClaim:
 
     @property
     def lost(self) -> trio.Event:
-        """An event that is set, and the block canceled, when the claim is or may be lost.
+        """An event that is set, and the block cancelled, when the claim is or may be lost.
 
         It can be late if the process was paused; see `check`.
         """
@@ -81,7 +81,7 @@ class HeldClaim:
         """Replace the value that other clients see.
 
         Raises ClaimLost, NotHolding, ValueTooLarge, StoreUnavailable (no effect) or OutcomeUnknown. Retrying is safe:
-        the later call always wins. A canceled call may have taken effect.
+        the later call always wins. A cancelled call may have taken effect.
         """
         await self._attempt.write(value)
 

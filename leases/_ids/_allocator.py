@@ -73,7 +73,7 @@ class IdAllocator:
 
     All allocators with the same `name` share the counter `ids/{name}`. One allocator returns ascending IDs in call
     order; different allocators interleave by block. Gaps occur when a process exits, a reply is lost, or `take` needs
-    more IDs than remain in the block. A canceled call consumes no IDs.
+    more IDs than remain in the block. A cancelled call consumes no IDs.
 
     **No ID is allocated twice** while the counter exists. A leased counter is deleted with its lease. Its allocators
     then finish their current block and raise LeaseNotFound, or IdCounterBound if the counter was recreated. Allocators
@@ -171,7 +171,7 @@ class IdAllocator:
         try:
             async with self._lock:
                 if not self._closed:
-                    with trio.CancelScope() as self._request_scope:  # Canceled by aclose().
+                    with trio.CancelScope() as self._request_scope:  # Cancelled by aclose().
                         return await self._take(count)
                 raise IdsClosed(self._location.key)
         finally:

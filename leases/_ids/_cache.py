@@ -90,7 +90,7 @@ class BlockCache:
         return await self._use(lambda layer: read_cache(layer, self._directory, place)) or CachedIds()
 
     async def keep(self, place: CounterLocation, kept: CachedIds, spent: Collection[IdBlock] = ()) -> None:
-        """Try to merge `kept` into the cache and remove the `spent` blocks. A canceled call has no effect."""
+        """Try to merge `kept` into the cache and remove the `spent` blocks. A cancelled call has no effect."""
         from lifecycle import sweep_temporaries
 
         from ._cache_file import write_cache

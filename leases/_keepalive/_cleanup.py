@@ -1,4 +1,4 @@
-"""Background cleanup of leases and keys left behind by failed or canceled calls."""
+"""Background cleanup of leases and keys left behind by failed or cancelled calls."""
 
 from __future__ import annotations
 
@@ -103,7 +103,7 @@ class CleanupQueue:
         self._put(_DeleteKey(store, condition, now + LATE_WRITE_WINDOW if late else 0.0, now + delay))
 
     async def run(self) -> None:
-        """Process cleanups until canceled. Unfinished ones stay queued for the next run."""
+        """Process cleanups until cancelled. Unfinished ones stay queued for the next run."""
         while True:
             for _ in range(len(self._pending)):
                 cleanup, done = self._pending.popleft(), False

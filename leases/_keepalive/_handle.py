@@ -30,7 +30,7 @@ class LeaseHandle:
     keys: they expire after the TTL. They remain for as long as another handle, in any process, renews the same lease.
 
     The lease is lost if the store reports it missing, no renewal succeeds before `deadline`, or the manager is closed.
-    Then `lost` is set, blocks are canceled and callbacks run, exactly once. In a running process this happens before
+    Then `lost` is set, blocks are cancelled and callbacks run, exactly once. In a running process this happens before
     the store expires the lease. A paused process (SIGSTOP, system suspend) finds out late, so call `check()` between
     any wait and an external side effect.
 
@@ -117,14 +117,14 @@ class LeaseHandle:
             raise error
 
     def release(self) -> None:
-        """Stop renewing the lease for this handle. Its open blocks are canceled and raise LeaseReleased.
+        """Stop renewing the lease for this handle. Its open blocks are cancelled and raise LeaseReleased.
 
         This is idempotent, does no I/O, and is safe in any thread or finalizer. It never revokes or deletes anything.
         """
         self._release()
 
     def holding(self) -> Holding:
-        """Return a context manager that is canceled when the lease is lost; see `Holding`.
+        """Return a context manager that is cancelled when the lease is lost; see `Holding`.
 
         It does not release the handle, and any number can be open in different tasks.
         """
@@ -157,8 +157,9 @@ class LeaseHandle:
     def on_lost(self, callback: Callable[[], None]) -> Callable[[], None]:
         """Register `callback` for the loss of the lease, and return an idempotent function that unregisters it.
 
-        It runs once in the Trio thread, after blocks are canceled, or immediately if the lease is already lost. It must
-        not block, and its exceptions are logged. A callback that references the handle prevents its garbage collection.
+        It runs once in the Trio thread, after blocks are cancelled, or immediately if the lease is already lost. It
+        must not block, and its exceptions are logged. A callback that references the handle prevents its garbage
+        collection.
         """
         callback = synchronous(callback, "callback")
         handle_state = self._state
@@ -219,7 +220,7 @@ class LossEvent:
 class Holding:
     """A single-use synchronous context manager tied to a lease. Created by `LeaseHandle.holding`.
 
-    If the lease is lost, the body is canceled and the block raises LeaseLost, even if the body then finishes normally.
+    If the lease is lost, the body is cancelled and the block raises LeaseLost, even if the body then finishes normally.
     Releasing the handle does the same with LeaseReleased. Entering raises these errors if the lease is not held.
 
     An exception from the body propagates with the loss as its context. Outside cancellation passes through.

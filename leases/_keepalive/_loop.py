@@ -54,7 +54,7 @@ class RenewalLoop:
         self._lot.unpark_all()
 
     async def run(self) -> None:
-        """Run until canceled, which also cancels requests in flight. The loop can be restarted."""
+        """Run until cancelled, which also cancels requests in flight. The loop can be restarted."""
         registry = self._registry
         registry.resumed(self._clock())
         async with trio.open_nursery() as nursery:

@@ -103,7 +103,7 @@ class LeaseManager:
         return self._started.is_set()
 
     async def run(self) -> None:
-        """Renew leases and report losses until canceled. Cancellation also cancels requests in flight.
+        """Renew leases and report losses until cancelled. Cancellation also cancels requests in flight.
 
         Raises ManagerAlreadyRunning or ManagerClosed.
         """
@@ -171,7 +171,7 @@ class LeaseManager:
         Raises TtlRefused, ManagerNotRunning, ManagerClosed, HandlesExhausted, or a store error such as StoreFull or
         OutcomeUnknown.
 
-        This is a checkpoint. If the call is canceled, or the reply is lost or too late, the lease is revoked in the
+        This is a checkpoint. If the call is cancelled, or the reply is lost or too late, the lease is revoked in the
         background or else expires.
         """
         ttl = to_whole_seconds(ttl)

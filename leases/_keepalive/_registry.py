@@ -199,7 +199,7 @@ class Registry:
         self._scheduler.free_slot(renewal)
 
     def abandoned(self, renewal: Renewal, now: float) -> None:
-        """Reschedule the leases of a canceled renewal immediately."""
+        """Reschedule the leases of a cancelled renewal immediately."""
         for entry in renewal.entries:
             if entry.live:
                 self._wait(entry, now)

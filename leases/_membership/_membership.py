@@ -198,7 +198,7 @@ class Membership:
 
     @property
     def scope(self) -> trio.CancelScope:
-        """The scope that is canceled when the membership is lost."""
+        """The scope that is cancelled when the membership is lost."""
         return self._scope
 
     def lease_lost(self) -> None:
@@ -277,7 +277,7 @@ async def join(
     long a crashed member stays visible. A restarted process can rejoin immediately, with a higher incarnation.
 
     On exit the record is deleted, shielded and with a 2-second timeout; if that fails, it expires. If the lease is lost
-    or the record deleted, the block is canceled and raises MembershipLost, unless the body raises another error.
+    or the record deleted, the block is cancelled and raises MembershipLost, unless the body raises another error.
 
     Raises ArgumentRefused, ValueTooLarge, LeaseLost, KeyExists if `lease` already has a member with this name, or
     another store error, including OutcomeUnknown.

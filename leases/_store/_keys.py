@@ -169,7 +169,7 @@ LEASE_KEYS: Final = KeyTable(
             holds="a cluster member's name, address, capabilities and metadata",
             leases=(OWN, GIVEN),
             owner="Membership",
-            loss="the member leaves the cluster and its `join` block is canceled",
+            loss="the member leaves the cluster and its `join` block is cancelled",
         ),
         KeyRule(
             "ids/{name...}",

@@ -31,7 +31,7 @@ class LeaseBackend(Protocol):
         A lease missing from the result got no reply and should be retried. A replicated store reports a result only if
         it had a quorum after the renewal.
 
-        This is an idempotent checkpoint. Raises StoreUnavailable if nothing was answered. A canceled call may have
+        This is an idempotent checkpoint. Raises StoreUnavailable if nothing was answered. A cancelled call may have
         renewed any of the leases.
         """
         ...
@@ -76,8 +76,8 @@ class CoordinationStore(LeaseStore, Protocol):
 
     Any call can raise StoreUnavailable (it had no effect), StoreClosed, LoginRefused, PermissionRefused, NotAStore,
     CertificateRefused, StoreBusy or ServerError. A write, including `grant` and `revoke`, raises OutcomeUnknown if it
-    was sent but not answered. The outcome of a canceled write is also unknown. A write is retried automatically only if
-    it is known to have had no effect.
+    was sent but not answered. The outcome of a cancelled write is also unknown. A write is retried automatically only
+    if it is known to have had no effect.
     """
 
     async def status(self) -> StoreStatus:

@@ -161,7 +161,7 @@ class _ThreadedConnection(PooledConnection):
         await self._request(self._session.open, path, body, token)
 
     async def receive(self) -> bytes:
-        # If canceled, the thread keeps reading and the next call gets its result.
+        # If cancelled, the thread keeps reading and the next call gets its result.
         await self._in_thread(self._session.read)
         return self._session.take()
 

@@ -50,7 +50,7 @@ class _EndpointPool:
 class Gateway:
     """A `Transport` that runs on Trio without threads.
 
-    It never retries. A connection is closed if its request fails or is canceled, and idle connections are checked
+    It never retries. A connection is closed if its request fails or is cancelled, and idle connections are checked
     before reuse.
 
     Args:
@@ -142,7 +142,7 @@ class Gateway:
 
     async def aclose(self) -> None:
         self._closed = True
-        with trio.CancelScope(shield=True):  # Never blocks, and must finish even if canceled.
+        with trio.CancelScope(shield=True):  # Never blocks, and must finish even if cancelled.
             while self._open:
                 await trio.aclose_forcefully(self._open.pop())
         await trio.lowlevel.checkpoint()

@@ -73,7 +73,7 @@ class PooledConnection(trio.abc.AsyncResource):
 
 
 class H11Connection(PooledConnection):
-    """An HTTP/1.1 connection on a Trio stream. A failed or canceled request makes it unusable.
+    """An HTTP/1.1 connection on a Trio stream. A failed or cancelled request makes it unusable.
 
     `reusable` is true if another request can follow, and `sent` if any of the current one may have been sent. `calls`
     counts completed requests. Headers, 1xx responses and bodies are all bounded.

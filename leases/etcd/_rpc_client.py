@@ -160,7 +160,7 @@ class RpcClient:
         """Send a request with failover and return the response body.
 
         `operation` appears in errors, so it may contain a key but never a value. Raises the errors listed in
-        `CoordinationStore`. A canceled write may have been applied.
+        `CoordinationStore`. A cancelled write may have been applied.
         """
         async with self.slot(kind, operation) if deadline is None else nullcontext(deadline) as until:
             until = min(until, trio.current_effective_deadline())

@@ -37,7 +37,7 @@ _WATCH = "/v3/watch"
 _RANGE = "/v3/kv/range"
 _MAX_PREFIXES = 1024
 
-# A canceled watch reports its gRPC code only inside the message.
+# A cancelled watch reports its gRPC code only inside the message.
 _CODE = re.compile(r"rpc error: code = (\w+) desc = ")
 _CODES = {"InvalidArgument": 3, "PermissionDenied": 7, "Unavailable": 14, "Unauthenticated": 16}
 

@@ -255,7 +255,7 @@ class MemoryClient(StoreBase):
         """End this client's watches and make later calls raise StoreClosed.
 
         Stored data and other clients are unaffected. This is an idempotent checkpoint that takes effect even if
-        canceled.
+        cancelled.
         """
         self._network.close()
         await trio.lowlevel.checkpoint()

@@ -38,8 +38,8 @@ class MemoryPayloads:
     Leases expire exactly on time, and the next call frees their values. The store belongs to one `trio.run` and is not
     thread-safe. `async with` is optional; it closes the store on exit and can be entered again.
 
-    Async methods take effect atomically after a checkpoint, so canceled calls have no effect. The store also implements
-    `InstantPayloads`.
+    Async methods take effect atomically after a checkpoint, so cancelled calls have no effect. The store also
+    implements `InstantPayloads`.
     """
 
     def __init__(self, *, max_bytes: int = 2**30, limits: StoreLimits | None = None, seed: int | None = None) -> None:
@@ -203,7 +203,7 @@ class MemoryPayloads:
     async def aclose(self) -> None:
         """Make later calls raise StoreClosed, keeping the stored data.
 
-        This is an idempotent checkpoint that takes effect even if canceled.
+        This is an idempotent checkpoint that takes effect even if cancelled.
         """
         self._closed = True
         await trio.lowlevel.checkpoint()

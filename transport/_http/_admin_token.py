@@ -40,7 +40,7 @@ class AdminToken:
     async def read(cls, path: str | os.PathLike[str]) -> AdminToken:
         """Read the token from a file, stripping whitespace and a byte order mark.
 
-        Raises `AdminTokenRefused`. Canceling abandons the worker thread.
+        Raises `AdminTokenRefused`. Cancelling abandons the worker thread.
         """
         with on_thread_limit():
             return cls(await trio.to_thread.run_sync(_read, os.fspath(path), abandon_on_cancel=True))

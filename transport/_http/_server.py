@@ -140,7 +140,7 @@ class HttpServer:
         """Serve until `close` is called, then finish the responses in flight.
 
         Returns immediately if already closed. Raises `NotBound` without a preceding `bind`, and `AcceptFailed` if the
-        listener fails permanently. Canceling closes all connections.
+        listener fails permanently. Cancelling closes all connections.
         """
         bound, self._bound = self._bound, False
         if not bound:
@@ -333,7 +333,7 @@ class HttpServer:
 
     @contextmanager
     def _until_close(self, within: float) -> Generator[trio.CancelScope, None, None]:
-        """Open a scope that is canceled after `within` seconds or when the server closes."""
+        """Open a scope that is cancelled after `within` seconds or when the server closes."""
         with trio.move_on_after(within) as scope:
             if self._closed:
                 scope.cancel()

@@ -76,7 +76,7 @@ class HttpSocket:
         """Return the next text message.
 
         Raises `SocketClosed` if the connection closes or the client violates the protocol; `close` reports the
-        violation to the client. It answers pings meanwhile, which can take as long as `send`. Canceling loses no data.
+        violation to the client. It answers pings meanwhile, which can take as long as `send`. Cancelling loses no data.
         """
         while self._end is None:
             while self._events:
@@ -126,7 +126,7 @@ class HttpSocket:
     async def close(self, code: int, reason: str) -> None:
         """Send a close frame if possible, and wait up to one second for the client's.
 
-        An earlier close or protocol violation by the client overrides `code` and `reason`. The wait can be canceled.
+        An earlier close or protocol violation by the client overrides `code` and `reason`. The wait can be cancelled.
         """
         if self._end is not None:
             code, reason = self._end.code, self._end.reason

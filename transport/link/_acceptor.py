@@ -97,7 +97,7 @@ class Acceptor:
         return self._open.total()
 
     async def run(self, *, task_status: trio.TaskStatus[Address] = trio.TASK_STATUS_IGNORED) -> None:
-        """Accept connections until canceled, which aborts their links.
+        """Accept connections until cancelled, which aborts their links.
 
         `nursery.start` returns the bound address. Raises `ListenFailed` if binding fails, and `AcceptFailed` if the
         listener fails permanently.

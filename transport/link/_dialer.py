@@ -118,7 +118,7 @@ class Dialer:
     async def run(self) -> None:
         """Connect and reconnect until `stop` is called.
 
-        Canceling aborts the link. Raises `InsecureRefused` if the address proves insecure when connecting.
+        Cancelling aborts the link. Raises `InsecureRefused` if the address proves insecure when connecting.
         """
         pause = 0.0
         while not self._is_stopped:

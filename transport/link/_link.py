@@ -275,7 +275,7 @@ class Link:
         self._wake()
 
     async def post_wait(self, frame: bytes | Frame, lane: Lane = Lane.CONTROL) -> int:
-        """Queue a frame like `post`, but wait for capacity in FIFO order. If canceled, the frame is not queued.
+        """Queue a frame like `post`, but wait for capacity in FIFO order. If cancelled, the frame is not queued.
 
         This always checks for cancellation but yields only when it blocks, so consecutive frames share a write.
         """
@@ -370,8 +370,8 @@ class Link:
     async def run(self, *, task_status: trio.TaskStatus[Link] = trio.TASK_STATUS_IGNORED) -> None:
         """Perform the handshake, then transfer frames until the link closes. `lost` gives the reason.
 
-        `nursery.start` returns once the link is up. Raises `HandshakeFailed` if it never comes up. Canceling aborts the
-        connection. The stream is always closed. Call this only once.
+        `nursery.start` returns once the link is up. Raises `HandshakeFailed` if it never comes up. Cancelling aborts
+        the connection. The stream is always closed. Call this only once.
         """
         self._link_driver = driver = LinkDriver(
             self._stream,

@@ -330,7 +330,7 @@ class RemoteAsk(Ask):
 
     @property
     def abandoned(self) -> bool:  # pyright: ignore[reportIncompatibleVariableOverride]  # acts as an attribute
-        """Whether the caller canceled the request or its deadline has passed."""
+        """Whether the caller cancelled the request or its deadline has passed."""
         if not self._gone and self._until != inf and trio.current_time() >= self._until:
             self._gone = True
             self.session.report_expired(self.request_id)

@@ -370,7 +370,7 @@ class PeerSession:
         self.local.system.timers.call_after(EXPIRY_GRACE, fail)
 
     def report_expired(self, serial: int) -> None:
-        """Fail an expired request of the peer after a grace period, unless it is canceled or may still be answered."""
+        """Fail an expired request of the peer after a grace period, unless it is cancelled or may still be answered."""
 
         def fail() -> None:
             ask = self.inbound_asks.get(serial)

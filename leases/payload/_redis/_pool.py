@@ -1,6 +1,6 @@
 """A pool of connections to the Redis primary.
 
-A connection serves one call at a time and is closed if that call is canceled, so no caller gets another's reply.
+A connection serves one call at a time and is closed if that call is cancelled, so no caller gets another's reply.
 
 After `READONLY`, or a missing key on a replica, which may be behind, the pool closes its connections and resolves the
 address again. A call that still reaches a replica raises `StoreUnavailable`.
@@ -62,14 +62,14 @@ class ConnectionPool:
         self._locator = locator
         self._dial = StoreDialer(url.tls or StoreDialer().tls, limit=url.timeout * CONNECT_TIMEOUT_FRACTION)
         self._idle: list[RedisConnection] = []
-        self._abandoned: list[_ConnectAttempt] = []  # Attempts whose callers were canceled.
+        self._abandoned: list[_ConnectAttempt] = []  # Attempts whose callers were cancelled.
         self._logins: set[AnyioStream] = set()
         self._nursery: trio.Nursery | None = None
         self._running = trio.Event()
         self._closed = False
 
     async def run(self) -> None:
-        """Run the connections' tasks until canceled or closed."""
+        """Run the connections' tasks until cancelled or closed."""
         try:
             async with trio.open_nursery() as self._nursery:
                 self._running.set()
@@ -94,7 +94,7 @@ class ConnectionPool:
             self._idle.pop().invalidate()
 
     async def execute(self, commands: Sequence[Command], *, idempotent: bool, writes: bool = False) -> list[Any]:
-        """Send commands on one connection and return their replies. If canceled, they may still take effect.
+        """Send commands on one connection and return their replies. If cancelled, they may still take effect.
 
         Retries on a new connection if a pooled one leads to a demoted primary or, if `idempotent`, turns out to be
         broken. With `writes` and `min-replicas`, it then checks with the Sentinels that no failover overlapped the
@@ -162,7 +162,7 @@ class ConnectionPool:
         return self._locator is not None and connection.endpoint != self._locator.primary
 
     async def _new_connection(self) -> RedisConnection:
-        """Return a new connection. A canceled caller leaves its attempt to the next one, which bounds the attempts."""
+        """Return a new connection. A cancelled caller leaves its attempt to the next one, which bounds the attempts."""
         self._check_open()
         await self._running.wait()
         assert self._nursery is not None

@@ -62,7 +62,7 @@ class _Sentinel:
         return self._next_query
 
     async def run(self) -> None:
-        """Serve requests until canceled."""
+        """Serve requests until cancelled."""
         try:
             while True:
                 await self._wanted.wait()
@@ -134,7 +134,7 @@ class PrimaryLocator:
         self._log = RateLimitedLog("tenure.leases.payload", store=url.uid)
 
     async def run(self) -> None:
-        """Look up the primary periodically and on demand, until canceled or closed."""
+        """Look up the primary periodically and on demand, until cancelled or closed."""
         try:
             with self._scope:
                 async with trio.open_nursery() as nursery:

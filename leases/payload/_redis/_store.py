@@ -66,7 +66,7 @@ class RedisPayloads:
 
     A call times out after the URL's `timeout`, plus one second per 8 MiB that it sends. Up to `connections` calls run
     concurrently. Others wait, and the wait does not count against their timeout while the server keeps replying. Each
-    value is stored atomically, even if the call is canceled.
+    value is stored atomically, even if the call is cancelled.
     """
 
     def __init__(self, url: str | RedisUrl, *, limits: StoreLimits | None = None, connections: int = 16) -> None:

@@ -80,7 +80,7 @@ def _split(command: Command) -> tuple[bytes, list[bytes | int]]:
 class AnyioStream(ByteStream):
     """A Trio stream with AnyIO's interface. Until `logged_in` is called, reads fail at `deadline`.
 
-    coredis logs a canceled login as an internal error. The login therefore runs in the shielded scope `login`, and
+    coredis logs a cancelled login as an internal error. The login therefore runs in the shielded scope `login`, and
     `abort` ends it by failing the read.
     """
 

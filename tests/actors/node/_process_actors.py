@@ -35,7 +35,7 @@ class Spin(Request[None]):
 
 @attrs.frozen
 class Sleep(Request[None]):
-    """Sleep until canceled, and log the cancellation."""
+    """Sleep until cancelled, and log the cancellation."""
 
 
 @attrs.frozen

@@ -392,7 +392,7 @@ async def test_stopping_cancels_a_hung_renewal() -> None:
         handle = await manager.register(1, 1, backend, probe=False)
         await eventually(lambda: backend.in_flight)
         failures = manager.snapshot().failures
-    assert manager.snapshot().failures == failures, "the call was canceled; it did not time out"
+    assert manager.snapshot().failures == failures, "the call was cancelled; it did not time out"
     assert backend.in_flight == 0
     assert handle.reason is None
     assert not manager.running

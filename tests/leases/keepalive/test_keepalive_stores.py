@@ -160,7 +160,7 @@ async def test_stopping_cancels_a_hung_renewal(store: CoordinationStore, recorde
         recorder.state = "hung"
         await eventually(lambda: manager.snapshot().calls_in_flight)
         failures = manager.snapshot().failures
-    assert manager.snapshot().failures == failures, "the call was canceled; it did not time out"
+    assert manager.snapshot().failures == failures, "the call was cancelled; it did not time out"
     assert handle.reason is None
 
 

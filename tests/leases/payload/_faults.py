@@ -61,7 +61,7 @@ class FaultyPayloads:
         self._faults[name, nth or self.count(name) + 1] = _Fault(after, delay=seconds)
 
     def hang(self, name: CallName, nth: int = 0, *, after: bool = False) -> None:
-        """Block a call until it is canceled."""
+        """Block a call until it is cancelled."""
         self.delay(name, nth, seconds=float("inf"), after=after)
 
     def count(self, name: CallName) -> int:
