@@ -77,7 +77,7 @@ COMPONENTS = {
 A = TypeVar("A", bound="Actor[Any]")
 
 
-# ---------------------------------------------------------------- the service
+# -- the service
 
 
 @attrs.define
@@ -170,7 +170,7 @@ class Shop:
         return Done.from_json(data)
 
 
-# ---------------------------------------------------------------- the crashes and checks
+# -- the crashes and checks
 
 
 class Crashes:
@@ -263,7 +263,7 @@ async def check_after_shutdown(shop: Shop, payloads: MemoryPayloads) -> None:
     assert not missing, f"These orders were lost: {sorted(missing)}"
 
 
-# ---------------------------------------------------------------- the program
+# -- the program
 
 
 async def cancel_at_signal(scope: trio.CancelScope, task_status: trio.TaskStatus[None]) -> None:

@@ -48,7 +48,7 @@ LANES = attrs.evolve(
 )
 
 
-# ---------------------------------------------------------------- compaction that overruns
+# -- compaction that overruns
 
 
 def plan_compaction(context: ServiceContext) -> list[Schedule]:
@@ -73,7 +73,7 @@ def show_schedule(counts: ScheduleSnapshot) -> str:
     return f"  {counts.name:<9} {counts.runs:>3} runs, {counts.skips:>3} ticks skipped, {counts.pending} waiting"
 
 
-# ---------------------------------------------------------------- a slow disk
+# -- a slow disk
 
 
 class Disk:
@@ -104,7 +104,7 @@ async def keep_reading(context: ServiceContext, disk: Disk) -> None:
         await trio.sleep(0.02)
 
 
-# ---------------------------------------------------------------- an overload
+# -- an overload
 
 
 class RequestQueue:
@@ -139,7 +139,7 @@ async def overload(context: ServiceContext, requests: RequestQueue) -> None:
     requests.queue.close()
 
 
-# ---------------------------------------------------------------- durable metadata
+# -- durable metadata
 
 
 class Ledger:
@@ -164,7 +164,7 @@ class Ledger:
             await self.newest.durable()
 
 
-# ---------------------------------------------------------------- the service
+# -- the service
 
 
 def show(what: object) -> None:

@@ -204,7 +204,7 @@ class Job(Generic[P, R_co]):
         method, options = f"{self.name}.enqueue", self._options
         return self._route.enqueue_blocking(method, [request], options.connection, is_batch=bool(options.unique))[0]
 
-    # ---------------------------------------------------------------- stored calls
+    # -- stored calls
 
     async def get(self, id: str) -> JobInfo | None:
         """Return the call with this id, or None if it is unknown or has expired.
@@ -316,7 +316,7 @@ class Job(Generic[P, R_co]):
         """Like `resume`, but block."""
         self._route.run_blocking(f"{self.name}.resume", partial(_commands.set_paused, self._definition, False))
 
-    # ---------------------------------------------------------------- for the rest of Tenure
+    # -- for the rest of Tenure
 
     def for_turn_(self, args: tuple[Any, ...], kwargs: dict[str, Any], now: float, entity: str) -> NewJob:
         """Return a new job for the commit of an entity's turn. `entity` is as in `NewJob`."""

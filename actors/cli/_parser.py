@@ -137,7 +137,7 @@ def help_text(action: argparse.Action) -> str:
     return (action.help or "") % vars(action)
 
 
-# ---------------------------------------------------------------- values
+# -- values
 
 
 def integer(minimum: int, maximum: int) -> Callable[[str], int]:

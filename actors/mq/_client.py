@@ -127,7 +127,7 @@ class ChannelClient:
         """The supervisor of the client's actors."""
         return self._supervision
 
-    # ---------------------------------------------------------------- producers and consumers
+    # -- producers and consumers
 
     async def open_producer(
         self,
@@ -266,7 +266,7 @@ class ChannelClient:
         async with self._closing_after_drain(consumer):
             yield consumer
 
-    # ---------------------------------------------------------------- inspection
+    # -- inspection
 
     async def channels(self) -> tuple[ChannelSnapshot, ...]:
         """Return snapshots of all channels in the cluster, ordered by id.
@@ -317,7 +317,7 @@ class ChannelClient:
             raise ChannelNotFound(repr(channel))
         return await list_dead_letters(self._context, found, limit, after)
 
-    # ---------------------------------------------------------------- administration
+    # -- administration
 
     async def configure(self, channel: str | int, **settings: Unpack[ChannelOptions]) -> None:
         """Change the stored settings of an existing channel; see `ChannelSettings`. `kind` and `scope` cannot change.
@@ -405,7 +405,7 @@ class ChannelClient:
                 raise failed.cause from None
             raise
 
-    # ---------------------------------------------------------------- shutdown
+    # -- shutdown
 
     async def aclose(self) -> None:
         """Drain the workers, close all producers and consumers, and stop renewing leases. Idempotent.

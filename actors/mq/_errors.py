@@ -47,7 +47,7 @@ class PayloadDamaged(ChannelError):
         return f"Cannot read a stored payload: {self.problem}"
 
 
-# ---------------------------------------------------------------- invalid arguments
+# -- invalid arguments
 
 
 @attrs.define(eq=False)
@@ -104,7 +104,7 @@ class PayloadTooLarge(ChannelError):
         )
 
 
-# ---------------------------------------------------------------- the channel
+# -- the channel
 
 
 @attrs.define(eq=False)
@@ -142,7 +142,7 @@ class ConsumerPresent(ChannelError):
         )
 
 
-# ---------------------------------------------------------------- producers and consumers
+# -- producers and consumers
 
 
 PUT_IN_DOUBT: Final = "it left the channel while the put was in flight"
@@ -206,7 +206,7 @@ class PutInterrupted(ChannelError):
         }[self.outcome]
 
 
-# ---------------------------------------------------------------- the client
+# -- the client
 
 
 @attrs.define(eq=False)

@@ -74,7 +74,7 @@ class JobSelection(Protocol):
     async def change_step(self, action: Action, seconds: float, /) -> bool: ...
 
 
-# ---------------------------------------------------------------- read-only values
+# -- read-only values
 
 
 class JobStatus(Protocol):

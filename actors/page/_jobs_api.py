@@ -85,7 +85,7 @@ class JobsApi:
         }
         self.actions = {f"/jobs/{name}": partial(self._write, name, action) for name, action in actions.items()}
 
-    # ---------------------------------------------------------------- what all routes share
+    # -- what all routes share
 
     async def _read(
         self, view: Callable[[dict[str, str], Presenter], Awaitable[dict[str, object]]], request: HttpRequest
@@ -119,7 +119,7 @@ class JobsApi:
             raise Refused(404, f"No such job: {name}")
         return job
 
-    # ---------------------------------------------------------------- reads
+    # -- reads
 
     async def _select(
         self, name: str | None, state: JobState | None, text: str | None, after: str = "", *, redacted: bool = False
@@ -173,7 +173,7 @@ class JobsApi:
         stack_of = self._monitor(id).stacks.get(job.name) if job.state == "running" else None
         return job_page(job, () if stack_of is None else stack_of(job.id), redacted=presenter.redacted)
 
-    # ---------------------------------------------------------------- actions
+    # -- actions
 
     async def _set_paused(self, action: str, body: bytes) -> object:
         """`POST /jobs/pause` or `/jobs/resume` with `{"job": "name"}`"""

@@ -35,7 +35,7 @@ READ_SIZE = 65536
 _WITH_BODY = (b"RESERVED ", b"FOUND ", b"OK ")
 
 
-# ---------------------------------------------------------------- error replies
+# -- error replies
 
 
 @exported_from("actors.tubes")
@@ -122,7 +122,7 @@ _REFUSALS: dict[str, type[TubeRefused]] = {
     for refusal in (TubeNotFound, TubeTimedOut, TubeDeadlineSoon, TubeNotIgnored, TubeJobTooBig, TubeDraining)
 }
 
-# ---------------------------------------------------------------- the client
+# -- the client
 
 
 @attrs.frozen
@@ -194,7 +194,7 @@ class TubeClient:
         """Close the connection, even if cancelled. The server releases the client's reserved jobs."""
         await self._stream.aclose()
 
-    # ---------------------------------------------------------------- raw I/O
+    # -- raw I/O
 
     async def exchange(self, data: bytes, replies: int = 1) -> list[bytes]:
         """Send raw protocol bytes and return the next `replies` replies, each with its body and final CRLF.
@@ -282,7 +282,7 @@ class TubeClient:
         (number,), _ = await self._ask(line, expected)
         return int(number)
 
-    # ---------------------------------------------------------------- producers
+    # -- producers
 
     async def use(self, tube: str) -> None:
         """Select the tube for later put, kick and peek commands."""
@@ -309,7 +309,7 @@ class TubeClient:
         )
         return int(number)
 
-    # ---------------------------------------------------------------- workers
+    # -- workers
 
     async def watch(self, tube: str) -> int:
         """Add `tube` to the watch list and return the number of watched tubes."""
@@ -355,7 +355,7 @@ class TubeClient:
         """Restart a job's time to run. Raises `TubeNotFound` unless this client has reserved it."""
         await self._ask(f"touch {number}", "TOUCHED")
 
-    # ---------------------------------------------------------------- inspection and administration
+    # -- inspection and administration
 
     async def peek(self, number: int) -> TubeJob:
         """Return a job by ID without reserving it, or raise `TubeNotFound`."""

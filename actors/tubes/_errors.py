@@ -17,7 +17,7 @@ class TubesError(Exception):
     """The base class of tube server and client errors."""
 
 
-# ---------------------------------------------------------------- the server
+# -- the server
 
 
 @attrs.define(eq=False)
@@ -30,7 +30,7 @@ class TubeSettingsInvalid(TubesError, ValueError):
         return "Invalid tube settings: " + "; ".join(self.mistakes)
 
 
-# ---------------------------------------------------------------- the topology
+# -- the topology
 
 
 @attrs.define(eq=False)
@@ -120,7 +120,7 @@ class HashBroken(TubesError):
         )
 
 
-# ---------------------------------------------------------------- the data directory
+# -- the data directory
 
 
 @attrs.define(eq=False)
@@ -232,7 +232,7 @@ class JobIdsExhausted(TubesError):
         return f"Job IDs above {self.last} are not reserved yet. Await wait_for_ids() before adding a job."
 
 
-# ---------------------------------------------------------------- the log
+# -- the log
 
 
 @attrs.define(eq=False)

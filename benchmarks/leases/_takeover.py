@@ -60,7 +60,7 @@ class Contender:
             await trio.sleep_forever()
 
 
-# ---------------------------------------------------------------- on the embedded store
+# -- on the embedded store
 
 
 def embedded(claims: int, *, ttl: int = 10) -> Distribution:
@@ -88,7 +88,7 @@ def embedded(claims: int, *, ttl: int = 10) -> Distribution:
     return found[0]
 
 
-# ---------------------------------------------------------------- processes on etcd
+# -- processes on etcd
 
 
 def on_etcd(server: EtcdProcess, claims: int, kills: int, *, ttl: int = 2) -> Distribution:

@@ -19,7 +19,7 @@ BATCH = 100
 CONTENT = b"x" * 1024
 
 
-# ---------------------------------------------------------------- spawn
+# -- spawn
 
 
 async def _noop() -> None:
@@ -65,7 +65,7 @@ async def _group_spawn(watch: Stopwatch, n: int, *, handles: bool = False) -> in
     return max(1, n // BATCH) * BATCH
 
 
-# ---------------------------------------------------------------- budgets
+# -- budgets
 
 
 async def _permit(watch: Stopwatch, n: int) -> None:
@@ -103,7 +103,7 @@ async def _queue_burst(watch: Stopwatch, n: int) -> int:
     return bursts(n) * BURST
 
 
-# ---------------------------------------------------------------- metadata
+# -- metadata
 
 
 def _replace(target: Path, data: bytes) -> None:
@@ -147,7 +147,7 @@ async def _metadata_writes(watch: Stopwatch, n: int) -> None:
             writer.stop_admission()
 
 
-# ---------------------------------------------------------------- lanes
+# -- lanes
 
 
 async def _to_thread(watch: Stopwatch, n: int) -> None:

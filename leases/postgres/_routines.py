@@ -111,7 +111,7 @@ def _notify(hint: str) -> str:
     return f"PERFORM pg_notify('{CHANNEL}', head || ' ' || {hint});"
 
 
-# ---------------------------------------------------------------- revisions and epochs
+# -- revisions and epochs
 
 # A proxy can switch to a standby at any time, and a newer release can migrate the store while this one has it open.
 # `pg_restore` creates indexes after loading the data, so no routine runs on half of it.
@@ -192,7 +192,7 @@ def _check_revision(revision: str, oldest_needed: str) -> str:
     END IF;"""
 
 
-# ---------------------------------------------------------------- keys
+# -- keys
 
 # The keys at a past revision are among those that exist now and those that have changed since.
 _CHANGED: Final = f"""SELECT DISTINCT key FROM (
@@ -354,7 +354,7 @@ CHANGES: Final = _read(
     RETURN {_numbers(str(OK), "head", "epoch", "reached", "cardinality(items)")} || coalesce(item, '');""",
 )
 
-# ---------------------------------------------------------------- compaction
+# -- compaction
 
 _FLOOR_WEIGHT: Final = "coalesce((SELECT weight FROM tenure_floors ORDER BY revision DESC LIMIT 1), 0)"
 
@@ -393,7 +393,7 @@ COMPACT: Final = _write(
     result := {_numbers("old_floor", "greatest(new_floor, old_floor)")};""",
 )
 
-# ---------------------------------------------------------------- leases
+# -- leases
 
 _LEASE_KEYS: Final = "FROM tenure_live WHERE lease = {} AND lease <> 0"
 
@@ -512,7 +512,7 @@ def revoke_without_hint(ids: Iterable[int], due: float) -> str:
     SELECT current_setting('tenure.result')"""
 
 
-# ---------------------------------------------------------------- payloads
+# -- payloads
 
 _OWNER: Final = "(SELECT owner FROM tenure_leases WHERE id = lease_id)"
 

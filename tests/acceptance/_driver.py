@@ -81,7 +81,7 @@ class Driver:
         if not await self.wait(condition, PATIENCE):
             raise ScenarioStuck(f"waited {PATIENCE:g} s in vain for {what}")
 
-    # ---------------------------------------------------------------- operations
+    # -- operations
 
     def configure(self, **changes):
         self.config = attrs.evolve(self.config, **changes)
@@ -191,7 +191,7 @@ class Driver:
         is_ready = not self.has_exited(name) and await self._programs[name].is_ready()
         self.record(Measured, "readiness", float(is_ready), process=name)
 
-    # ---------------------------------------------------------------- faults
+    # -- faults
 
     async def kill(self, name):
         """Send SIGKILL. The service manager does not restart the process."""
@@ -223,7 +223,7 @@ class Driver:
         async with self.fault(kind, process, store):
             await trio.sleep(seconds)
 
-    # ---------------------------------------------------------------- work
+    # -- work
 
     def job(self, queue, action="return", seconds=0.0, **fields):
         return Work(f"{queue}-{next(self._numbers)}", "job", queue, "", action, seconds, **fields)
@@ -308,7 +308,7 @@ class Driver:
             await trio.sleep(2)
             nursery.cancel_scope.cancel()
 
-    # ---------------------------------------------------------------- audit
+    # -- audit
 
     async def settle(self, unless=lambda: False):
         """Wait until all work is completed or a dead letter, or until `unless()`. The checkers report what remains."""

@@ -45,7 +45,7 @@ def like(work, **changes):
     return attrs.evolve(work, **changes)
 
 
-# ---------------------------------------------------------------- safety
+# -- safety
 
 
 def test_ordinary_work_passes_every_checker(story):
@@ -156,7 +156,7 @@ def test_no_write_is_acknowledged_without_its_standby(story):
     story.violates("safety", "no synchronous standby")
 
 
-# ---------------------------------------------------------------- once, attempts and isolation
+# -- once, attempts and isolation
 
 
 @pytest.mark.parametrize(("outcome", "problem"), [("ok", "ran again"), ("Cancelled", "was aborted")])
@@ -254,7 +254,7 @@ def test_a_healthy_job_must_not_fail(story):
     story.violates("isolation", "failed with")
 
 
-# ---------------------------------------------------------------- delay
+# -- delay
 
 
 def test_ready_work_starts_within_two_seconds_plus_machine_stalls(story):
@@ -360,7 +360,7 @@ def test_overtaking_is_bounded(story, overtakers):
     story.passes() if overtakers == 5 else story.violates("delay", "overtaken by 50")
 
 
-# ---------------------------------------------------------------- availability, diagnosis and cost
+# -- availability, diagnosis and cost
 
 
 @pytest.mark.parametrize(("process", "is_excused"), [("a", True), ("", True), ("b", False)])
@@ -445,7 +445,7 @@ def test_cost_is_limited(channels, name, good, bad):
     story.violates("cost", "a ")
 
 
-# ---------------------------------------------------------------- the application as an App
+# -- the application as an App
 
 
 def tick(number):
@@ -566,7 +566,7 @@ def test_a_job_may_run_once_for_each_enqueue(story, runs):
     story.passes() if runs == 2 else story.violates("once", "ran again")
 
 
-# ---------------------------------------------------------------- options
+# -- options
 
 FIRST = Work("first", "job", ASYNC_JOB, lock="key")
 SECOND = Work("second", "job", DEF_JOB, lock="key")
@@ -706,7 +706,7 @@ def test_a_retry_that_does_not_count_uses_no_attempt(app, step, attempt, text):
     app.violates("options", text) if text else app.passes()
 
 
-# ---------------------------------------------------------------- expected failures
+# -- expected failures
 
 
 def test_expected_failures_name_existing_scenarios_rules_and_checkers():

@@ -28,7 +28,7 @@ def judge(story, is_wrong, checker, text):
     story.violates(checker, text) if is_wrong else story.passes()
 
 
-# ---------------------------------------------------------------- times, limits, cancels and pauses
+# -- times, limits, cancels and pauses
 
 
 @pytest.mark.parametrize(("producer", "starts"), [("a", (10.1, 10.2)), ("a", (10.2, 10.1)), ("old", (10.2, 10.1))])
@@ -103,7 +103,7 @@ def test_the_next_attempt_starts_promptly(app, outcome, start):
     judge(app, start == 6, "delay", "for its next attempt")
 
 
-# ---------------------------------------------------------------- transactions
+# -- transactions
 
 
 @pytest.mark.parametrize("rows", [[], ["second"]])

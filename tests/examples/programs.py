@@ -83,7 +83,7 @@ def body(checkpoint: Path) -> dict[str, Any]:
     return data
 
 
-# ---------------------------------------------------------------- input
+# -- input
 
 
 def plant(root: Path, files: Mapping[str, str | bytes]) -> Path:
@@ -104,7 +104,7 @@ def many_files(root: Path, count: int = 120) -> Path:
     return plant(root, files)
 
 
-# ---------------------------------------------------------------- reference implementation
+# -- reference implementation
 
 SUFFIXES = {
     **dict.fromkeys(("py", "pyi"), "python"),

@@ -146,7 +146,7 @@ def test_dashboard_shows_the_actors_until_sigint() -> None:
     ]
 
 
-# ---------------------------------------------------------------- server restarts
+# -- server restarts
 
 
 async def test_failed_or_cancelled_start_releases_the_data_directory(tmp_path: Path) -> None:

@@ -100,7 +100,7 @@ class EtcdServer(EtcdQueries):
         """Choose new ports. Valid only before the first start."""
         self.port, self.peer_port, self.metrics_port = free_ports(3)
 
-    # ---------------------------------------------------------------- connection details
+    # -- connection details
 
     @property
     def endpoint(self) -> str:
@@ -126,7 +126,7 @@ class EtcdServer(EtcdQueries):
         """Return the server's log."""
         return self.log_file.read_text(errors="replace") if self.log_file.exists() else ""
 
-    # ---------------------------------------------------------------- process control
+    # -- process control
 
     def __enter__(self) -> Self:
         self.start()
@@ -223,8 +223,6 @@ class EtcdServer(EtcdQueries):
     def failure(self, problem: str) -> EtcdFailed:
         """Return an error that includes the end of the server's log."""
         return EtcdFailed(f"{self.name} ({self.program}) {problem}\n{self._last_log()[-2000:]}")
-
-    # ----------------------------------------------------------------
 
     @property
     def _process(self) -> subprocess.Popen[bytes]:

@@ -180,7 +180,7 @@ class RecordingStore:
     def limits(self) -> StoreLimits:
         return self._store.limits
 
-    # ---------------------------------------------------------------- recorded calls
+    # -- recorded calls
 
     async def put(self, key: str, value: bytes, *, lease: int) -> int:
         self._called("put")
@@ -239,7 +239,7 @@ class RecordingStore:
         await self._store.revoke(lease_id)
         self._gone("revoke", [item for item in before if item.lease == lease_id])
 
-    # ---------------------------------------------------------------- pass-through calls
+    # -- pass-through calls
 
     async def status(self) -> StoreStatus:
         self._called("status")
@@ -279,7 +279,7 @@ class RecordingStore:
         self._called("aclose")
         await self._store.aclose()
 
-    # ---------------------------------------------------------------- notes
+    # -- notes
 
     def _called(self, call: str) -> None:
         self._log.calls.append((self._party.name, call))

@@ -64,7 +64,7 @@ async def enter(kind: str, a: Process, store: MemoryStore, stack: AsyncExitStack
         await stack.enter_async_context(block)
 
 
-# ---------------------------------------------------------------- exception propagation
+# -- exception propagation
 
 
 @pytest.mark.parametrize("error", [InjectedError, KeyboardInterrupt, SystemExit])
@@ -135,7 +135,7 @@ async def test_releasing_a_supplied_lease_ends_the_membership() -> None:
         assert await keys(store, "") == []
 
 
-# ---------------------------------------------------------------- open_leases, open_store
+# -- open_leases, open_store
 
 
 async def test_a_block_without_a_body() -> None:

@@ -57,7 +57,7 @@ def test_label_cardinality_is_bounded() -> None:
     assert max(metric.series for metric in METRICS) <= 201 * 24
 
 
-# ---------------------------------------------------------------- the dashboard
+# -- the dashboard
 
 
 def test_dashboard_has_the_fields_required_by_grafana() -> None:

@@ -86,7 +86,7 @@ def test_the_sdist_makes_the_same_wheel(built: Path, wheel: zipfile.ZipFile, tmp
         }
 
 
-# ---------------------------------------------------------------- installed alone
+# -- installed alone
 
 
 @pytest.fixture(scope="module")
@@ -139,7 +139,7 @@ def _version() -> str:
     return str(tomllib.loads(text)["project"]["version"])
 
 
-# ---------------------------------------------------------------- extras
+# -- extras
 
 
 def extras() -> dict[str, list[str]]:

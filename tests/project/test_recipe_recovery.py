@@ -97,7 +97,7 @@ class Harness:
         return has_crashed
 
 
-# ---------------------------------------------------------------- the faults
+# -- the faults
 
 
 async def refuse_calls(harness, bodies):
@@ -131,7 +131,7 @@ OUTAGES = [refuse_calls, time_out_calls]
 CRASHES = [crash_each, crash_each_in_an_outage]
 
 
-# ---------------------------------------------------------------- locks, clusters and channels
+# -- locks, clusters and channels
 
 
 async def in_system(main):
@@ -249,7 +249,7 @@ async def components_example(harness):
     await check_delivery(harness, "accepted", "recorded")
 
 
-# ---------------------------------------------------------------- apps
+# -- apps
 
 
 async def run_app(app):

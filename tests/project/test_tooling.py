@@ -37,7 +37,7 @@ def copy(target: Path, *names: str) -> Path:
     return target
 
 
-# ---------------------------------------------------------------- imports
+# -- imports
 
 
 def lint_imports(root: Path) -> subprocess.CompletedProcess[str]:
@@ -101,7 +101,7 @@ def test_importing_actors_loads_little() -> None:
     assert heavy & set(result.stdout.split()) == set()
 
 
-# ---------------------------------------------------------------- the Makefile and the script of CI
+# -- the Makefile and the script of CI
 
 
 @pytest.mark.parametrize(
@@ -193,7 +193,7 @@ def test_ci_script_is_executable_and_parses(name: str) -> None:
     assert run("bash", "-n", script, cwd=ROOT).stderr == ""
 
 
-# ---------------------------------------------------------------- the row mark and its page
+# -- the row mark and its page
 
 
 def with_test(place: Path, mark: str, body: str = "pass", complete: str = "") -> Path:

@@ -39,7 +39,7 @@ TTL = 10
 World = EtcdWorld | MemoryWorld
 
 
-# ---------------------------------------------------------------- embedded store
+# -- embedded store
 
 
 class SimulatedProcess(ControlledProcess):
@@ -122,7 +122,7 @@ class SimulatedGroup(ProcessGroup):
         assert [item.key for item in (await self.store.range("")).items] == [f"ids/{ids_name('default')}"]
 
 
-# ---------------------------------------------------------------- etcd
+# -- etcd
 
 
 @attrs.define
@@ -172,7 +172,7 @@ class RealGroup(Site):
         await self.is_clean(traces, within=3 * TTL)
 
 
-# ---------------------------------------------------------------- fault injection
+# -- fault injection
 
 
 async def _disturb(

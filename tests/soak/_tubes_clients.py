@@ -91,7 +91,7 @@ class RandomClient:
             case _:
                 pass
 
-    # ---------------------------------------------------------------- jobs
+    # -- jobs
 
     async def put(self) -> None:
         """Put one job or a batch."""
@@ -205,7 +205,7 @@ class RandomClient:
         if error.reply != "OUT_OF_MEMORY" or not self.books.may_refuse():
             self.books.violation(str(error))
 
-    # ---------------------------------------------------------------- other commands
+    # -- other commands
 
     async def administer(self) -> None:
         """Run an administrative or inspection command."""

@@ -90,7 +90,7 @@ class JobHistory:
     def count(self, what: str, number: int = 1) -> None:
         self.ledger.counts[what] += number
 
-    # ---------------------------------------------------------------- putting
+    # -- putting
 
     def new(self, tube: str, ttr: int, priority: int, dice: Random) -> Job:
         """Create a job with a unique body."""
@@ -119,7 +119,7 @@ class JobHistory:
             self.violation(f"one job has two ids, {job.id} and {number}", job)
         job.id = number
 
-    # ---------------------------------------------------------------- observations
+    # -- observations
 
     def sees(self, found: TubeJob, asked: int) -> Job | None:
         """Record that a reply contained a job."""
@@ -145,7 +145,7 @@ class JobHistory:
             self.living -= 1
             job.gone = self.moment()
 
-    # ---------------------------------------------------------------- reservations
+    # -- reservations
 
     def hands(self, found: TubeJob, client: object, asked: int, since: float) -> Job | None:
         """Record a reservation, with the logical and clock times of its request."""
@@ -194,7 +194,7 @@ class JobHistory:
             self.violation(f"job {job.id} was deleted {job.deletes} times", job)
         self._ends(job)
 
-    # ---------------------------------------------------------------- kicking
+    # -- kicking
 
     @contextmanager
     def kicking(self, tube: str) -> Generator[None, None, None]:
@@ -218,7 +218,7 @@ class JobHistory:
         if kicks == self._kicks[job.tube] and not self._kicking[job.tube]:
             job.is_buried = True
 
-    # ---------------------------------------------------------------- final comparison
+    # -- final comparison
 
     def compare(self, found: Mapping[int, tuple[TubeJob, Mapping[str, Any]]], when: str) -> None:
         """Check that an idle server holds exactly the expected jobs, in the expected states."""

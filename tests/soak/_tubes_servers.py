@@ -82,7 +82,7 @@ class SoakServer(Protocol):
         ...
 
 
-# ---------------------------------------------------------------- real server
+# -- real server
 
 
 @contextmanager
@@ -259,7 +259,7 @@ async def real_server(policy: Policy, ledger: Ledger, dice: Random) -> AsyncGene
                     ledger.violation(f"the server logged a failure: {place.said()}")
 
 
-# ---------------------------------------------------------------- simulated server
+# -- simulated server
 
 
 class SimulatedDisk:

@@ -32,7 +32,7 @@ class Foreign(Request[int]):
     pass
 
 
-# ---------------------------------------------------------------- refs
+# -- refs
 
 
 async def telling(account: Ref[Deposit | Close], pool: Pool[Deposit], router: Router[Deposit], any_ref: AnyRef) -> None:
@@ -61,7 +61,7 @@ async def widening(deposits: Ref[Deposit], any_ref: AnyRef) -> None:
     print(wider, other, known)
 
 
-# ---------------------------------------------------------------- spawning
+# -- spawning
 
 
 async def spawning(system: System) -> None:
@@ -117,7 +117,7 @@ async def settings() -> None:
         pass
 
 
-# ---------------------------------------------------------------- handlers
+# -- handlers
 
 
 class Handlers(Actor[Deposit | Close | Take | Note]):
@@ -188,7 +188,7 @@ async def replying(inbox: Inbox[Deposit | Close]) -> None:
         inbox.context.ref.tell(Foreign())  # BAD
 
 
-# ---------------------------------------------------------------- the context
+# -- the context
 
 
 class Watcher(Actor[Deposit]):
@@ -221,7 +221,7 @@ def ended(msg: Terminated, letter: DeadLetter) -> None:
     letter.recipient.tell(Close())  # BAD: a path
 
 
-# ---------------------------------------------------------------- many
+# -- many
 
 
 async def publishing(system: System, takes_close: Ref[Close], takes_price: Ref[Price]) -> None:

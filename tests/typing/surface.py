@@ -57,7 +57,7 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-# ---------------------------------------------------------------- messages
+# -- messages
 
 
 @attrs.frozen
@@ -86,7 +86,7 @@ class Price:
     value: float
 
 
-# ---------------------------------------------------------------- bodies
+# -- bodies
 
 
 class Account(Actor[Deposit | Close]):
@@ -251,7 +251,7 @@ async def prices(inbox: Inbox[Price | Lagged]) -> None:
             assert_type(msg, Price)
 
 
-# ---------------------------------------------------------------- refs
+# -- refs
 
 
 def takes_deposits(ref: Ref[Deposit]) -> None:
@@ -274,7 +274,7 @@ async def messages(account: Ref[Deposit | Close], shelf: Ref[Take | Note]) -> No
     known.pop(narrower, None)
 
 
-# ---------------------------------------------------------------- the tree
+# -- the tree
 
 
 async def spawning(system: System) -> None:

@@ -10,7 +10,7 @@ class WireError(TransportError):
     """Base class of serialization and framing errors."""
 
 
-# ---------------------------------------------------------------- receiving
+# -- receiving
 
 
 class Refused(WireError):
@@ -83,7 +83,7 @@ class MessageRefused(Refused):
         return f"Cannot deserialize message {self.name!r}: {self.problem}"
 
 
-# ---------------------------------------------------------------- sending
+# -- sending
 
 
 @error_fields

@@ -129,7 +129,7 @@ class Hooks:
         """Return a decoder for the dict of fields. It drops unknown fields, and allows None for `bodies`."""
         return msgspec.msgpack.Decoder(self._fields(kind, bodies)).decode
 
-    # ---------------------------------------------------------------- encoding
+    # -- encoding
 
     def _make_writer(self, kind: Kind) -> Writer:
         kinds = members(kind)
@@ -206,7 +206,7 @@ class Hooks:
 
         return write_one
 
-    # ---------------------------------------------------------------- decoding
+    # -- decoding
 
     def unpacked(self, kind: Kind) -> Kind:
         """Return the intermediate type that msgspec decodes for `reader(kind)`."""

@@ -57,7 +57,7 @@ _FIND: Final = f"""SELECT ctid FROM tenure_jobs WHERE app = app_ AND id = id_ AN
         LIMIT 1"""
 _FIND_FAILED: Final = f"ctid = ({_FIND.format(f'state + 0 = {FAILED}')}) AND state + 0 = {FAILED}"
 
-# ---------------------------------------------------------------- queues
+# -- queues
 
 # The next insert counts a queue whose capacity has changed. `names` are sorted, and `limits` has -1 for none. It
 # returns whether it has changed a queue.
@@ -166,7 +166,7 @@ DELETE_QUEUE: Final = procedure(
     END IF;""",
 )
 
-# ---------------------------------------------------------------- jobs
+# -- jobs
 
 GET: Final = function(
     "get",
@@ -339,7 +339,7 @@ CLEAN_UP: Final = procedure(
         || boolsend(has_more OR excess = most) || drops;""",
 )
 
-# ---------------------------------------------------------------- transfers
+# -- transfers
 
 _COPIED: Final = (
     "queue, at, enqueued_at, scheduled_at, rank, failures, crashes, secret, message_id, attempts, arguments, module, "

@@ -127,7 +127,7 @@ class PostgresJobs:
     async def announce_admitted(self, hints: Collection[str | None]) -> None:
         await self.announce(self.hints.words_for(hints))
 
-    # ---------------------------------------------------------------- hints
+    # -- hints
 
     async def announce(self, words: Collection[bytes]) -> None:
         """Send those words of a hint whose window is not open."""
@@ -145,7 +145,7 @@ class PostgresJobs:
                 lambda: self.pool.run("notify", NOTIFY, (hint,), kind=kind), self.pool.waits.checkpoint
             )
 
-    # ---------------------------------------------------------------- producers and workers
+    # -- producers and workers
 
     async def declare(self, queues: Sequence[QueueDeclaration]) -> None:
         rows = sorted(queues, key=lambda queue: text(queue.name))
@@ -241,7 +241,7 @@ class PostgresJobs:
     async def clean_up(self) -> Cleanup:
         return await self._cleaner.clean_up()
 
-    # ---------------------------------------------------------------- operators
+    # -- operators
 
     async def queues(self, name: str | None = None) -> list[QueueRecord]:
         arguments = None if name is None else text(name), double(_values.WORKER_TTL)
@@ -318,7 +318,7 @@ class PostgresJobs:
         await self.discard(queue, failed=False)
         await self.discard(queue, failed=True)
 
-    # ---------------------------------------------------------------- transfers
+    # -- transfers
 
     async def now(self) -> float:
         return (await self.read("now", _admin_routines.NOW)).number() / 1e6

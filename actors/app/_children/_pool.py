@@ -182,7 +182,7 @@ class ChildPool:
                 'under `if __name__ == "__main__":`, and register everything above that.'
             )
 
-    # ---------------------------------------------------------------- lending
+    # -- lending
 
     async def acquire(self) -> ChildProcess:
         """Wait for a free child, which the caller must pass to `release` or `retire`. Raises `NoChild`."""
@@ -242,7 +242,7 @@ class ChildPool:
         while self._waiters:
             self._wake_one()
 
-    # ---------------------------------------------------------------- the life of a child
+    # -- the life of a child
 
     def _has_failed_recently(self) -> bool:
         return trio.current_time() < self._failure[0] + START_AGAIN_AFTER

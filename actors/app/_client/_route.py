@@ -148,7 +148,7 @@ class Route:
         self._last: Client | None = None
         self._inserter: Inserter | None = None
 
-    # ---------------------------------------------------------------- the choice
+    # -- the choice
 
     def client(self) -> Client:
         """Return the client for a call. Raises `InvalidSetting` if the app has no store."""
@@ -181,7 +181,7 @@ class Route:
         disconnect(self.registry)
         self._inserter = None
 
-    # ---------------------------------------------------------------- the running app
+    # -- the running app
 
     def running(self) -> RunningApp | None:
         """Return the app as it runs in this process. A test may open it several times, each in its own system."""
@@ -217,7 +217,7 @@ class Route:
         finally:
             self._running.set(tuple(each for each in self._running.get() or () if each is not running))
 
-    # ---------------------------------------------------------------- calls
+    # -- calls
 
     async def run(self, method: str, command: Command[T], *, is_read: bool = False, id: object = None) -> T:
         """Await a command from Trio or asyncio. `method` names the caller for errors, and `id` a read's only job."""

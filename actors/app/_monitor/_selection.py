@@ -126,7 +126,7 @@ class JobSelection:
         """The `after` of an action on no other jobs than those that this one has counted."""
         return "" if self._cursor is None else Cursor(self._cursor.began, self._cursor.revision).text()
 
-    # ---------------------------------------------------------------- reading
+    # -- reading
 
     async def newest(
         self, limit: int, after: Position = START, seconds: float = inf, prefix: int = LISTED_BYTES
@@ -184,7 +184,7 @@ class JobSelection:
         letters = [JobView.of_letter(each, page.job.name, definition) for each in page.letters or ()]
         return [*letters, *(JobView.of_row(_cut(each, prefix), page.job.name, definition) for each in page.rows)]
 
-    # ---------------------------------------------------------------- changing
+    # -- changing
 
     async def change_step(self, action: Action, seconds: float = inf) -> bool:
         """Apply an action to more of the jobs, and return whether it is complete. A full queue is a `problem`."""
@@ -234,7 +234,7 @@ class JobSelection:
         self.problems.append(problem)
         self._advance(letter=None, row=None)
 
-    # ---------------------------------------------------------------- the steps
+    # -- the steps
 
     def _states(self, action: Action | None) -> tuple[JobState, ...]:
         if self._state is not None:

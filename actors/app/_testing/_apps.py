@@ -88,7 +88,7 @@ class BlockApps:
         """The messages of the job table that no host has stored yet."""
         self.jobs.report_ends_to(self._add_end)
 
-    # ---------------------------------------------------------------- runs
+    # -- runs
 
     def adapt(self, settings: AppSettings) -> AppSettings:
         """Return the settings of a run that is about to start."""
@@ -185,7 +185,7 @@ class BlockApps:
         if error is not None:
             raise error
 
-    # ---------------------------------------------------------------- the host of the entities
+    # -- the host of the entities
 
     @cached_property
     def entity_store(self) -> MemoryEntityStore:
@@ -252,7 +252,7 @@ class BlockApps:
         while self._ends and app is self._host and app.entities is not None:
             app.entities.add_job_end_(self._ends.popleft())
 
-    # ---------------------------------------------------------------- reminders and messages
+    # -- reminders and messages
 
     def now(self) -> float:
         """Return the time of the entities."""

@@ -92,7 +92,7 @@ class AsyncioLoops:
         call_outside_loop(self._own.close, self.threads)
         self.threads.shutdown(wait=False)
 
-    # ---------------------------------------------------------------- the choice
+    # -- the choice
 
     def note_caller(self) -> None:
         """Remember the loop of an async test, which is not running yet if a fixture enters the block."""
@@ -201,7 +201,7 @@ class AsyncioLoops:
             if is_free:
                 self._own_in_use.release()
 
-    # ---------------------------------------------------------------- waiting
+    # -- waiting
 
     @property
     def is_on_borrowed_loop(self) -> bool:

@@ -109,7 +109,7 @@ class ManualAttempt:
         elif isawaitable(result := self._call_in_thread(call)):
             self._await(lambda: result)
 
-    # ---------------------------------------------------------------- `def` jobs
+    # -- `def` jobs
 
     def _call_in_thread(self, call: Callable[[], object]) -> object:
         """A job with `process=True` is interrupted as in a child process, but only the main thread gets signals."""
@@ -163,7 +163,7 @@ class ManualAttempt:
         vars(error := TimeoutError(f"{self._job.name} was cancelled"))["is_cancellation_"] = True
         return error
 
-    # ---------------------------------------------------------------- async jobs
+    # -- async jobs
 
     def _await(self, call: Callable[[], object]) -> None:
         if (error := self._await_on_some_loop(call)) is not None:

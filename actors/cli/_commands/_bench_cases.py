@@ -50,7 +50,7 @@ class Target(Actor[Told | Asked]):
         return 1
 
 
-# ---------------------------------------------------------------- the steps
+# -- the steps
 
 
 async def _tell(ref: Ref[Told]) -> int:
@@ -97,7 +97,7 @@ class Echo:
         return BURST
 
 
-# ---------------------------------------------------------------- the rounds
+# -- the rounds
 
 
 class Pair(NamedTuple):

@@ -98,7 +98,7 @@ class CapacityTracker:
             return self._random.choice(list(self._spare))
         return self._keys.spare(str(self._random.randrange(SHARDS)))
 
-    # ---------------------------------------------------------------- updates
+    # -- updates
 
     def configure(self, meta: Meta) -> bool:
         """Adopt the channel's limits, and return whether they have changed."""
@@ -161,7 +161,7 @@ class CapacityTracker:
             self._note(key, Total(), 0)
             del self._known[key]
 
-    # ---------------------------------------------------------------- free capacity
+    # -- free capacity
 
     def scope(self, sub: str) -> str:
         """Return the name of the counter that a sub-channel's messages count toward."""
@@ -198,7 +198,7 @@ class CapacityTracker:
         own = {self._shard: self._spare[self._shard]} if self._shard in self._spare else {}
         return own | dict(list(self._spare.items())[: self.limits.keys - 1])
 
-    # ---------------------------------------------------------------- reserving
+    # -- reserving
 
     def take(self, scope: str, count: int, size: int) -> list[CounterWrite]:
         """Return the writes that reserve `count` messages and `size` bytes, which must be available."""

@@ -193,7 +193,7 @@ class _JoinAttempt:
             return await self._enter(channel, keys, meta, {"channel": shared, "payloads": payload}, compares, writes)
         return None
 
-    # ---------------------------------------------------------------- steps
+    # -- steps
 
     async def _check_settings(self, channel: int, keys: ChannelKeys, item: KeyValue, meta: Meta) -> bool:
         """Raise ChannelDiffers if this member must not join. Return whether it is the first to state a capacity."""

@@ -189,7 +189,7 @@ class BatchReader:
                 self._cache.add(item)
             self._backlog.arrived(*record, self._context.clock.now())
 
-    # ---------------------------------------------------------------- pages
+    # -- pages
 
     def _page_wanted(self, nursery: trio.Nursery, page: BacklogPage) -> None:
         records = page.cached or self._read_now(page)

@@ -111,7 +111,7 @@ class ChannelMaintenance:
             else:
                 self._dead_letters = written
 
-    # ---------------------------------------------------------------- departed producers
+    # -- departed producers
 
     async def _forget_departed(self, feed: SubChannelReader) -> None:
         """Delete the offsets of finished producers that have left, and of finished moves."""
@@ -159,7 +159,7 @@ class ChannelMaintenance:
         if names:
             await payloads.delete(lease, sorted(names))
 
-    # ---------------------------------------------------------------- surplus sub-channels
+    # -- surplus sub-channels
 
     async def _close_if_idle(self, feed: SubChannelReader) -> None:
         """Remove an empty surplus sub-channel in two steps: close it to producers, then delete it if still empty."""
@@ -194,7 +194,7 @@ class ChannelMaintenance:
             and feed.sub != min(self._receiver.feeds, key=int)
         )
 
-    # ---------------------------------------------------------------- stalled consumers
+    # -- stalled consumers
 
     async def _evict_stalled(self) -> None:
         """While idle, evict any consumer that has a backlog and has written no offsets for `stall_after`."""

@@ -160,7 +160,7 @@ class Prefetcher:
             self.slots = [slot for slot in self.slots if slot not in recalled]
             self._put_back(recalled)
 
-    # ---------------------------------------------------------------- internals
+    # -- internals
 
     def _put_back(self, slots: list[PrefetchEntry]) -> None:
         for slot in reversed(slots):

@@ -144,7 +144,7 @@ class ReadyQueue:
         queue.waits -= 1
         queue.schedule()
 
-    # ---------------------------------------------------------------- time
+    # -- time
 
     def postpone(self, item: UnackedMessage | BacklogPage, due: float) -> None:
         """Keep a message or page out of the queue until `due`."""
@@ -166,7 +166,7 @@ class ReadyQueue:
             moved = True
         return moved
 
-    # ---------------------------------------------------------------- internals
+    # -- internals
 
     def _count_delayed(self, item: UnackedMessage | BacklogPage, sign: int) -> None:
         if isinstance(item, BacklogPage):

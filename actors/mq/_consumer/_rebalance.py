@@ -145,7 +145,7 @@ class Rebalancer:
                     with trio.move_on_after(self._context.hub.settings.quiet):  # a restore may have undone the claim
                         await view.until(partial(_has_reached, revision=revision))
 
-    # ---------------------------------------------------------------- internals
+    # -- internals
 
     async def _read_exclusive(self, sub: str) -> None:
         """Read the one sub-channel that was claimed on joining."""

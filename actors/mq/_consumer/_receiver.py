@@ -113,7 +113,7 @@ class MessageReceiver:
         self._instant: InstantPayloads | None = payloads if isinstance(payloads, InstantPayloads) else None
         self._prefetcher: Prefetcher = Prefetcher(options.prefetch, self._ack_within, self._next_item, self.wake)
 
-    # ---------------------------------------------------------------- feeds
+    # -- feeds
 
     def open_feed(self, membership: ChannelMembership, sub: str, token: int) -> SubChannelReader:
         """Create the feed of a sub-channel claimed at revision `token`. The caller runs it."""
@@ -220,7 +220,7 @@ class MessageReceiver:
         message = "Channel %s: %d acknowledgments were not written, so their messages may be redelivered. Cause: %s"
         self._context.warnings.warning(f"{name} acks lost", message, name, len(items), feed.lost)
 
-    # ---------------------------------------------------------------- getting
+    # -- getting
 
     async def get(self, *, settle: bool = True, wanted: int = 1) -> Message:
         """Wait for the next of `wanted` messages; see `Consumer.get`. With `settle=False`, call `settle` afterward."""
@@ -331,7 +331,7 @@ class MessageReceiver:
                 self._kept.append(message)
         self.wake()
 
-    # ---------------------------------------------------------------- internals
+    # -- internals
 
     def _next_item(self) -> Taken | None:
         """Take a message from the next feed that has one."""

@@ -99,7 +99,7 @@ class SubChannelReader:
         """Return the acknowledged messages that are not known to be written."""
         return [item for item in self._writer.unwritten(self.backlog) if item.acked_by is not None]
 
-    # ---------------------------------------------------------------- the consumer's side
+    # -- the consumer's side
 
     def take(self, now: float) -> UnackedMessage | None:
         """Return the next message, which is in flight from now on."""
@@ -230,7 +230,7 @@ class SubChannelReader:
         self._prefetcher.recall(self)
         self._work.unpark_all()
 
-    # ---------------------------------------------------------------- the loop
+    # -- the loop
 
     async def run(self) -> None:
         """Read and write until the sub-channel is lost or released. If cancelled, `finish` does the rest."""

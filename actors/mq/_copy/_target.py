@@ -201,7 +201,7 @@ class ChannelCopy:
         """Delete the copy, unless it was published."""
         await self._discard(self._keys, self._marker)
 
-    # ---------------------------------------------------------------- internals
+    # -- internals
 
     @property
     def _is_ours(self) -> Compare:

@@ -84,7 +84,7 @@ class CommitTracker:
             return
         self._buffer.revision = max(self._buffer.revision, result.revision)
 
-    # ---------------------------------------------------------------- transactions
+    # -- transactions
 
     def prepare(self, now: float, reservation: CapacityReservation) -> WriteBatch | None:
         """Plan this producer's part of the next transaction, or return None if it can send nothing now."""
@@ -229,7 +229,7 @@ class CommitTracker:
         membership = self._membership
         return Put(membership.key, encode_json(membership.record), lease=membership.lease)
 
-    # ---------------------------------------------------------------- waiters
+    # -- waiters
 
     async def finish(self) -> None:
         """Resolve the transaction that was in flight when the session ended."""

@@ -117,7 +117,7 @@ class ProducerEngine(EndpointEngine):
         self.weight = weight
         await sender.set_weight(weight)
 
-    # ---------------------------------------------------------------- putting
+    # -- putting
 
     async def put(self, outgoing: Iterable[Outgoing | Payload], *, persist: bool = False) -> None:
         """Put messages in order; see `Producer.put`.
@@ -250,7 +250,7 @@ class ProducerEngine(EndpointEngine):
                 retry = retry or membership.retry("store payloads")
                 await retry.wait(error)
 
-    # ---------------------------------------------------------------- sessions
+    # -- sessions
 
     async def _serve(self) -> None:
         membership, context = self.membership, self._context

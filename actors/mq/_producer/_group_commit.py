@@ -190,7 +190,7 @@ class GroupCommitter:
             return  # a failed compare will correct the view
         capacity.replace_all(items, page.revision)
 
-    # ---------------------------------------------------------------- sending
+    # -- sending
 
     async def _bundle(self, group: CommitGroup) -> None:
         """Move large batches of small messages to the payload store. If that fails, they stay inline."""

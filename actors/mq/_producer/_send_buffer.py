@@ -147,7 +147,7 @@ class SendBuffer:
         self._avoided[sub] = revision
         self.update_targets()
 
-    # ---------------------------------------------------------------- outcomes
+    # -- outcomes
 
     def put(self, write_batch: WriteBatch) -> None:
         """Record that a write was applied."""
@@ -169,7 +169,7 @@ class SendBuffer:
             message.state = "waiting"
             self.waiting.appendleft(message)
 
-    # ---------------------------------------------------------------- internals
+    # -- internals
 
     def _choose(
         self, write_batch: WriteBatch, reservation: CapacityReservation

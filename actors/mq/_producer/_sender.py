@@ -102,7 +102,7 @@ class MessageSender:
         """Whether no target is known to have capacity for another message."""
         return self._buffer.has_target and self._buffer.is_full
 
-    # ---------------------------------------------------------------- callers
+    # -- callers
 
     async def send(self, pending: Sequence[PendingMessage]) -> None:
         """Queue messages and wait until the last is stored. Raises ChannelClosed.
@@ -156,7 +156,7 @@ class MessageSender:
         self._work.unpark_all()
         return "not put" if all(message.is_unsent for message in pending) else "unknown"
 
-    # ---------------------------------------------------------------- the loop
+    # -- the loop
 
     def _wake_loop(self) -> None:
         self._work.unpark_all()
@@ -308,7 +308,7 @@ class MessageSender:
             raise self.closed
         await self._tracker.set_weight(weight)
 
-    # ---------------------------------------------------------------- closing
+    # -- closing
 
     async def finish(self) -> None:
         """Resolve the transaction that was in flight when the loop stopped."""

@@ -59,7 +59,7 @@ class ChannelInspector:
             raise ChannelNotFound(str(target) if isinstance(target, int) else repr(target))
         return snapshot
 
-    # ---------------------------------------------------------------- lookup
+    # -- lookup
 
     async def _ids(self) -> list[int]:
         """List the channel ids, skipping over each channel's keys in one call."""
@@ -77,7 +77,7 @@ class ChannelInspector:
         item = await self._store.get(name_key(self._cluster, name))
         return int(item.value) if item is not None and item.value.isdigit() else None
 
-    # ---------------------------------------------------------------- snapshots
+    # -- snapshots
 
     async def find(self, channel: int) -> ChannelSnapshot | None:
         """Return a channel's snapshot, or None if it no longer exists."""
@@ -128,7 +128,7 @@ class ChannelInspector:
         return await self._payloads.usage(meta.payload_lease)
 
 
-# ---------------------------------------------------------------- parts of a channel
+# -- parts of a channel
 
 
 class _Roster:

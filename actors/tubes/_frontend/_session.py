@@ -172,7 +172,7 @@ class Session:
             raise CloseConnection
         return data
 
-    # ---------------------------------------------------------------- commands
+    # -- commands
 
     def _execute(self, commands: Sequence[Command]) -> Steps[None]:
         """Execute commands in order, batching consecutive ones for the same owner."""
@@ -288,7 +288,7 @@ class Session:
             if not self._wire.send(data):
                 yield "output"
 
-    # ---------------------------------------------------------------- used and watched tubes
+    # -- used and watched tubes
 
     def _use(self, name: bytes) -> Steps[bytes]:
         """Register with the new tube before releasing the old one and replying."""
@@ -317,7 +317,7 @@ class Session:
             yield from self._owners.execute(slot, [Ignore(name)])
         return protocol.WATCHING % len(watched)
 
-    # ---------------------------------------------------------------- client roles for stats
+    # -- client roles for stats
 
     def _mark_producer(self) -> None:
         if not self._is_producer:

@@ -131,7 +131,7 @@ class CommandExecutor:
                 break
         return replies
 
-    # ---------------------------------------------------------------- jobs
+    # -- jobs
 
     def _put(self, client: ClientState, command: Put) -> bytes:
         tube = client.used
@@ -177,7 +177,7 @@ class CommandExecutor:
     def _kick_job(self, client: ClientState, command: KickJob) -> bytes:
         return _done(self._store.kick_job(command.id), protocol.KICKED)
 
-    # ---------------------------------------------------------------- inspection
+    # -- inspection
 
     def _peek(self, client: ClientState, command: Peek) -> bytes:
         return _found(self._store.jobs.get(command.id))
@@ -199,7 +199,7 @@ class CommandExecutor:
         tube = self._store.tubes.get(command.tube)
         return protocol.NOT_FOUND if tube is None else tube_stats(tube, self._store.now)
 
-    # ---------------------------------------------------------------- tubes
+    # -- tubes
 
     def _use(self, client: ClientState, command: Use) -> bytes:
         self._store.use(client, command.tube)

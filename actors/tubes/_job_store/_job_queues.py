@@ -131,7 +131,7 @@ class JobQueues:
             else:
                 self._on_client_timer(target)
 
-    # ---------------------------------------------------------------- peeking
+    # -- peeking
 
     def first_ready(self, tube: Tube) -> Job | None:
         """Return the tube's next ready or offered job, or None."""
@@ -148,7 +148,7 @@ class JobQueues:
         """Return the longest-buried job, or None."""
         return self.jobs[next(iter(tube.buried))] if tube.buried else None
 
-    # ---------------------------------------------------------------- queues
+    # -- queues
 
     def _make_ready(self, job: Job) -> None:
         tube = job.tube
@@ -211,7 +211,7 @@ class JobQueues:
                 best, least = tube, head[0]
         return best
 
-    # ---------------------------------------------------------------- reservations
+    # -- reservations
 
     def _assign(self, job: Job, client: ClientState) -> None:
         job.state = "reserved"
@@ -246,7 +246,7 @@ class JobQueues:
             heappop(deadlines)
         return inf
 
-    # ---------------------------------------------------------------- waiting clients
+    # -- waiting clients
 
     def is_deadline_soon(self, client: ClientState) -> bool:
         """Return whether one of the client's reservations expires within `SAFETY_MARGIN`."""
@@ -299,7 +299,7 @@ class JobQueues:
         while tube.waiting and tube.ready.size:
             self._serve(next(iter(tube.waiting)), self._pop_ready(tube))
 
-    # ---------------------------------------------------------------- timers
+    # -- timers
 
     def _resume(self, tube: Tube) -> None:
         tube.is_paused = False

@@ -80,7 +80,7 @@ class TubeStore(JobQueues):
     def __repr__(self) -> str:
         return f"<TubeStore, {len(self.jobs)} jobs in {len(self.tubes)} tubes>"
 
-    # ---------------------------------------------------------------- tubes
+    # -- tubes
 
     def get_or_create(self, name: bytes) -> Tube:
         """Return the named tube, creating it if necessary."""
@@ -157,7 +157,7 @@ class TubeStore(JobQueues):
             if tube.is_paused:
                 self._pauses.remove(tube.name)
 
-    # ---------------------------------------------------------------- adding and deleting jobs
+    # -- adding and deleting jobs
 
     def put(self, tube: Tube, priority: int, delay: int, ttr: int, body: bytes) -> Job | None:
         """Add a job, or return None if log space, IDs or memory have run out."""
@@ -227,7 +227,7 @@ class TubeStore(JobQueues):
         if self._memory is not None:
             self._memory.reset(len(self.jobs), sum(len(job.body) for job in self.jobs.values()))
 
-    # ---------------------------------------------------------------- reserving
+    # -- reserving
 
     def reserve(self, client: ClientState) -> Job | None:
         """Reserve the best job of the client's watched tubes, or return None if none is ready."""
@@ -269,7 +269,7 @@ class TubeStore(JobQueues):
             return True
         return was_waiting
 
-    # ---------------------------------------------------------------- reserving across owners
+    # -- reserving across owners
 
     def best(self, client: ClientState, *, nowait: bool = False) -> int | None:
         """Return the rank of the best job for the client, or None.
@@ -302,7 +302,7 @@ class TubeStore(JobQueues):
         self._assign(job, client)
         return job
 
-    # ---------------------------------------------------------------- operations on reserved jobs
+    # -- operations on reserved jobs
 
     def release(self, client: ClientState, number: int, priority: int, delay: int) -> bool | None:
         """Requeue a job. Return False unless the client has reserved it, or None if the log is full."""
@@ -369,7 +369,7 @@ class TubeStore(JobQueues):
         self._set_deadline(job, client)
         return True
 
-    # ---------------------------------------------------------------- kicking
+    # -- kicking
 
     def kick(self, tube: Tube, bound: int, *, buried: bool | None = None) -> int | None:
         """Kick up to `bound` buried jobs, or delayed jobs if none are buried. `buried` overrides that choice.

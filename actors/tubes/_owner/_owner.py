@@ -229,7 +229,7 @@ class Owner(Actor[Batch]):
             store.advance(now)
             self._notify_clients()
 
-    # ---------------------------------------------------------------- requests
+    # -- requests
 
     @handles(Batch)
     def handle_batch(self, msg: Batch) -> bool:
@@ -379,7 +379,7 @@ class Owner(Actor[Batch]):
             written=0 if files is None else files.written,
         )
 
-    # ---------------------------------------------------------------- sessions
+    # -- sessions
 
     def _client_of(self, session: SessionRef, generation: int) -> ClientState | None:
         """Return a session's state, registering it if `generation` is 0.
@@ -409,7 +409,7 @@ class Owner(Actor[Batch]):
     def _refusal(self, session: SessionRef) -> OwnerReply:
         return OwnerReply(self._generation, [], kind="dismissed" if self._slot.is_dismissed(session) else "stranger")
 
-    # ---------------------------------------------------------------- replies
+    # -- replies
 
     def _notify_clients(self) -> None:
         """Notify waiting clients, log buried poison jobs and update the timer."""

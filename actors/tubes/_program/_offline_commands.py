@@ -30,7 +30,7 @@ def run(name: str, options: argparse.Namespace) -> int:
         )
 
 
-# ---------------------------------------------------------------- show
+# -- show
 
 
 def _show(options: argparse.Namespace) -> int:
@@ -62,7 +62,7 @@ def _show(options: argparse.Namespace) -> int:
     return 0
 
 
-# ---------------------------------------------------------------- check
+# -- check
 
 
 def _check(options: argparse.Namespace) -> int:
@@ -134,7 +134,7 @@ def _describe_damage(one: Damage) -> str:
     return f"{one.file} at byte {one.offset}: {one.problem}"
 
 
-# ---------------------------------------------------------------- export and import
+# -- export and import
 
 
 def _export(options: argparse.Namespace) -> int:

@@ -184,7 +184,7 @@ class WalBuffer:
         if self.is_idle:
             self.wake()
 
-    # ---------------------------------------------------------------- compaction
+    # -- compaction
 
     @property
     def garbage(self) -> int:
@@ -219,7 +219,7 @@ class WalBuffer:
         self._parts.append(floor_record(self._seed, floor, self.highest))
         return True
 
-    # ---------------------------------------------------------------- commit groups
+    # -- commit groups
 
     @property
     def has_pending(self) -> bool:

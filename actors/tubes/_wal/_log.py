@@ -174,7 +174,7 @@ class SlotLog(WalBuffer):
         """
         return await self._segments.wait_for_space(size)
 
-    # ---------------------------------------------------------------- lifecycle
+    # -- lifecycle
 
     async def run(self, run_blocking: RunBlocking, jobs: Mapping[int, Job]) -> None:
         """Write records until closed or cancelled. `jobs` is the store's live mapping, which compaction reads.
@@ -256,7 +256,7 @@ class SlotLog(WalBuffer):
             self._failure.__cause__ = error
         return self._failure
 
-    # ---------------------------------------------------------------- writing
+    # -- writing
 
     def wake(self) -> None:
         """Wake the writer."""

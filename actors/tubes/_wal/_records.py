@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 LOG_FORMAT: Final = 1
 """The format of the files that this version writes, and the newest that it reads."""
 
-# ---------------------------------------------------------------- records
+# -- records
 
 JOB: Final = 1
 """A full job record, written by a put or by compaction."""
@@ -116,7 +116,7 @@ def _sealed(data: bytes, seed: int) -> bytes:
     return data + pack_sum(xxh3_64_intdigest(data, seed))
 
 
-# ---------------------------------------------------------------- the header
+# -- the header
 
 _MAGIC: Final = b"tubeslog"
 _HEADER = Struct("<8sIIQQB64s23x")

@@ -211,7 +211,7 @@ def test_the_admin_token_file_comes_from_the_environment(tmp_path, monkeypatch, 
     assert "App 'shop' has no jobs" in caplog.text
 
 
-# ---------------------------------------------------------------- without a running app
+# -- without a running app
 
 PRELUDE = """
 import asyncio, multiprocessing, os, sys, threading, trio

@@ -172,7 +172,7 @@ async def test_no_job_starts_while_a_result_cannot_be_written(simulation):
     assert sorted(starts) == [*range(10)]
 
 
-# ---------------------------------------------------------------- crashes
+# -- crashes
 
 
 @pytest.mark.parametrize("store", [SIMULATED, "etcd://store:2379"])
@@ -236,7 +236,7 @@ async def test_a_restart_of_the_fetcher_or_the_heartbeat_interrupts_no_job(simul
     assert await shop.is_empty()
 
 
-# ---------------------------------------------------------------- shutdown
+# -- shutdown
 
 
 async def test_results_are_written_until_the_shutdown_deadline(simulation):

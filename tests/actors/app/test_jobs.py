@@ -262,7 +262,7 @@ async def test_dropping_an_old_failed_job_logs_an_error(tmp_path, caplog):
     assert "work" in drops()[0].getMessage()
 
 
-# ---------------------------------------------------------------- deploys
+# -- deploys
 
 
 def old_release(store, calls):

@@ -218,7 +218,7 @@ async def test_the_shutdown_ends_at_its_deadline_and_the_job_stays_in_its_queue(
     assert attempts == [1, 1]
 
 
-# ---------------------------------------------------------------- singletons
+# -- singletons
 
 
 @pytest.mark.tenure_simulation(seeds=2)
@@ -305,7 +305,7 @@ async def test_a_singleton_that_is_still_starting_does_not_outlive_its_lock(simu
     assert most == [1, 1, 1]
 
 
-# ---------------------------------------------------------------- entities
+# -- entities
 
 
 @dataclass

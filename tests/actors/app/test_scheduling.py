@@ -173,7 +173,7 @@ async def test_etcd_refuses_threads_by_name(simulation):
             pass
 
 
-# ---------------------------------------------------------------- full queues
+# -- full queues
 
 
 async def test_concurrent_enqueues_fill_a_small_queue_exactly_and_delay_no_other(simulation):

@@ -242,7 +242,7 @@ def test_an_entity_keeps_its_engine_when_a_test_client_follows_an_async_fixture(
     shop.check([], caplog)
 
 
-# ---------------------------------------------------------------- without a database
+# -- without a database
 
 
 class Loops:

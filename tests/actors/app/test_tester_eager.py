@@ -233,7 +233,7 @@ def test_eager_is_checked(app):
         app.testing(eager="no")
 
 
-# ---------------------------------------------------------------- results
+# -- results
 
 
 def test_a_job_runs_only_the_job_that_it_waits_for_and_the_holder_of_its_key(app, note):

@@ -201,7 +201,7 @@ def test_a_newer_format_is_left_alone(tenure, url):
     assert objects(url) == before
 
 
-# ---------------------------------------------------------------- the rows
+# -- the rows
 
 
 def add_duplicates(url):
@@ -277,7 +277,7 @@ async def test_a_restored_trigger_makes_up_for_the_writes_that_it_missed(tmp_pat
     assert execute(url, "SELECT history_size FROM meta") == [(0,)]
 
 
-# ---------------------------------------------------------------- locks and time
+# -- locks and time
 
 
 def slow_down_index_builds(url, seconds):
@@ -322,7 +322,7 @@ def test_a_repair_gives_up_on_a_locked_table(tenure, database):
     assert "tenure_jobs_failed" in error
 
 
-# ---------------------------------------------------------------- the errors until then
+# -- the errors until then
 
 
 @pytest.mark.parametrize("name", ["tenure_jobs_by_unique_key", "tenure_live_pkey", "tenure_grant_1"])

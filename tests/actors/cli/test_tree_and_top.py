@@ -38,7 +38,7 @@ def page() -> Iterator[FakeDashboard]:
         yield page
 
 
-# ---------------------------------------------------------------- tree
+# -- tree
 
 
 @pytest.mark.parametrize("arguments", [["tree"], ["tree", "/door"], ["top", "--every", "0.1"]], ids=" ".join)
@@ -188,7 +188,7 @@ def test_invalid_or_unreachable_url_error(
     assert "hunter2" not in errors
 
 
-# ---------------------------------------------------------------- top
+# -- top
 
 
 def test_piped_top_prints_once_with_rates(page: FakeDashboard, capsys: pytest.CaptureFixture[str]) -> None:

@@ -81,7 +81,7 @@ def test_file_and_directory_are_synced_around_the_replacement(tmp_path: Path, mo
     assert steps == ["file", "replace", "directory"]
 
 
-# ---------------------------------------------------------------- through the CLI
+# -- through the CLI
 
 
 def newer() -> bytes:

@@ -111,7 +111,7 @@ def test_fault_plan_is_deterministic() -> None:
     assert len(crashes(CrashPlan(1, 1))) == 600
 
 
-# ---------------------------------------------------------------- the reader, with a log in use
+# -- the reader, with a log in use
 
 
 async def read_log(system: System, root: Path, changes: int) -> Counted | Failed:

@@ -105,7 +105,7 @@ def test_checkpoint_defaults_to_cache(tmp_path: Path, monkeypatch: pytest.Monkey
     assert counted(file) == 1
 
 
-# ---------------------------------------------------------------- failed files
+# -- failed files
 
 
 def test_a_block_that_always_crashes_its_worker_is_reported_and_the_next_run_tries_again(tmp_path: Path) -> None:
@@ -179,7 +179,7 @@ def test_non_utf8_file_names(tmp_path: Path) -> None:
         assert json.loads(output)["kinds"]["text"]["files"] == 1
 
 
-# ---------------------------------------------------------------- invalid input
+# -- invalid input
 
 
 def assert_refused(outcome: tuple[int, str, str], *words: str) -> None:
@@ -219,7 +219,7 @@ def test_a_checkpoint_that_can_no_longer_be_written_ends_the_run(tmp_path: Path)
     assert_refused(collect(process), "cannot be written", "No such file or directory", "--checkpoint")
 
 
-# ---------------------------------------------------------------- the terminal
+# -- the terminal
 
 
 def read_all(terminal: int) -> str:

@@ -147,7 +147,7 @@ def test_fresh_ignores_checkpoint(tmp_path: Path) -> None:
     assert_counted(json.loads(output), root)
 
 
-# ---------------------------------------------------------------- timeout and second signal
+# -- timeout and second signal
 
 
 @pytest.fixture

@@ -102,7 +102,7 @@ async def gate(other, event="UPDATE"):
         other.execute("SELECT pg_advisory_unlock(1)")
 
 
-# ---------------------------------------------------------------- concurrent calls
+# -- concurrent calls
 
 
 @pytest.mark.parametrize(("max_running", "second"), [(None, ["b"]), (1, [])])
@@ -193,7 +193,7 @@ async def test_a_queue_can_be_deleted_although_it_is_never_empty(table, monkeypa
     assert await table.jobs.queues() == await table.sql("SELECT id FROM tenure_jobs") == []
 
 
-# ---------------------------------------------------------------- restarts and restores
+# -- restarts and restores
 
 
 async def test_inserts_and_claims_are_durable_whatever_the_default(table, other):
@@ -226,7 +226,7 @@ async def test_after_a_restart_or_a_restore_a_worker_joins_again_and_waits_befor
     assert ids(await worker.claim()) == ["b"]
 
 
-# ---------------------------------------------------------------- open snapshots
+# -- open snapshots
 
 
 @pytest.fixture
@@ -334,7 +334,7 @@ async def test_a_scan_that_takes_longer_than_the_timeout_gets_more_time(table, o
     assert [isinstance(result, OutcomeUnknown) for result in calls.results] == [True, False]
 
 
-# ---------------------------------------------------------------- hints
+# -- hints
 
 
 async def test_a_producer_opens_a_window_with_its_second_job_and_a_worker_looks_again_at_its_end(
@@ -366,7 +366,7 @@ async def test_a_producer_opens_a_window_with_its_second_job_and_a_worker_looks_
     assert "payroll" not in " ".join(payloads)
 
 
-# ---------------------------------------------------------------- cleanup
+# -- cleanup
 
 
 async def finish(table, count):
@@ -423,7 +423,7 @@ async def test_cleanup_vacuums_once_after_many_changes(table, other, monkeypatch
     assert statistic("vacuum_count") == 1
 
 
-# ---------------------------------------------------------------- setup
+# -- setup
 
 
 async def test_a_worker_warns_once_if_all_workers_could_exceed_max_connections(table, caplog):

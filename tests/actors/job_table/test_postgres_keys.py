@@ -48,7 +48,7 @@ async def test_no_job_is_held_if_a_claim_commits_during_the_call(table, other):
     assert held == [[]]
 
 
-# ---------------------------------------------------------------- lock keys
+# -- lock keys
 
 
 @pytest.mark.parametrize("ending", ["settle", "discard", "drop", "delete"])
@@ -165,7 +165,7 @@ async def test_a_late_commit_below_the_floors_gets_its_key_at_the_next_full_surv
     assert ids(await claim(worker)) == ["a"]
 
 
-# ---------------------------------------------------------------- unique keys and limits
+# -- unique keys and limits
 
 
 async def test_a_duplicate_cannot_be_claimed_before_the_call_that_found_it_commits(table, other):
@@ -252,7 +252,7 @@ async def test_a_join_respects_a_claim_that_has_not_committed(table, other):
     assert calls.results[1] == ["a"]
 
 
-# ---------------------------------------------------------------- many connections
+# -- many connections
 
 
 @pytest.mark.system

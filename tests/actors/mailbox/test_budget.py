@@ -344,7 +344,7 @@ async def test_control_messages_use_the_control_reserve(system: System) -> None:
     assert nothing_left(budget)
 
 
-# ---------------------------------------------------------------- releasing permits
+# -- releasing permits
 
 
 async def test_a_handler_that_raises_leaves_no_charge(system: System, autojump_clock: MockClock) -> None:

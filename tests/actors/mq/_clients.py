@@ -131,7 +131,7 @@ class SharedStores:
         assert (await self.memory.usage(1)).count == 0  # any call collects expired leases
         assert " 0 leases, 0 of " in repr(self.memory)
 
-    # ---------------------------------------------------------------- store inspection
+    # -- store inspection
 
     async def keys(self, prefix: str = "") -> list[str]:
         return [item.key for item in (await self.store.range(prefix, keys_only=True)).items]

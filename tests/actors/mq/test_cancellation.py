@@ -103,7 +103,7 @@ async def world(disturb: Callable[[World], None]) -> AsyncGenerator[World, None]
     assert " 0 leases, 0 of " in repr(payloads)
 
 
-# ---------------------------------------------------------------- operations
+# -- operations
 
 
 def opening(role: Literal["producer", "consumer", "reader"], *, is_there: bool) -> Scenario:
@@ -278,7 +278,7 @@ SCENARIOS: dict[str, Scenario] = {
 scenarios = pytest.mark.parametrize("scenario", SCENARIOS.values(), ids=[name.replace(" ", "-") for name in SCENARIOS])
 
 
-# ---------------------------------------------------------------- fault injection
+# -- fault injection
 
 
 @scenarios

@@ -140,7 +140,7 @@ async def test_each_misuse_raises_its_own_error_class(a: Process, error: type[Ch
     assert words in str(caught.value)
 
 
-# ---------------------------------------------------------------- no branching on error text
+# -- no branching on error text
 
 
 def text_decisions(source: str) -> list[int]:

@@ -135,7 +135,7 @@ async def dead_letter(consumer):
     await consumer.flush()
 
 
-# ---------------------------------------------------------------- former owners
+# -- former owners
 
 
 async def test_late_ack_of_a_replaced_consumer_is_not_written(shared, slow, b):
@@ -224,7 +224,7 @@ async def test_consumer_closes_without_waiting_for_a_lease_renewal(shared, a, lo
             await consumer.get()
 
 
-# ---------------------------------------------------------------- a lagging member list
+# -- a lagging member list
 
 
 @pytest.mark.parametrize("changed", ["owner", "freed"])
@@ -284,7 +284,7 @@ async def test_consumer_keeps_the_offsets_of_a_producer_that_it_has_not_seen(sha
             assert await is_empty(consumer), "the message was put twice"
 
 
-# ---------------------------------------------------------------- sub-channels that change
+# -- sub-channels that change
 
 
 async def test_late_put_to_a_deleted_sub_channel_is_not_lost(slow, b):
@@ -377,7 +377,7 @@ async def test_late_claim_of_an_evicted_consumer_is_refused(shared, slow, b):
     assert (await b.kv.channel("jobs")).subs[0].owner is None
 
 
-# ---------------------------------------------------------------- dead letters and purging
+# -- dead letters and purging
 
 
 async def test_late_drop_does_not_count_a_purged_dead_letter(slow, b):
@@ -491,7 +491,7 @@ async def test_late_redrive_to_a_deleted_sub_channel_is_not_lost(slow, b):
         assert await consume(consumer, 1) == [b"dead"]
 
 
-# ---------------------------------------------------------------- raising the retention
+# -- raising the retention
 
 
 async def test_raising_the_retention_fences_the_existing_members(slow, b):

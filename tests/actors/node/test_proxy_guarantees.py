@@ -56,7 +56,7 @@ def elsewhere(request):
     return open_
 
 
-# ---------------------------------------------------------------- messages arrive before the notice
+# -- messages arrive before the notice
 
 
 @attrs.frozen
@@ -236,7 +236,7 @@ async def test_large_last_reply_arrives(elsewhere):
         assert (await reporter.wait_stopped()).kind == "stopped"
 
 
-# ---------------------------------------------------------------- restarts and resources
+# -- restarts and resources
 
 
 @attrs.frozen

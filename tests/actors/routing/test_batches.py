@@ -119,7 +119,7 @@ async def test_memory_does_not_grow_with_the_input(actor_system):
     assert await peak(3000) < few + 2700 * 4  # A list would need twice that for its pointers alone.
 
 
-# ---------------------------------------------------------------- errors
+# -- errors
 
 
 async def test_the_first_error_cancels_the_other_calls_and_names_its_item(system):
@@ -261,7 +261,7 @@ async def test_a_function_that_never_waits_lets_other_tasks_run(actor_system):
     assert 0 < len(seen) < 1000
 
 
-# ---------------------------------------------------------------- shutdown
+# -- shutdown
 
 
 async def test_a_shutdown_waits_for_the_running_calls_and_starts_no_more(autojump_clock):

@@ -51,7 +51,7 @@ def quiet() -> Generator[None]:
         logging.disable(logging.NOTSET)
 
 
-# ---------------------------------------------------------------- the window and the order
+# -- the window and the order
 
 
 @attrs.define
@@ -167,7 +167,7 @@ def check(model: Model, refs: list[Ref[Any]]) -> None:
             assert ref.generation == model.generations.get(ref.name, 1)
 
 
-# ---------------------------------------------------------------- accounting
+# -- accounting
 
 
 class Plain(Doer):

@@ -149,7 +149,7 @@ async def test_cycles_are_found_under_a_tracer_too() -> None:
         assert type(failure).__name__ == "AskCycle"
 
 
-# ---------------------------------------------------------------- OpenTelemetry
+# -- OpenTelemetry
 
 
 @pytest.fixture

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
     Program = Callable[[System], Awaitable[None]]
 
-# ---------------------------------------------------------------- shared actors and helpers
+# -- shared actors and helpers
 
 
 @attrs.frozen
@@ -55,7 +55,7 @@ async def be_busy(system: System, asks: int) -> None:
         await other.ask(Put(number))
 
 
-# ---------------------------------------------------------------- lost update
+# -- lost update
 
 
 @attrs.frozen
@@ -85,7 +85,7 @@ async def lost_update(system: System) -> None:
     assert await store.ask(Get()) == 2
 
 
-# ---------------------------------------------------------------- check, then act
+# -- check, then act
 
 
 @attrs.frozen
@@ -139,7 +139,7 @@ async def sold_twice(system: System) -> None:
     assert sum(sold) == 1
 
 
-# ---------------------------------------------------------------- stale cache
+# -- stale cache
 
 
 async def stale_cache(system: System) -> None:
@@ -161,7 +161,7 @@ async def stale_cache(system: System) -> None:
     assert cache.get("value") in (None, 2)
 
 
-# ---------------------------------------------------------------- torn read
+# -- torn read
 
 
 async def torn_read(system: System) -> None:
@@ -183,7 +183,7 @@ async def torn_read(system: System) -> None:
         nursery.start_soon(reader)
 
 
-# ---------------------------------------------------------------- late termination notice
+# -- late termination notice
 
 
 @attrs.frozen
@@ -243,7 +243,7 @@ async def old_end(system: System, body: type[Directory] = Directory) -> None:
     assert found.name == "new"
 
 
-# ---------------------------------------------------------------- a restart in between
+# -- a restart in between
 
 
 @attrs.frozen
@@ -288,7 +288,7 @@ async def restart_between(system: System) -> None:
         nursery.start_soon(trouble)
 
 
-# ---------------------------------------------------------------- stop racing an ask
+# -- stop racing an ask
 
 
 async def stopped_too_soon(system: System) -> None:
@@ -308,7 +308,7 @@ async def stopped_too_soon(system: System) -> None:
         nursery.start_soon(owner)
 
 
-# ---------------------------------------------------------------- overtaken message
+# -- overtaken message
 
 
 class Relay(Actor[Add]):
@@ -350,7 +350,7 @@ PLANTED: dict[str, Program] = {
     )
 }  # fmt: skip
 
-# ---------------------------------------------------------------- detection rates
+# -- detection rates
 
 
 def found_by_explorer(program: Program, schedules: int) -> int:

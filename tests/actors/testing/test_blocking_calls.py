@@ -165,7 +165,7 @@ def test_explore_does_not_take_a_call_without_a_timeout_for_a_deadlock():
     assert explore(test, schedules=1, inline=True, wait_for_blocking_calls=True) == 1
 
 
-# ---------------------------------------------------------------- calls that lose
+# -- calls that lose
 
 
 @pytest.fixture
@@ -283,7 +283,7 @@ def test_a_probe_and_eventually_wait_for_a_dedicated_thread():
         run_virtual(main, wait_for_blocking_calls=True)
 
 
-# ---------------------------------------------------------------- the notes on a failure
+# -- the notes on a failure
 
 
 def test_a_timeout_without_the_option_names_it(release):

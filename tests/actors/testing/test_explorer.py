@@ -34,7 +34,7 @@ def failure_of(run: Callable[[], object]) -> tuple[BaseException, dict[str, Any]
     return caught.value, eval(f"dict({options[1]})"), explanation
 
 
-# ---------------------------------------------------------------- injected bugs
+# -- injected bugs
 
 
 @pytest.mark.parametrize("name", PLANTED)
@@ -80,7 +80,7 @@ def test_correct_program_passes_every_schedule() -> None:
     assert explore(test, schedules=scaled(40, 200)) > scaled(30, 150)
 
 
-# ---------------------------------------------------------------- reproducibility
+# -- reproducibility
 
 
 def orders(seed: int) -> list[tuple[str, ...]]:
@@ -145,7 +145,7 @@ def test_outdated_replay_fails() -> None:
     explore(lost_update, replay=[])  # first come, first served
 
 
-# ---------------------------------------------------------------- deadlocks and livelocks
+# -- deadlocks and livelocks
 
 
 def test_a_wake_up_that_is_lost_is_a_deadlock() -> None:
@@ -207,7 +207,7 @@ def test_spinning_task_does_not_starve_others() -> None:
     assert explore(test, schedules=50) > 1
 
 
-# ---------------------------------------------------------------- arguments and decorators
+# -- arguments and decorators
 
 
 @pytest.mark.parametrize("amount", [1, 2])

@@ -98,7 +98,7 @@ def form(request: pytest.FixtureRequest) -> Any:
     return request.param
 
 
-# ---------------------------------------------------------------- decisions
+# -- decisions
 
 
 def fates(seed: int, path: str = "/a", count: int = 200, **odds: float) -> list[Fault | None]:
@@ -158,7 +158,7 @@ def test_invalid_probabilities_are_rejected(odds: dict[str, float]) -> None:
         FaultPlan(1, **odds)
 
 
-# ---------------------------------------------------------------- application
+# -- application
 
 
 async def test_empty_plan_changes_nothing(actor_system_both: System, form: Any) -> None:
@@ -257,7 +257,7 @@ async def test_ask_cancelled_during_its_delay_is_not_handled(actor_system: Syste
     assert handled == [2]
 
 
-# ---------------------------------------------------------------- unchanged behavior
+# -- unchanged behavior
 
 
 async def test_fault_wrapper_preserves_class_names_and_lookups(actor_system: System) -> None:
@@ -329,7 +329,7 @@ def test_wrap_rejects_unsupported_bodies() -> None:
             FaultPlan(1).wrap(nonsense)  # type: ignore[type-var]
 
 
-# ---------------------------------------------------------------- properties
+# -- properties
 
 
 @given(

@@ -41,7 +41,7 @@ class Three(Actor[Get]):
         return 3
 
 
-# ---------------------------------------------------------------- in this pytest session
+# -- in this pytest session
 
 
 async def test_a_test_has_a_system_on_a_virtual_clock(actor_system: System) -> None:
@@ -97,7 +97,7 @@ async def test_fixtures_can_depend_on_actor_system(three: object, actor_system: 
     assert actor_system.find("/three", Three) is three
 
 
-# ---------------------------------------------------------------- in a separate pytest session
+# -- in a separate pytest session
 
 
 def run_pytest(place: Path, *args: str, ini: str = "trio_mode = true") -> subprocess.CompletedProcess[str]:
@@ -261,7 +261,7 @@ def test_unused_plugin_has_no_effect(tmp_path: Path) -> None:
     assert result.stderr == ""
 
 
-# ---------------------------------------------------------------- the package
+# -- the package
 
 
 def test_kit_exports_only_its_declared_names() -> None:

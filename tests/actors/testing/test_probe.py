@@ -248,7 +248,7 @@ async def test_an_error_of_a_probe_is_an_error_in_the_actor_that_asks(actor_syst
     assert isinstance(caught.value.__cause__, KeyError)
 
 
-# ---------------------------------------------------------------- messages after the test
+# -- messages after the test
 
 
 class Member(Actor[str]):

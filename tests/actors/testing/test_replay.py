@@ -194,7 +194,7 @@ def test_a_failure_with_a_cron_schedule_gives_the_date_that_reproduces_it():
     assert again.value.args == (pytest.approx(failure.value.args[0], abs=1e-5), failure.value.args[1])
 
 
-# ---------------------------------------------------------------- threads
+# -- threads
 
 
 async def in_trio_thread(work):

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 READY = 30.0  # timeout for each wait, in seconds
 
-# ---------------------------------------------------------------- the reference server
+# -- the reference server
 
 
 def require_beanstalkd() -> Path:
@@ -111,7 +111,7 @@ def beanstalkd() -> Iterator[Beanstalkd]:
         yield server
 
 
-# ---------------------------------------------------------------- reply parsing
+# -- reply parsing
 
 
 def split_replies(stream: bytes) -> list[bytes]:

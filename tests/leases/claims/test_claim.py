@@ -42,7 +42,7 @@ async def fenced(process: Process[MemoryClient], held: HeldClaim, value: bytes) 
     await process.client.commit([held.compare()], [Put("offset", value, lease=NO_LEASE)])
 
 
-# ---------------------------------------------------------------- holding
+# -- holding
 
 
 async def test_a_free_claim_is_held_at_once_with_one_transaction(autojump_clock: trio.testing.MockClock) -> None:
@@ -168,7 +168,7 @@ async def test_claims_with_different_names_are_independent(autojump_clock: trio.
             assert holder.token in {one.token, two.token, three.token}
 
 
-# ---------------------------------------------------------------- try_hold, holder, value, unseat
+# -- try_hold, holder, value, unseat
 
 
 async def test_try_hold_fails_without_leaving_a_key(
@@ -288,7 +288,7 @@ async def test_waiter_can_be_evicted(autojump_clock: trio.testing.MockClock) -> 
         assert await a.claim().unseat(last)
 
 
-# ---------------------------------------------------------------- loss
+# -- loss
 
 
 @pytest.mark.row("channels:A95")
@@ -434,7 +434,7 @@ async def test_waiter_raises_when_its_lease_is_lost(autojump_clock: trio.testing
         b.client.partition()
 
 
-# ---------------------------------------------------------------- the caller's lease
+# -- the caller's lease
 
 
 async def test_supplied_lease_and_handle_outlive_the_claim(autojump_clock: trio.testing.MockClock) -> None:
@@ -488,7 +488,7 @@ async def test_a_lease_can_queue_only_once(autojump_clock: trio.testing.MockCloc
             assert await keys(store) == [held.key]
 
 
-# ---------------------------------------------------------------- context exit
+# -- context exit
 
 
 async def test_early_release_hands_over_and_the_body_continues(autojump_clock: trio.testing.MockClock) -> None:
@@ -569,7 +569,7 @@ async def test_a_cancelled_block_still_deletes_its_key(autojump_clock: trio.test
         assert store.state().leases == ()
 
 
-# ---------------------------------------------------------------- invalid use
+# -- invalid use
 
 
 @pytest.mark.parametrize("name", ["", "/a", "a/", "a//b", "/", 7, None, b"a"])

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from leases import Claim, HeldClaim
     from leases.memory import FaultKind
 
-# ---------------------------------------------------------------- cancellation
+# -- cancellation
 
 
 class CancelAtStep(trio.abc.Instrument):
@@ -107,7 +107,7 @@ def test_cancellation_at_any_step_leaks_nothing(
     assert acquired == sorted(acquired)
 
 
-# ---------------------------------------------------------------- unknown outcomes
+# -- unknown outcomes
 
 
 @pytest.mark.parametrize("lease", ["own", "the caller's"])
@@ -215,7 +215,7 @@ async def test_lost_publish_reply_does_not_mask_a_later_publish(autojump_clock: 
             assert (holder.token, holder.value) == (held.token, b"second")
 
 
-# ---------------------------------------------------------------- watches
+# -- watches
 
 
 async def test_missed_watch_event_is_detected_within_a_ttl(autojump_clock: trio.testing.MockClock) -> None:
@@ -283,7 +283,7 @@ async def test_a_claim_lost_in_an_outage_does_not_block_others_after_the_restart
             assert trio.current_time() - restarted < TTL / 2
 
 
-# ---------------------------------------------------------------- random faults
+# -- random faults
 
 TROUBLES = st.lists(
     st.tuples(

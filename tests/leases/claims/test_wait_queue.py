@@ -36,7 +36,7 @@ def order(lease: int, token: int) -> PositionTracker:
     return PositionTracker(PREFIX, key_of(NAME, lease), lease, token)
 
 
-# ---------------------------------------------------------------- places
+# -- places
 
 
 def test_lease_id_in_the_key_has_fixed_width() -> None:
@@ -69,7 +69,7 @@ def test_unrelated_keys_are_ignored(key: str) -> None:
     assert contenders(PREFIX, [KeyValue(key, b"", 1, 1, 1)]) == []
 
 
-# ---------------------------------------------------------------- queue position
+# -- queue position
 
 
 def test_lowest_token_holds_and_others_track_their_predecessor() -> None:
@@ -116,7 +116,7 @@ def test_predecessor_removal_or_recreation_triggers_an_update() -> None:
     assert mine.is_affected(shown(*before), 14)
 
 
-# ---------------------------------------------------------------- random histories
+# -- random histories
 
 Step = tuple[str, int]
 STEPS = st.lists(st.tuples(st.sampled_from(["join", "leave", "other"]), st.integers(1, 5)), max_size=40)
@@ -150,7 +150,7 @@ def test_is_affected_misses_no_relevant_change(steps: list[Step], lag: int) -> N
     assert tokens == sorted(tokens)
 
 
-# ---------------------------------------------------------------- records
+# -- records
 
 
 def test_record_round_trip() -> None:

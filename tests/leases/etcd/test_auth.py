@@ -129,7 +129,7 @@ async def test_slow_login_outlasts_its_callers(autojump_clock, variable, endpoin
     assert trio.current_time() < within
 
 
-# ---------------------------------------------------------------- password sources
+# -- password sources
 
 
 async def test_password_sources(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -162,7 +162,7 @@ async def test_unreadable_password_is_an_error(tmp_path: Path) -> None:
         assert transport.attempts == 0
 
 
-# ---------------------------------------------------------------- tokens
+# -- tokens
 
 
 async def test_no_login_without_credentials(autojump_clock: object) -> None:
@@ -362,7 +362,7 @@ async def test_login_reply_without_a_valid_token_is_an_error(
         await ask(calls_over(Odd(), variable))
 
 
-# ---------------------------------------------------------------- real servers
+# -- real servers
 
 
 @pytest.fixture(params=["default", "alternate"])

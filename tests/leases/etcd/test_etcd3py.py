@@ -44,7 +44,7 @@ def clock(mock_clock: trio.testing.MockClock) -> trio.testing.MockClock:
     return mock_clock
 
 
-# ---------------------------------------------------------------- requests
+# -- requests
 
 
 async def test_ipv6_address() -> None:
@@ -72,7 +72,7 @@ async def test_environment_settings_are_ignored(monkeypatch: pytest.MonkeyPatch,
         assert not {"authorization", "cookie"} & set(request.headers)
 
 
-# ---------------------------------------------------------------- threads
+# -- threads
 
 
 async def test_response_timeout(clock: trio.testing.MockClock) -> None:
@@ -141,7 +141,7 @@ async def test_cancelled_calls_keep_no_thread_and_no_connection() -> None:
         assert await client.call() == b"ok"
 
 
-# ---------------------------------------------------------------- streaming responses
+# -- streaming responses
 
 
 async def test_a_cancelled_receive_loses_nothing() -> None:
@@ -169,7 +169,7 @@ async def test_a_cancelled_receive_loses_nothing() -> None:
     assert peer.requests[0].body == b'{"create_request":{}}'
 
 
-# ---------------------------------------------------------------- the library
+# -- the library
 
 
 def test_the_library_is_imported_by_the_first_call_only() -> None:
@@ -214,7 +214,7 @@ async def test_closing_waits_for_the_import(monkeypatch: pytest.MonkeyPatch) -> 
     assert closed.is_set()
 
 
-# ---------------------------------------------------------------- TLS
+# -- TLS
 
 
 async def test_a_handshake_that_hangs(certificates: Certificates, clock: trio.testing.MockClock) -> None:
@@ -245,7 +245,7 @@ async def test_a_handshake_that_hangs(certificates: Certificates, clock: trio.te
         nursery.cancel_scope.cancel()
 
 
-# ---------------------------------------------------------------- real servers
+# -- real servers
 
 
 @pytest.fixture(params=["etcd_default", "etcd_alternate"])

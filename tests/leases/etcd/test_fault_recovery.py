@@ -48,7 +48,7 @@ async def serving(serve: Callable[[trio.SocketStream], Awaitable[None]]) -> Asyn
         nursery.cancel_scope.cancel()
 
 
-# ---------------------------------------------------------------- connections
+# -- connections
 
 
 class SilentDropProxy:
@@ -133,7 +133,7 @@ async def test_store_closed_during_open(etcd_default: EtcdServer, monkeypatch: p
         await store.__aenter__()
 
 
-# ---------------------------------------------------------------- endpoints and versions
+# -- endpoints and versions
 
 
 @pytest.mark.parametrize("call", ["get", "keep_alive", "watch"])
@@ -178,7 +178,7 @@ async def test_store_opens_without_permission_to_read_the_version(monkeypatch: p
         assert (await store.status()).version == ""
 
 
-# ---------------------------------------------------------------- size limits and quotas
+# -- size limits and quotas
 
 
 async def test_views_can_outnumber_rpc_connections(etcd_alternate: EtcdServer) -> None:

@@ -183,7 +183,7 @@ async def test_invalid_token_is_not_in_the_traceback() -> None:
     assert "hunter2" not in str(caught.value)
 
 
-# ---------------------------------------------------------------- TLS
+# -- TLS
 
 
 @asynccontextmanager

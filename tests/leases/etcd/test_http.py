@@ -90,7 +90,7 @@ async def test_a_pooled_connection_over_memory_is_never_called_stale() -> None:
     assert not H11Connection(ours, ENDPOINT).stale()
 
 
-# ---------------------------------------------------------------- objects in a stream
+# -- objects in a stream
 
 
 OBJECTS = st.lists(

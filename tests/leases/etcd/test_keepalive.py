@@ -93,7 +93,7 @@ async def keep(calls: RpcClient, ids: Sequence[int]) -> dict[int, float]:
     return await keep_alive(calls, ids, quorum_key=b"p/")
 
 
-# ---------------------------------------------------------------- requests
+# -- requests
 
 
 @hypothesis.given(st.lists(st.integers(1, 2**63 - 1), unique=True, max_size=200))
@@ -130,7 +130,7 @@ async def test_bodies_in_flight_are_bounded(autojump_clock: trio.testing.MockClo
     assert (len(lessor.bodies), lessor.proofs) == (53, 1)
 
 
-# ---------------------------------------------------------------- reply validation
+# -- reply validation
 
 
 async def test_missing_lease_is_reported_as_gone(autojump_clock: object) -> None:
@@ -275,7 +275,7 @@ async def test_cancellation_is_immediate(autojump_clock: trio.testing.MockClock)
         assert trio.current_time() == pytest.approx(1)
 
 
-# ---------------------------------------------------------------- real servers
+# -- real servers
 
 
 async def granted(server: EtcdServer, ttl: int, number: int) -> list[int]:

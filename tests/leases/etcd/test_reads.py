@@ -83,7 +83,7 @@ async def store(request: pytest.FixtureRequest) -> AsyncIterator[EtcdStore]:
         await store.delete_prefix("p/")
 
 
-# ---------------------------------------------------------------- requests
+# -- requests
 
 CALLS: dict[str, tuple[Call, list[str]]] = {
     "status": (lambda store: store.status(), [RANGE]),
@@ -137,7 +137,7 @@ async def test_reads_are_answered_as_in_any_transaction(store: EtcdStore) -> Non
     assert caught.value.answers == (a,)
 
 
-# ---------------------------------------------------------------- snapshot consistency
+# -- snapshot consistency
 
 
 async def test_page_and_count_share_a_revision(store: EtcdStore, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -199,7 +199,7 @@ async def test_page_and_count_share_a_timeout(
         assert trio.current_time() - began == pytest.approx(5)
 
 
-# ---------------------------------------------------------------- cancelled reads
+# -- cancelled reads
 
 
 async def test_canceled_reads_do_not_crash_the_server() -> None:

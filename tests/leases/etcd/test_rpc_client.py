@@ -108,7 +108,7 @@ class ReplySequence:
         return self.answers.pop(0) if len(self.answers) > 1 else self.answers[0]
 
 
-# ---------------------------------------------------------------- endpoint selection
+# -- endpoint selection
 
 
 async def test_calls_stay_with_the_endpoint_that_answers(autojump_clock: trio.testing.MockClock) -> None:
@@ -189,7 +189,7 @@ async def test_an_endpoint_that_failed_is_tried_last_for_a_while(autojump_clock:
     assert await ask(calls) == b"ok"  # endpoints are tried even if all are marked down
 
 
-# ---------------------------------------------------------------- timeouts
+# -- timeouts
 
 
 async def test_call_has_its_own_timeout(autojump_clock: trio.testing.MockClock) -> None:
@@ -287,7 +287,7 @@ async def test_canceled_call_frees_its_slot(autojump_clock: trio.testing.MockClo
     assert await ask(calls) == b"ok"
 
 
-# ---------------------------------------------------------------- error classification
+# -- error classification
 
 
 async def test_definitive_error_is_not_retried(autojump_clock: object) -> None:
@@ -355,7 +355,7 @@ async def test_first_success_after_an_outage_is_logged_for_each_failed_endpoint(
     ]
 
 
-# ---------------------------------------------------------------- one endpoint, streams
+# -- one endpoint, streams
 
 
 async def test_call_pinned_to_an_endpoint_does_not_fail_over(autojump_clock: object) -> None:
@@ -384,7 +384,7 @@ async def test_a_stream_is_opened_or_refused(autojump_clock: object) -> None:
                 raise AssertionError
 
 
-# ---------------------------------------------------------------- the rotation
+# -- the rotation
 
 
 @hypothesis.given(st.lists(st.tuples(st.sampled_from("abc"), st.booleans(), st.floats(0, 3)), max_size=60))
@@ -420,7 +420,7 @@ def test_concurrent_failures_count_once() -> None:
     assert A in rotation.down(92.4)
 
 
-# ---------------------------------------------------------------- real servers
+# -- real servers
 
 
 async def put(calls: RpcClient, key: bytes, value: bytes = b"v") -> bytes:

@@ -54,7 +54,7 @@ async def count(server: EtcdServer) -> int:
     return int((await server.call("/v3/kv/range", {"key": KEY})).get("count", 0))
 
 
-# ---------------------------------------------------------------- a server
+# -- a server
 
 
 @pytest.mark.parametrize("binary", ["default", "alternate"])
@@ -191,7 +191,7 @@ def test_the_url_of_a_store() -> None:
     )
 
 
-# ---------------------------------------------------------------- a cluster
+# -- a cluster
 
 
 @pytest.mark.system
@@ -219,7 +219,7 @@ async def test_a_cluster_loses_its_leader_and_its_quorum() -> None:
     assert not any(map(alive, processes))
 
 
-# ---------------------------------------------------------------- TLS
+# -- TLS
 
 
 async def test_tls_with_and_without_certificates_of_clients() -> None:

@@ -82,7 +82,7 @@ async def refused(url: str, error: type[Exception]) -> str:
     return str(caught.value)
 
 
-# ---------------------------------------------------------------- errors on open
+# -- errors on open
 
 
 @RPC
@@ -168,7 +168,7 @@ async def test_store_authenticates_with_a_password(rpc: str | None, guarded: Etc
         await store.revoke(lease.id)
 
 
-# ---------------------------------------------------------------- resource leaks
+# -- resource leaks
 
 
 @RPC
@@ -218,7 +218,7 @@ async def test_a_store_can_be_opened_again(etcd_default: EtcdServer) -> None:
             await store.get("a")
 
 
-# ---------------------------------------------------------------- limits of the server
+# -- limits of the server
 
 
 async def test_oversized_value_is_rejected(etcd_default: EtcdServer) -> None:
@@ -274,7 +274,7 @@ async def test_full_store_renews_leases_and_rejects_writes() -> None:
             assert await store.delete("a")
 
 
-# ---------------------------------------------------------------- clusters
+# -- clusters
 
 
 @RPC

@@ -96,7 +96,7 @@ async def watching(watcher: Watcher, watched: WatchRange = PREFIX) -> AsyncGener
         yield watch
 
 
-# ---------------------------------------------------------------- event delivery
+# -- event delivery
 
 
 async def test_changes_come_in_batches_of_whole_revisions(autojump_clock: object) -> None:
@@ -194,7 +194,7 @@ async def test_a_cancelled_receive_loses_nothing(autojump_clock: object) -> None
         assert (await watch.receive()).revision == 11
 
 
-# ---------------------------------------------------------------- watch termination
+# -- watch termination
 
 
 @pytest.mark.parametrize(
@@ -282,7 +282,7 @@ async def test_cluster_id_change_is_detected(autojump_clock: object) -> None:
     assert len(clusters._seen) <= 1024
 
 
-# ---------------------------------------------------------------- opening
+# -- opening
 
 
 async def test_opening_fails_over(autojump_clock: trio.testing.MockClock) -> None:
@@ -315,7 +315,7 @@ async def test_block_exit_closes_the_watch_immediately(autojump_clock: trio.test
     await eventually(lambda: watcher.peer.open == 0)
 
 
-# ---------------------------------------------------------------- real servers
+# -- real servers
 
 
 @asynccontextmanager

@@ -55,7 +55,7 @@ async def ended(store: CoordinationStore, lease: int) -> bool:
     return False
 
 
-# ---------------------------------------------------------------- every backend
+# -- every backend
 
 
 @pytest.mark.row("channels:A85")
@@ -134,7 +134,7 @@ async def test_counter_accepts_a_bare_number(store: CoordinationStore) -> None:
     assert await IdAllocator(store, "orders").next() == 1002
 
 
-# ---------------------------------------------------------------- one allocator
+# -- one allocator
 
 
 async def test_one_request_serves_a_block_and_all_waiters(
@@ -193,7 +193,7 @@ async def test_invalid_arguments_are_rejected(autojump_clock: trio.testing.MockC
     assert len(await ids.take(MAX_IDS)) == MAX_IDS
 
 
-# ---------------------------------------------------------------- closing and cancellation
+# -- closing and cancellation
 
 
 @pytest.mark.parametrize("slow", ["slow", "slow_reply"])
@@ -245,7 +245,7 @@ async def test_canceled_call_consumes_no_ids(slow: FaultKind, autojump_clock: tr
     assert await ids.next() == 3
 
 
-# ---------------------------------------------------------------- contention and store failures
+# -- contention and store failures
 
 
 async def test_contending_allocators_with_block_size_one_all_succeed(autojump_clock: trio.testing.MockClock) -> None:
@@ -351,7 +351,7 @@ async def test_allocation_skips_known_ids_after_a_restore(
     assert (len(caplog.records), ids.snapshot().rewound) == (1, 2)
 
 
-# ---------------------------------------------------------------- random faults
+# -- random faults
 
 
 class AllocatorSimulation:

@@ -28,7 +28,7 @@ def stored(value: bytes, lease: int = 0) -> KeyValue:
     return KeyValue(PLACE.key, value, 3, 5, 2, lease)
 
 
-# ---------------------------------------------------------------- the format of the counter
+# -- the format of the counter
 
 
 def test_counters_of_format_1_can_be_read() -> None:
@@ -82,7 +82,7 @@ def test_names_are_text_without_empty_parts() -> None:
             counter_key(name)
 
 
-# ---------------------------------------------------------------- sequential allocation
+# -- sequential allocation
 
 
 class Store:
@@ -237,7 +237,7 @@ def test_corrupt_counter_is_preserved_and_reread() -> None:
     assert take(blocks, store) == (21,)
 
 
-# ---------------------------------------------------------------- random faults
+# -- random faults
 
 ALLOCATORS = 4
 

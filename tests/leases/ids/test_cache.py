@@ -56,7 +56,7 @@ def block(number: int) -> IdBlock:
     return IdBlock(10 * number, 10 * number + 9, f"{number:016x}")
 
 
-# ---------------------------------------------------------------- the file
+# -- the file
 
 
 def test_a_file_of_format_1_can_be_read(tmp_path: Path) -> None:
@@ -155,7 +155,7 @@ def test_newer_format_is_preserved_and_unknown_fields_are_ignored(tmp_path: Path
     assert read_cache(LAYER, tmp_path, PLACE) == KEPT
 
 
-# ---------------------------------------------------------------- disk failures
+# -- disk failures
 
 
 def test_a_disk_that_is_full_at_any_call_leaves_the_old_file_or_the_new_one(tmp_path: Path) -> None:
@@ -248,7 +248,7 @@ async def test_killed_lock_holder_does_not_block_others(tmp_path: Path) -> None:
     assert left
 
 
-# ---------------------------------------------------------------- allocators with a cache
+# -- allocators with a cache
 
 
 async def test_next_allocator_inherits_unused_ids_and_high_water_mark(tmp_path: Path) -> None:
@@ -370,7 +370,7 @@ async def test_full_disk_only_loses_unused_ids(tmp_path: Path) -> None:
     assert os.listdir(tmp_path) == []
 
 
-# ---------------------------------------------------------------- real processes
+# -- real processes
 
 
 async def take(child: Child, count: int, given: list[int]) -> None:

@@ -233,7 +233,7 @@ async def test_a_release_ends_the_blocks_that_the_handle_covers(autojump_clock: 
         assert not handle.lost.is_set()
 
 
-# ---------------------------------------------------------------- loss notifications
+# -- loss notifications
 
 
 async def test_callbacks_run_once_and_can_be_unregistered(

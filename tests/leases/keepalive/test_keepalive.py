@@ -29,7 +29,7 @@ from ._fake_backends import (
 TTL = 90
 
 
-# ---------------------------------------------------------------- cadence
+# -- cadence
 
 
 @pytest.mark.row("channels:A76")
@@ -99,7 +99,7 @@ async def test_shorter_reported_ttl_is_honored(autojump_clock: MockClock) -> Non
         assert handle.remaining() <= TTL - 9  # capped by the granted TTL
 
 
-# ---------------------------------------------------------------- failure
+# -- failure
 
 
 @pytest.mark.row("channels:A77")
@@ -225,7 +225,7 @@ async def test_rejected_lease_does_not_affect_others(autojump_clock: MockClock) 
         assert [handle.lease_id for handle in handles if handle.lost.is_set()] == [3]
 
 
-# ---------------------------------------------------------------- bounds
+# -- bounds
 
 
 @pytest.mark.row("channels:A79")
@@ -353,7 +353,7 @@ async def test_renewal_timeout_is_capped_at_a_quarter_of_the_ttl(autojump_clock:
         assert second - first == pytest.approx(limit + 0.2)
 
 
-# ---------------------------------------------------------------- replacement and shutdown
+# -- replacement and shutdown
 
 
 @pytest.mark.row("channels:A81")

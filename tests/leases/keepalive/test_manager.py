@@ -39,7 +39,7 @@ from ._fake_backends import Answers, FakeBackend, Recorder, after, answer, fail,
 TTL = 90
 
 
-# ---------------------------------------------------------------- one entry per lease
+# -- one entry per lease
 
 
 @pytest.mark.row("channels:A72")
@@ -209,7 +209,7 @@ async def test_handles_are_bounded(autojump_clock: MockClock) -> None:
         await manager.register(backend.make(4, TTL), TTL, backend)
 
 
-# ---------------------------------------------------------------- the probe
+# -- the probe
 
 
 @pytest.mark.row("channels:A74")
@@ -344,7 +344,7 @@ async def test_since_sets_the_last_renewal_time(autojump_clock: MockClock) -> No
         assert len(backend.calls) == 1
 
 
-# ---------------------------------------------------------------- grants
+# -- grants
 
 
 async def test_grant_deadline_counts_from_the_send_time(autojump_clock: MockClock) -> None:
@@ -416,7 +416,7 @@ async def test_a_ttl_below_the_minimum_is_not_granted(autojump_clock: MockClock)
         assert store.state().leases == ()
 
 
-# ---------------------------------------------------------------- running and shutdown
+# -- running and shutdown
 
 
 async def test_a_manager_that_does_not_run_registers_nothing(autojump_clock: MockClock) -> None:
@@ -533,7 +533,7 @@ async def _close_in(manager: LeaseManager, seconds: float) -> None:
     manager.close()
 
 
-# ---------------------------------------------------------------- suspended machines
+# -- suspended machines
 
 
 async def test_time_in_which_the_machine_was_suspended_counts(autojump_clock: MockClock) -> None:
@@ -589,7 +589,7 @@ def test_suspend_meter_counts_from_its_creation(monkeypatch: pytest.MonkeyPatch)
     assert meter() == 5.5
 
 
-# ---------------------------------------------------------------- settings and reporting
+# -- settings and reporting
 
 
 @pytest.mark.parametrize(

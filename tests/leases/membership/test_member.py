@@ -55,7 +55,7 @@ def unpacked(item: KeyValue) -> Member:
     return unpack_member("memory:1", "main", item)
 
 
-# ---------------------------------------------------------------- the format
+# -- the format
 
 
 @given(INFOS)
@@ -145,7 +145,7 @@ def test_arbitrary_bytes_parse_or_raise_a_typed_error(value: bytes) -> None:
         pass
 
 
-# ---------------------------------------------------------------- metadata validation
+# -- metadata validation
 
 
 @pytest.mark.parametrize(
@@ -206,7 +206,7 @@ def test_member_exposes_its_info() -> None:
     assert member.metadata == {"d": "e"}
 
 
-# ---------------------------------------------------------------- the roster
+# -- the roster
 
 
 def written(name: str, lease: int, created: int, revision: int, address: str = "x") -> KeyValue:

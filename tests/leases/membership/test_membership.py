@@ -89,7 +89,7 @@ async def event(seen: Members) -> tuple[str, str, int]:
     return type(found).__name__, found.member.name, found.member.incarnation
 
 
-# ---------------------------------------------------------------- joining and leaving
+# -- joining and leaving
 
 
 async def test_a_member_is_seen_while_its_block_runs() -> None:
@@ -178,7 +178,7 @@ async def test_leaving_a_hung_store_times_out() -> None:
         assert trio.current_time() == pytest.approx(left + 2.0)
 
 
-# ---------------------------------------------------------------- incarnations
+# -- incarnations
 
 
 async def test_a_restarted_process_joins_beside_the_record_of_its_dead_predecessor() -> None:
@@ -208,7 +208,7 @@ class Died(Exception):
     pass
 
 
-# ---------------------------------------------------------------- loss
+# -- loss
 
 
 async def test_partitioned_member_detects_the_loss_before_its_peers() -> None:
@@ -316,7 +316,7 @@ async def test_normal_exit_after_a_loss_raises() -> None:
         assert caught.value.reason == "lease"
 
 
-# ---------------------------------------------------------------- metadata updates
+# -- metadata updates
 
 
 async def test_update_emits_an_updated_event() -> None:
@@ -415,7 +415,7 @@ async def test_concurrent_updates_are_serialized() -> None:
         assert item.mod_revision == membership.member.revision
 
 
-# ---------------------------------------------------------------- joining under faults
+# -- joining under faults
 
 
 @pytest.mark.parametrize("fault", ["lost_reply", "lost_request", "late"])
@@ -488,7 +488,7 @@ async def test_invalid_join_makes_no_call() -> None:
                 pytest.fail("it is no cluster")
 
 
-# ---------------------------------------------------------------- observing members
+# -- observing members
 
 
 async def test_corrupt_record_is_listed_as_unreadable() -> None:

@@ -86,7 +86,7 @@ class StorePair:
         assert to_embedded_revisions(answers[1], self.ahead) == answers[0], (name, arguments, options)
         return answers[0]
 
-    # ---------------------------------------------------------------- steps
+    # -- steps
 
     async def grant(self) -> None:
         self.granted += 1
@@ -126,7 +126,7 @@ class StorePair:
         there = [shifted(compare, self.ahead) for compare in compares]
         assert to_embedded_revisions(await outcome(self.other, "transact", there, *branches), self.ahead) == expected
 
-    # ---------------------------------------------------------------- parts
+    # -- parts
 
     def prefix(self) -> str:
         return self.random.choice(PREFIXES)

@@ -178,7 +178,7 @@ async def test_a_change_is_offered_only_to_the_watches_that_it_concerns(
     assert offered == []
 
 
-# ---------------------------------------------------------------- the hub
+# -- the hub
 
 
 async def test_view_is_updated_before_the_writer_resumes(autojump_clock: MockClock) -> None:

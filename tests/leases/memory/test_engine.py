@@ -253,7 +253,7 @@ class Run:
                 assert batch.revision == batch.changes[-1].revision
                 seen += batch.changes
 
-    # ---------------------------------------------------------------- final checks
+    # -- final checks
 
     def check_past(self) -> None:
         for revision, state in self.model.states.items():
@@ -310,7 +310,7 @@ def test_engine_matches_the_model(script: list[tuple[object, ...]]) -> None:
     run.check_watches()
 
 
-# ---------------------------------------------------------------- history retention
+# -- history retention
 
 
 def put(engine: Engine, key: str, value: bytes = b"", lease: int = 0) -> int:
@@ -446,7 +446,7 @@ def test_watch_wakes_once_for_unread_changes() -> None:
     assert woken == [3, 5]
 
 
-# ---------------------------------------------------------------- the quota
+# -- the quota
 
 
 def test_full_store_rejects_writes_until_space_is_freed() -> None:
@@ -471,7 +471,7 @@ def test_full_store_rejects_writes_until_space_is_freed() -> None:
     put(store, "b", b"x" * 100)
 
 
-# ---------------------------------------------------------------- leases
+# -- leases
 
 
 def test_renewals_do_not_grow_the_table_and_ended_leases_leave_it() -> None:

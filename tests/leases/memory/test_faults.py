@@ -38,7 +38,7 @@ async def put(client: MemoryClient, value: bytes = b"") -> int:
     return await client.put("key", value, lease=NO_LEASE)
 
 
-# ---------------------------------------------------------------- planted
+# -- planted
 
 
 @pytest.mark.parametrize(
@@ -283,7 +283,7 @@ def test_invalid_fault_is_rejected(plant: Callable[[MemoryFaults], None]) -> Non
     assert [faults.draw("put") for _ in range(100)] == [None] * 100
 
 
-# ---------------------------------------------------------------- seeded faults
+# -- seeded faults
 
 
 def drawn(seed: int, calls: list[Operation]) -> list[object]:

@@ -75,7 +75,7 @@ async def next_changes(watch: MemoryWatch) -> tuple[object, float]:
     return batch.changes, trio.current_time()
 
 
-# ---------------------------------------------------------------- leases and time
+# -- leases and time
 
 
 @pytest.mark.row("channels:A84")
@@ -162,7 +162,7 @@ async def test_renewal_postpones_the_watch_wakeup(autojump_clock: MockClock) -> 
         assert await next_changes(watch) == ((Removed("key", 3),), 13.0)
 
 
-# ---------------------------------------------------------------- watches
+# -- watches
 
 
 async def test_a_cancelled_receive_loses_nothing(autojump_clock: MockClock) -> None:
@@ -224,7 +224,7 @@ async def test_lagging_watch_raises_compacted(autojump_clock: MockClock) -> None
     assert store.state().watches == 0
 
 
-# ---------------------------------------------------------------- cancellation and closing
+# -- cancellation and closing
 
 
 @call
@@ -290,7 +290,7 @@ async def test_closing_ends_the_watches_also_those_that_wait(autojump_clock: Moc
         await other.receive()
 
 
-# ---------------------------------------------------------------- network partitions
+# -- network partitions
 
 
 async def test_clients_are_several_processes_on_one_store(autojump_clock: MockClock) -> None:
@@ -349,7 +349,7 @@ async def test_call_waits_out_a_partition_within_patience(autojump_clock: MockCl
     await store.get("key")
 
 
-# ---------------------------------------------------------------- stop and restart
+# -- stop and restart
 
 
 @call
@@ -454,7 +454,7 @@ async def test_invalid_durations_and_retention_are_rejected(autojump_clock: Mock
     await store.status()
 
 
-# ---------------------------------------------------------------- calls that are transactions
+# -- calls that are transactions
 
 
 async def test_errors_name_the_public_operation(autojump_clock: MockClock) -> None:

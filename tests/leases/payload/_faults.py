@@ -49,7 +49,7 @@ class FaultyPayloads:
         self.calls: list[PayloadCall] = []
         self._faults: dict[tuple[CallName, int], _Fault] = {}
 
-    # ---------------------------------------------------------------- fault configuration
+    # -- fault configuration
 
     def fail(self, name: CallName, nth: int = 0, error: Exception | None = None, *, after: bool = False) -> None:
         """Raise this error, or StoreUnavailable."""
@@ -90,7 +90,7 @@ class FaultyPayloads:
         if fault.error is not None:
             raise fault.error
 
-    # ---------------------------------------------------------------- the store
+    # -- the store
 
     @property
     def uid(self) -> str:

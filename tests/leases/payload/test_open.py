@@ -67,7 +67,7 @@ async def test_unknown_scheme_is_rejected(url: str) -> None:
     assert "secret" not in f"{caught.value!r} {caught.value}"
 
 
-# ---------------------------------------------------------------- Redis URLs
+# -- Redis URLs
 
 
 def test_a_sentinel_url_identifies_the_service() -> None:

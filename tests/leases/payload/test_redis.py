@@ -46,7 +46,7 @@ if TYPE_CHECKING:
 PASSWORD = "a secret, and a good one"
 
 
-# ---------------------------------------------------------------- outages and restarts
+# -- outages and restarts
 
 
 async def test_client_reconnects_after_a_server_restart(own_server: RedisServer) -> None:
@@ -163,7 +163,7 @@ async def test_script_cache_flush_is_harmless(own_server: RedisServer) -> None:
         assert await payloads.delete(lease_id, ["a"]) == 1
 
 
-# ---------------------------------------------------------------- server errors
+# -- server errors
 
 
 async def test_full_store_rejects_writes_without_eviction(own_server: RedisServer) -> None:
@@ -340,7 +340,7 @@ async def test_missing_coredis_is_reported(monkeypatch: pytest.MonkeyPatch) -> N
             pass
 
 
-# ---------------------------------------------------------------- storage layout
+# -- storage layout
 
 
 async def test_foreign_and_corrupt_values_are_reported(redis_server: RedisServer) -> None:
@@ -443,7 +443,7 @@ async def test_large_values_are_copied_one_piece_at_a_time(redis_server: RedisSe
         await payloads.revoke(lease_id)
 
 
-# ---------------------------------------------------------------- leases
+# -- leases
 
 
 @pytest.mark.system

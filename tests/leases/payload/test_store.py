@@ -40,7 +40,7 @@ async def lease(payloads: PayloadStore) -> int:
     return (await payloads.grant(60)).id
 
 
-# ---------------------------------------------------------------- values
+# -- values
 
 SHAPES: dict[str, Parts] = {
     "one": (b"content",),
@@ -129,7 +129,7 @@ async def test_many_values_at_once(payloads: PayloadStore) -> None:
     assert await payloads.delete(lease_id, list(values)) == 1500
 
 
-# ---------------------------------------------------------------- names
+# -- names
 
 
 async def test_names_may_be_any_text(payloads: PayloadStore) -> None:
@@ -202,7 +202,7 @@ async def test_a_value_over_the_limit_is_refused_before_anything_is_stored(paylo
     assert (await payloads.usage(lease_id)).count == 0
 
 
-# ---------------------------------------------------------------- leases
+# -- leases
 
 
 async def test_values_expire_with_their_lease(payloads: PayloadStore, payload_backend: Backend) -> None:
@@ -264,7 +264,7 @@ async def test_ids_of_leases(payloads: PayloadStore) -> None:
     assert (info.id, info.ttl) == (one, 60)
 
 
-# ---------------------------------------------------------------- concurrency
+# -- concurrency
 
 
 async def test_two_clients_see_the_same_payloads(payload_backend: Backend) -> None:

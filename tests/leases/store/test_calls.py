@@ -71,7 +71,7 @@ def test_every_call_of_the_protocol_is_tried() -> None:
     assert set(CALLS) == members - {"aclose"}
 
 
-# ---------------------------------------------------------------- identity
+# -- identity
 
 
 async def test_clients_of_one_store_have_one_identity(store: CoordinationStore, store_factory: Open) -> None:
@@ -91,7 +91,7 @@ async def test_status_reports_cluster_and_revision(store: CoordinationStore) -> 
     assert first.version == second.version != ""
 
 
-# ---------------------------------------------------------------- closing
+# -- closing
 
 
 async def test_closed_store_rejects_calls_and_close_is_idempotent(
@@ -108,7 +108,7 @@ async def test_closed_store_rejects_calls_and_close_is_idempotent(
     assert await keys(store) == ["there"]
 
 
-# ---------------------------------------------------------------- cancelling
+# -- cancelling
 
 
 @pytest.mark.parametrize("name", CALLS)
@@ -154,7 +154,7 @@ async def test_calls_that_are_cancelled_at_any_moment_leave_a_store_that_works(s
     )
 
 
-# ---------------------------------------------------------------- concurrency
+# -- concurrency
 
 
 async def test_many_calls_at_a_time_get_their_own_answers(store: CoordinationStore) -> None:
@@ -175,7 +175,7 @@ async def test_many_calls_at_a_time_get_their_own_answers(store: CoordinationSto
     assert await store.count("k/") == 60
 
 
-# ---------------------------------------------------------------- etcd only
+# -- etcd only
 
 
 etcd_only = pytest.mark.parametrize("backend", ["etcd-gateway", "etcd-etcd3py"], indirect=True)

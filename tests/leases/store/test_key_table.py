@@ -55,7 +55,7 @@ if TYPE_CHECKING:
 CLAIMS, MEMBERS, IDS = "claims/{name...}/{lease}", "members/{cluster}/{name}/{lease}", "ids/{name...}"
 
 
-# ---------------------------------------------------------------- the objects
+# -- the objects
 
 
 class ObjectHarness:
@@ -238,7 +238,7 @@ async def test_unsuccessful_waiter_deletes_its_key(autojump_clock: trio.testing.
         assert scene.log.violations(LEASE_KEYS) == []
 
 
-# ---------------------------------------------------------------- violation detection
+# -- violation detection
 
 
 class UnrestrictedWriters:
@@ -361,7 +361,7 @@ async def test_audit_distinguishes_successive_owners(autojump_clock: trio.testin
     assert planted.log.violations(table) == [Violation("deleter", "ready/1", "a")]
 
 
-# ---------------------------------------------------------------- the recording store
+# -- the recording store
 
 
 def test_the_recording_store_has_every_call_of_a_store() -> None:
@@ -432,7 +432,7 @@ async def test_audit_checks_the_result_of_an_unanswered_write(autojump_clock: tr
     assert log.violations(LEASE_KEYS, left=await log.look()) == [Violation("unknown", "claim/orders", "")]
 
 
-# ---------------------------------------------------------------- the table
+# -- the table
 
 
 @pytest.mark.parametrize("name", ["orders", "shop/orders", "a/b/c", "ü", "0123456789abcdef", "a/0123456789abcdef"])

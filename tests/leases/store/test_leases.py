@@ -27,7 +27,7 @@ async def keys_of(store: CoordinationStore, lease: int) -> tuple[str, ...]:
     return (await store.time_to_live(lease, keys=True)).keys
 
 
-# ---------------------------------------------------------------- grant
+# -- grant
 
 
 async def test_the_store_chooses_an_id(store: CoordinationStore) -> None:
@@ -78,7 +78,7 @@ async def test_a_ttl_at_the_limits_is_granted(store: CoordinationStore) -> None:
         await store.revoke(granted.id)
 
 
-# ---------------------------------------------------------------- key attachment
+# -- key attachment
 
 
 async def test_lease_keys_are_returned_sorted(store: CoordinationStore) -> None:
@@ -158,7 +158,7 @@ async def test_leases_are_shared_between_clients(
     assert await store.count("") == 0
 
 
-# ---------------------------------------------------------------- keep alive
+# -- keep alive
 
 
 async def test_keep_alive_of_known_and_unknown_leases(store: CoordinationStore) -> None:
@@ -197,7 +197,7 @@ async def test_invalid_lease_id_rejects_the_whole_batch(store: CoordinationStore
     await store.revoke(good)
 
 
-# ---------------------------------------------------------------- revoke
+# -- revoke
 
 
 async def test_revoke_ends_a_lease_and_its_keys_at_one_revision(store: CoordinationStore) -> None:

@@ -48,7 +48,7 @@ async def written(store: CoordinationStore) -> dict[str, bytes]:
     return {item.key: item.value for item in (await store.range("")).items}
 
 
-# ---------------------------------------------------------------- branches and results
+# -- branches and results
 
 
 async def test_one_of_two_branches_is_taken(store: CoordinationStore) -> None:
@@ -124,7 +124,7 @@ async def test_compares_see_the_store_before_the_transaction(store: Coordination
     assert await store.count("") == 2
 
 
-# ---------------------------------------------------------------- commit
+# -- commit
 
 
 async def test_commit_applies_or_raises(store: CoordinationStore) -> None:
@@ -168,7 +168,7 @@ async def test_a_commit_that_fails_writes_nothing(store: CoordinationStore, othe
     assert await written(store) == {"a": b""}
 
 
-# ---------------------------------------------------------------- rejected transactions
+# -- rejected transactions
 
 
 async def test_operation_limit_is_128(store: CoordinationStore) -> None:
@@ -298,7 +298,7 @@ async def test_bad_parts_are_refused_and_nothing_is_done(
     assert await written(store) == {}
 
 
-# ---------------------------------------------------------------- concurrency
+# -- concurrency
 
 
 async def test_compare_and_swap_by_fifty_tasks_loses_no_increment(store: CoordinationStore) -> None:

@@ -256,7 +256,7 @@ def test_fast_path_covers_common_operations() -> None:
     assert _fast_write_size(Delete("a"), LIMITS) == 1
 
 
-# ---------------------------------------------------------------- validation by the store
+# -- validation by the store
 
 BAD: dict[str, Callable[[MemoryStore], Awaitable[object]]] = {
     "get": lambda store: store.get(""),

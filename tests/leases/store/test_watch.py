@@ -70,7 +70,7 @@ async def nothing(stream: WatchStream) -> None:
         pytest.fail(f"there is {batch}")
 
 
-# ---------------------------------------------------------------- event delivery
+# -- event delivery
 
 
 async def test_changes_come_as_they_happen(store: CoordinationStore) -> None:
@@ -218,7 +218,7 @@ async def test_a_thousand_changes_come_in_order_and_once(store: CoordinationStor
     assert len({change.revision for change in found}) == 20
 
 
-# ---------------------------------------------------------------- cancellation, concurrency and closing
+# -- cancellation, concurrency and closing
 
 
 async def test_a_cancelled_receive_loses_nothing(store: CoordinationStore) -> None:
@@ -331,7 +331,7 @@ async def test_closing_the_store_ends_its_watches(
     assert (await store.range("")).items == ()  # the other client is unaffected
 
 
-# ---------------------------------------------------------------- compacted and future revisions
+# -- compacted and future revisions
 
 
 async def test_compacted_revisions_cannot_be_watched(store: CoordinationStore) -> None:

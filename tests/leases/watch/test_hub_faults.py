@@ -43,7 +43,7 @@ def summarize(changes: list[Change | Resynced]) -> list[tuple[str, int] | str]:
     ]
 
 
-# ---------------------------------------------------------------- lost streams
+# -- lost streams
 
 
 async def test_lost_watch_resumes_after_the_last_change() -> None:
@@ -130,7 +130,7 @@ async def test_failing_streams_do_not_busy_loop() -> None:
         await view.until(lambda view: "p/a" in view.items)
 
 
-# ---------------------------------------------------------------- silence
+# -- silence
 
 
 async def test_idle_timeout_detects_a_dead_connection() -> None:
@@ -181,7 +181,7 @@ async def test_hung_call_times_out_and_is_retried(operation: str) -> None:
         assert counts(process).lost == 1
 
 
-# ---------------------------------------------------------------- compaction
+# -- compaction
 
 
 async def test_compaction_relists_and_reports_the_difference() -> None:
@@ -236,7 +236,7 @@ async def test_constant_compaction_does_not_busy_loop() -> None:
         await view.until(lambda view: "p/a" in view.items)
 
 
-# ---------------------------------------------------------------- store replacement
+# -- store replacement
 
 
 async def test_a_restart_with_its_data_changes_nothing() -> None:
@@ -310,7 +310,7 @@ async def test_a_store_that_is_swapped_between_the_list_and_the_watch_is_noticed
                     assert view.cluster == (await process.store.status()).cluster
 
 
-# ---------------------------------------------------------------- missing events
+# -- missing events
 
 
 class EventDroppingStore(MemoryStore):

@@ -26,7 +26,7 @@ def filled(revision: int, *items: KeyValue) -> PrefixCache:
     return mirror
 
 
-# ---------------------------------------------------------------- lists
+# -- lists
 
 
 def test_all_pages_use_the_revision_of_the_first() -> None:
@@ -51,7 +51,7 @@ def test_initial_list_emits_no_changes() -> None:
     assert (mirror.revision, mirror.cluster, set(mirror.items)) == (7, "one", {"a"})
 
 
-# ---------------------------------------------------------------- batches
+# -- batches
 
 
 def test_changes_are_taken_in_order() -> None:
@@ -78,7 +78,7 @@ def test_removal_of_an_unknown_key_is_skipped() -> None:
     assert mirror.revision == 8
 
 
-# ---------------------------------------------------------------- relisting
+# -- relisting
 
 
 def test_difference_is_ordered_by_revision() -> None:
@@ -121,7 +121,7 @@ def test_data_loss_resets_the_cache() -> None:
     assert not filled(7, item("a", 6)).replace(listing(9, item("a", 6)), "one").anew
 
 
-# ---------------------------------------------------------------- convergence
+# -- convergence
 
 KEYS = st.sampled_from(["a", "b", "c"])
 STEPS = st.lists(

@@ -141,7 +141,7 @@ async def test_each_change_goes_to_one_of_several_readers() -> None:
     assert found == changes
 
 
-# ---------------------------------------------------------------- until
+# -- until
 
 
 async def test_until_checks_immediately_and_is_a_checkpoint() -> None:
@@ -191,7 +191,7 @@ async def test_predicate_error_affects_only_its_until_call() -> None:
     assert "p/a" in told.view.items
 
 
-# ---------------------------------------------------------------- listeners and closing
+# -- listeners and closing
 
 
 async def test_listeners_run_until_unregistered(caplog: pytest.LogCaptureFixture) -> None:

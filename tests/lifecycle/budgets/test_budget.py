@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from lifecycle import BudgetRule, Dimension
 
 
-# ---------------------------------------------------------------- atomic reservation
+# -- atomic reservation
 
 
 @pytest.mark.row("runtime:R88")
@@ -250,7 +250,7 @@ def test_limits_always_hold_and_usage_returns_to_zero(data: st.DataObject) -> No
         assert shot.admitted_count == shot.released_count
 
 
-# ---------------------------------------------------------------- the control reserve
+# -- the control reserve
 
 
 @pytest.mark.row("runtime:R91")
@@ -283,7 +283,7 @@ def test_control_usage_beyond_the_reserve_is_not_counted_twice() -> None:
     gc.collect()
 
 
-# ---------------------------------------------------------------- rate
+# -- rate
 
 
 @pytest.mark.row("runtime:R92")
@@ -350,7 +350,7 @@ def test_backward_clock_jump_adds_no_tokens() -> None:
     assert budget.try_reserve() is not None
 
 
-# ---------------------------------------------------------------- promote, rebind, split
+# -- promote, rebind, split
 
 
 @pytest.mark.row("runtime:R93")
@@ -520,7 +520,7 @@ def test_released_permit_allows_only_another_release() -> None:
     assert "released" in repr(permit)
 
 
-# ---------------------------------------------------------------- leaks
+# -- leaks
 
 
 @pytest.mark.row("runtime:R94")
@@ -581,7 +581,7 @@ async def test_permit_collected_in_another_thread_wakes_waiters() -> None:
     assert (held(budget), budget.snapshot().leaked_count) == ((0, 0), 1)
 
 
-# ---------------------------------------------------------------- validation
+# -- validation
 
 CHILDREN: list[tuple[dict[str, Any], BudgetRule, Dimension | None]] = [
     ({"name": "  "}, "name_blank", None),

@@ -47,7 +47,7 @@ NAMED = DiagnosticsOptions(names=True, scan_budget=100, max_details=100)
 DETAILED = attrs.evolve(NAMED, names=False)
 
 
-# ---------------------------------------------------------------- names
+# -- names
 
 
 @pytest.mark.row("runtime:R130")
@@ -139,7 +139,7 @@ async def test_public_diagnostics_contain_no_resource_names(tmp_path: Path, gate
         writer.give_up()
 
 
-# ---------------------------------------------------------------- scopes and sections
+# -- scopes and sections
 
 
 @pytest.mark.row("runtime:R131")
@@ -206,7 +206,7 @@ async def test_shutdown_section_has_an_enumerated_reason_and_remaining_time(
         assert context.diagnostics().shutdown.reason == "other"
 
 
-# ---------------------------------------------------------------- bounds
+# -- bounds
 
 
 @pytest.mark.row("runtime:R132")
@@ -304,7 +304,7 @@ def test_out_of_range_options_are_rejected(options: dict[str, object]) -> None:
     assert next(iter(options)) in caught.value.mistakes[0]
 
 
-# ---------------------------------------------------------------- labels
+# -- labels
 
 
 @pytest.mark.row("runtime:R133")

@@ -41,7 +41,7 @@ async def nothing() -> None:
     pass
 
 
-# ---------------------------------------------------------------- tasks
+# -- tasks
 
 
 @pytest.mark.row("runtime:R130")
@@ -154,7 +154,7 @@ def test_counts_agree_and_bounds_hold_in_any_tree(
     trio.run(program, clock=trio.testing.MockClock(autojump_threshold=0))
 
 
-# ---------------------------------------------------------------- process-wide resources
+# -- process-wide resources
 
 
 @pytest.mark.row("runtime:R131")
@@ -273,7 +273,7 @@ async def test_components_report_the_runtime_shutdown(autojump_clock: trio.testi
         assert not during.runtime_ready
 
 
-# ---------------------------------------------------------------- schedules and metadata
+# -- schedules and metadata
 
 
 @pytest.mark.row("runtime:R131")

@@ -167,7 +167,7 @@ def test_overflow_tickets_precede_later_arrivals() -> None:
     assert admission.leave(holds) is lease
 
 
-# ---------------------------------------------------------------- settings
+# -- settings
 
 
 @pytest.mark.row("runtime:R1")

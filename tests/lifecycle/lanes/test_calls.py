@@ -55,7 +55,7 @@ class Value:
     """A call argument that records in `order` when it is finalized, and what is still held then."""
 
 
-# ---------------------------------------------------------------- after the caller stops waiting
+# -- after the caller stops waiting
 
 
 @pytest.mark.row("runtime:R79")
@@ -225,7 +225,7 @@ async def test_call_that_outlives_the_trio_run_is_tracked_until_it_returns(gate:
     assert shared.blocking_still_running == shared.snapshot().blocking_still_running == 0
 
 
-# ---------------------------------------------------------------- calls
+# -- calls
 
 
 async def test_call_inherits_the_context_variables_of_its_caller() -> None:
@@ -357,7 +357,7 @@ async def test_races_between_slot_grant_and_task_resume(
     assert ran == (["waiter"] if how == "grant then time" else [])
 
 
-# ---------------------------------------------------------------- drain leases
+# -- drain leases
 
 
 @pytest.mark.row("runtime:R85")
@@ -466,7 +466,7 @@ async def test_drain_lease_requires_at_least_one_call() -> None:
                 context.lanes.cpu.drain_lease(deadline, allowance)
 
 
-# ---------------------------------------------------------------- cross-thread calls
+# -- cross-thread calls
 
 
 def in_thread(call: Callable[[], object]) -> list[object]:
@@ -586,7 +586,7 @@ async def test_unused_lanes_have_no_owner() -> None:
         assert isinstance(ends[0], LanesGone)
 
 
-# ---------------------------------------------------------------- isolated lanes
+# -- isolated lanes
 
 
 @pytest.mark.row("runtime:R87")

@@ -117,7 +117,7 @@ async def queued(lane: Lane, count: int) -> None:
     await eventually(lambda: lane.snapshot().queued == count, within=LONG)
 
 
-# ---------------------------------------------------------------- thread limits
+# -- thread limits
 
 
 @pytest.mark.row("runtime:R5")
@@ -394,7 +394,7 @@ async def test_exception_reaches_the_caller_and_lane_stays_usable(kind: type[Bas
         assert (lane.snapshot().failed, lane.snapshot().completed) == (3 if kind is ValueError else 0, 1)
 
 
-# ---------------------------------------------------------------- scopes
+# -- scopes
 
 
 @pytest.mark.row("runtime:R84")

@@ -47,7 +47,7 @@ def v1(path: str, limits: dict[str, str | OSError], *, root: str = "/", point: s
     return machine
 
 
-# ---------------------------------------------------------------- cgroup v2
+# -- cgroup v2
 
 
 @pytest.mark.row("runtime:R97")
@@ -103,7 +103,7 @@ def test_cgroup_name_may_contain_a_colon() -> None:
     assert detect_memory_limit(machine=machine).bytes == 5
 
 
-# ---------------------------------------------------------------- cgroup v1
+# -- cgroup v1
 
 
 @pytest.mark.row("runtime:R97")
@@ -147,7 +147,7 @@ def test_smaller_of_the_cgroup_v1_and_v2_limits_applies() -> None:
     assert detect_memory_limit(machine=machine) == MemoryLimit(400, "cgroup_v2")
 
 
-# ---------------------------------------------------------------- mounts and namespaces
+# -- mounts and namespaces
 
 
 @pytest.mark.row("runtime:R97")
@@ -206,7 +206,7 @@ def test_malformed_proc_lines_are_ignored() -> None:
     assert detect_memory_limit(machine=machine).bytes == 9
 
 
-# ---------------------------------------------------------------- missing, unreadable and invalid input
+# -- missing, unreadable and invalid input
 
 
 @pytest.mark.row("runtime:R97")
@@ -294,7 +294,7 @@ def test_undetectable_memory_limit_is_an_error() -> None:
     assert "memory_limit" in str(caught.value)
 
 
-# ---------------------------------------------------------------- real host
+# -- real host
 
 
 @pytest.mark.row("runtime:R97")
@@ -318,7 +318,7 @@ def test_detection_reads_the_real_host_files(tmp_path: Path) -> None:
         machine.read_file(tempfile.gettempdir())
 
 
-# ---------------------------------------------------------------- the policy
+# -- the policy
 
 
 @pytest.mark.row("runtime:R98")

@@ -26,7 +26,7 @@ from tests.lifecycle._budgets import Clock, held, state
 
 from .test_queue import key_of, pop_all, queue_of, rejected
 
-# ---------------------------------------------------------------- coalesce
+# -- coalesce
 
 
 @pytest.mark.row("runtime:R102")
@@ -199,7 +199,7 @@ def test_keys_of_removed_items_do_not_leak() -> None:
     assert len(queue._keys[1]) < 200  # pyright: ignore[reportPrivateUsage]
 
 
-# ---------------------------------------------------------------- drop stale
+# -- drop stale
 
 
 @pytest.mark.row("runtime:R103")
@@ -245,7 +245,7 @@ async def test_a_consumer_that_finds_only_stale_items_waits_for_a_fresh_one(auto
     assert trio.current_time() == 7
 
 
-# ---------------------------------------------------------------- close the slow consumer
+# -- close the slow consumer
 
 
 @pytest.mark.row("runtime:R103")

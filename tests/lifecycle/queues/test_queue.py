@@ -60,7 +60,7 @@ def rejected(result: Pushed | Rejected[Any]) -> Rejected[Any]:
     return result
 
 
-# ---------------------------------------------------------------- reject
+# -- reject
 
 
 @pytest.mark.row("runtime:R99")
@@ -165,7 +165,7 @@ def test_invalid_items_are_rejected() -> None:
     assert state(budget) == [(0, 0, 0, 0)]
 
 
-# ---------------------------------------------------------------- accounting
+# -- accounting
 
 
 @pytest.mark.row("runtime:R104")
@@ -317,7 +317,7 @@ def test_a_budgeted_push_follows_the_policy() -> None:
     assert (pop_all(keyed), held(root)) == (["a2"], (0, 0))
 
 
-# ---------------------------------------------------------------- closing
+# -- closing
 
 
 @pytest.mark.row("runtime:R106")
@@ -367,7 +367,7 @@ async def test_close_wakes_blocked_consumers() -> None:
     assert got == [None, None]
 
 
-# ---------------------------------------------------------------- receiving
+# -- receiving
 
 
 async def test_blocked_consumers_are_served_in_fifo_order() -> None:
@@ -457,7 +457,7 @@ async def test_consumer_error_releases_the_charge_of_its_item() -> None:
     assert held(budget) == (0, 0)
 
 
-# ---------------------------------------------------------------- retain, clear, snapshot
+# -- retain, clear, snapshot
 
 
 @pytest.mark.parametrize("policy", POLICIES)

@@ -41,7 +41,7 @@ async def nothing(context: ServiceContext) -> None:
     pass
 
 
-# ---------------------------------------------------------------- plan and build
+# -- plan and build
 
 
 @pytest.mark.row("runtime:R1")
@@ -194,7 +194,7 @@ async def test_a_thread_may_be_the_first_to_use_a_lane() -> None:
         assert context.lanes.cpu.snapshot().completed == 1
 
 
-# ---------------------------------------------------------------- shutdown with a running thread
+# -- shutdown with a running thread
 
 
 @pytest.fixture

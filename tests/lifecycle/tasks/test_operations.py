@@ -51,7 +51,7 @@ def spawn(
     return group.spawn_draining_operation(operation, fn)
 
 
-# ---------------------------------------------------------------- cancellation sources
+# -- cancellation sources
 
 RUNS = None
 """The task keeps running."""
@@ -204,7 +204,7 @@ async def test_cancel_reaches_running_tasks_after_others_have_finished() -> None
         assert [await first.wait(), await third.wait()] == ["cancelled", "cancelled"]
 
 
-# ---------------------------------------------------------------- precedence of simultaneous events
+# -- precedence of simultaneous events
 
 HOW: dict[str, OperationOutcomes] = {
     "owner": OperationOutcomes(owner_cancelled=1),
@@ -293,7 +293,7 @@ async def test_task_cancelled_by_an_enclosing_scope_is_not_completed(
         await tasks[0].join()
 
 
-# ---------------------------------------------------------------- ownership and admission
+# -- ownership and admission
 
 
 @pytest.mark.row("runtime:R43")
@@ -437,7 +437,7 @@ async def test_deadline_tightens_for_running_tasks_and_never_extends(
     assert operation.outcomes == OperationOutcomes(deadline_exceeded=1)
 
 
-# ---------------------------------------------------------------- outcome counts
+# -- outcome counts
 
 
 @pytest.mark.row("runtime:R46")
@@ -558,7 +558,7 @@ async def test_operation_tasks_are_unregistered_before_waiters_wake() -> None:
         assert group.outcomes.completed == 1000
 
 
-# ---------------------------------------------------------------- waits
+# -- waits
 
 
 async def in_group(context: ServiceContext) -> TaskGroup:
@@ -717,7 +717,7 @@ async def test_cancelled_wait_leaves_the_operation_unchanged(autojump_clock: tri
         assert await task.wait() == "completed"
 
 
-# ---------------------------------------------------------------- the observer
+# -- the observer
 
 
 @pytest.mark.row("runtime:R52")

@@ -44,7 +44,7 @@ def alive(kind: type) -> int:
     return sum(isinstance(thing, kind) for thing in gc.get_objects())
 
 
-# ---------------------------------------------------------------- contexts
+# -- contexts
 
 
 @pytest.mark.row("runtime:R6")
@@ -172,7 +172,7 @@ async def test_dropped_token_is_unsubscribed() -> None:
         assert called == [2, 3]
 
 
-# ---------------------------------------------------------------- handles
+# -- handles
 
 
 @pytest.mark.row("runtime:R22")
@@ -336,7 +336,7 @@ async def test_abort_and_wait_returns_after_the_coroutine_exits() -> None:
         assert task.outcome == "aborted"
 
 
-# ---------------------------------------------------------------- cancel and close
+# -- cancel and close
 
 
 @pytest.mark.row("runtime:R29")
@@ -471,7 +471,7 @@ async def test_a_tree_4096_levels_deep_is_cancelled_reported_and_shut_down(
     assert alive(TaskGroup) <= before
 
 
-# ---------------------------------------------------------------- tasks without a handle
+# -- tasks without a handle
 
 
 async def test_tasks_without_a_handle_are_counted_and_admitted_normally() -> None:

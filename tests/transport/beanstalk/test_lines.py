@@ -54,7 +54,7 @@ def read(line: bytes) -> Command:
     return command
 
 
-# ---------------------------------------------------------------- every command
+# -- every command
 
 
 @pytest.mark.parametrize(
@@ -96,7 +96,7 @@ def test_put_with_its_body() -> None:
     assert CommandParser().receive(b"put 1 2 3 4\r\nbody\r\n") == [Put(1, 2, 3, b"body")]
 
 
-# ---------------------------------------------------------------- invalid input
+# -- invalid input
 
 
 @pytest.mark.parametrize(
@@ -144,7 +144,7 @@ def test_nul_byte_is_bad_format(line: bytes) -> None:
     assert read(line) == BAD
 
 
-# ---------------------------------------------------------------- numbers
+# -- numbers
 
 # Each case: a line template, the resulting command, and the maximum value.
 NUMBERS = [
@@ -205,7 +205,7 @@ def test_put_numeric_arguments_are_validated(place: int) -> None:
         assert CommandParser().receive(b"put  " + b"  ".join(numbers) + b"\r\nbody\r\n") == [put]
 
 
-# ---------------------------------------------------------------- names
+# -- names
 
 
 @pytest.mark.parametrize(
@@ -245,7 +245,7 @@ def test_pause_tube_requires_name_and_delay(line: bytes) -> None:
     assert read(line) in (BAD, UNKNOWN)
 
 
-# ---------------------------------------------------------------- put: error precedence
+# -- put: error precedence
 
 
 def test_job_too_big_takes_precedence_over_trailing_text() -> None:

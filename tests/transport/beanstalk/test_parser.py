@@ -42,7 +42,7 @@ def one_by_one(stream: bytes, max_job_size: int = MAX_JOB_SIZE) -> list[Command]
     return parse(stream, *[1] * len(stream), max_job_size=max_job_size)
 
 
-# ---------------------------------------------------------------- lines
+# -- lines
 
 
 def test_line_requires_crlf() -> None:
@@ -76,7 +76,7 @@ def test_longest_valid_line() -> None:
     assert parse(line.replace(b" 4", b" 04")) == [BAD]
 
 
-# ---------------------------------------------------------------- bodies
+# -- bodies
 
 
 @pytest.mark.parametrize(
@@ -171,7 +171,7 @@ def test_bytes_like_input_is_accepted() -> None:
     assert parser.receive(bytearray(b"c\r\n")) == [Put(0, 0, 1, b"abc")]
 
 
-# ---------------------------------------------------------------- arbitrary bytes and chunk boundaries
+# -- arbitrary bytes and chunk boundaries
 
 MOST = 20
 """A small job size limit, so that many jobs exceed it."""

@@ -71,7 +71,7 @@ def test_a_long_body_is_not_copied() -> None:
     assert isinstance(read(data[:-1]).body, bytes)
 
 
-# ---------------------------------------------------------------- the deadline
+# -- the deadline
 
 
 def test_frame_deadline_is_relative_to_send_time() -> None:
@@ -88,7 +88,7 @@ def test_frame_deadline_is_clamped(deadline: float, left: float) -> None:
     assert read(Frame(Operation.ASK, deadline=deadline).write(10.0)).deadline == left
 
 
-# ---------------------------------------------------------------- rejected transactions
+# -- rejected transactions
 
 
 def test_unknown_required_operation_is_rejected_and_optional_one_is_skipped() -> None:

@@ -83,7 +83,7 @@ def messages(*classes: type[Any], name: str | None = None) -> Messages:
     return made
 
 
-# ---------------------------------------------------------------- round trips
+# -- round trips
 
 
 @pytest.mark.parametrize(
@@ -155,7 +155,7 @@ def test_a_registry_knows_its_classes() -> None:
     assert len(made) == 1
 
 
-# ---------------------------------------------------------------- versions
+# -- versions
 
 
 @attrs.frozen
@@ -209,7 +209,7 @@ def test_missing_required_field_is_named() -> None:
     assert back.carry(StrictDeposit(5, "USD")) == Deposit(5)
 
 
-# ---------------------------------------------------------------- sender errors
+# -- sender errors
 
 
 class Colour(enum.Enum):
@@ -283,7 +283,7 @@ def test_only_attrs_classes_and_dataclasses_are_messages(cls: type[Any]) -> None
         Messages().add(cls)
 
 
-# ---------------------------------------------------------------- invalid input
+# -- invalid input
 
 
 def test_unknown_class_affects_one_message() -> None:

@@ -212,7 +212,7 @@ def test_a_type_that_cannot_be_sent_is_refused_when_its_class_is_added(kind: Any
     assert len(made) == 0
 
 
-# ---------------------------------------------------------------- classes
+# -- classes
 
 
 @attrs.frozen
@@ -336,7 +336,7 @@ def test_simple_classes_use_the_native_fast_path() -> None:
     assert (out.is_simple(Cached), back.is_simple(Cached)) == (False, True)
 
 
-# ---------------------------------------------------------------- unions of classes
+# -- unions of classes
 
 
 @attrs.frozen

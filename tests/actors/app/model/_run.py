@@ -51,7 +51,7 @@ class _Run:
     def _now(self):
         return time.monotonic() - self._origin
 
-    # ---------------------------------------------------------------- the operator
+    # -- the operator
 
     async def disturb(self):
         """Start the hosts, and inject the faults and deploys of the profile."""
@@ -100,7 +100,7 @@ class _Run:
                 await self._restart_poisoned(AUDIT_INTERVAL)
         return [] if self._unfinished == 0 else [f"{self._unfinished} jobs never finished"]
 
-    # ---------------------------------------------------------------- the hosts
+    # -- the hosts
 
     async def _main(self, host):
         # Each start is a deploy that changes this setting.

@@ -156,7 +156,7 @@ class Route:
         self._used, self._paused = set(), set()
         self._threads = ThreadPoolExecutor()
 
-    # ---------------------------------------------------------------- calls through the route
+    # -- calls through the route
 
     def counter(self, key=""):
         """Return a ref to a new `Counter`, whose key begins with `key`."""
@@ -203,7 +203,7 @@ class Route:
             case _:
                 return deployment.client.call(call, spelling).unwrap()
 
-    # ---------------------------------------------------------------- intended differences
+    # -- intended differences
 
     def expected(self, situation):
         """Return the result that `_differences.py` lists for this route."""
@@ -214,7 +214,7 @@ class Route:
         result = self.expected(situation)
         return pytest.raises(result.error, match=result.match) if isinstance(result, Raises) else nullcontext()
 
-    # ---------------------------------------------------------------- the test's own view
+    # -- the test's own view
 
     def stored(self, job):
         """Return the `JobInfo` of each call that this test has stored of the job with this name, newest first."""

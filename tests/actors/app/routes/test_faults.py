@@ -93,7 +93,7 @@ def open_routes(names, deployment_on):
         yield routes
 
 
-# ---------------------------------------------------------------- dropped connections
+# -- dropped connections
 
 
 @on("postgresql")
@@ -168,7 +168,7 @@ def test_a_lost_reply_applies_a_request_once(route):
     assert counter.ask(Add(0)) == amount
 
 
-# ---------------------------------------------------------------- slow stores
+# -- slow stores
 
 
 @contextmanager

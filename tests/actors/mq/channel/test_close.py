@@ -171,7 +171,7 @@ async def test_garbage_collected_handle_lets_its_lease_expire(shared: SharedStor
             assert await consume(frames, 3) == numbers(3)
 
 
-# ---------------------------------------------------------------- Ctrl-C
+# -- Ctrl-C
 
 PROGRAM = """
 import trio

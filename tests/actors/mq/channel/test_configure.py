@@ -43,7 +43,7 @@ async def member_ttl(shared, member):
     return (await shared.store.time_to_live(int(member, 16))).ttl
 
 
-# ---------------------------------------------------------------- workers
+# -- workers
 
 
 async def test_worker_keeps_its_own_settings_through_a_rejoin_and_a_change(shared, a, b):
@@ -117,7 +117,7 @@ async def test_capacity_that_the_creating_worker_stated_is_binding(a):
             await a.kv.open_producer("jobs", capacity=6)
 
 
-# ---------------------------------------------------------------- configure
+# -- configure
 
 
 async def test_running_members_adopt_limits_without_rejoining(a, b):

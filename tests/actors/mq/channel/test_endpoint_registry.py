@@ -49,7 +49,7 @@ class Child:
             raise self.error
 
 
-# ---------------------------------------------------------------- the registry
+# -- the registry
 
 
 @pytest.mark.row("channels:B10")
@@ -121,7 +121,7 @@ async def test_failed_open_does_not_block_close() -> None:
         await children.close(1e9)
 
 
-# ---------------------------------------------------------------- producers and consumers
+# -- producers and consumers
 
 
 async def open_all(kv: KvClient) -> list[Producer | Consumer]:
@@ -205,7 +205,7 @@ async def test_closing_state_is_distinct_from_closed(shared: SharedStores, role:
         assert len(log.calls) == calls
 
 
-# ---------------------------------------------------------------- the client
+# -- the client
 
 
 @pytest.mark.row("channels:A101")
@@ -358,7 +358,7 @@ def test_endpoint_closes_once_in_any_close_order(seed: int) -> None:
     run_virtual(main, seed=seed)
 
 
-# ---------------------------------------------------------------- close during open
+# -- close during open
 
 
 @pytest.mark.row("channels:A104")

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from .._clients import Process, SharedStores
 
 
-# ---------------------------------------------------------------- creation
+# -- creation
 
 
 @pytest.mark.row("channels:A1")
@@ -123,7 +123,7 @@ async def test_channel_deletion_during_join_leaves_no_member(
         assert await shared.keys(f"{keys_of(producer).roster}consumers/") == []
 
 
-# ---------------------------------------------------------------- settings
+# -- settings
 
 
 @pytest.mark.row("channels:A5")
@@ -196,7 +196,7 @@ def test_settings_mapping_is_not_modified() -> None:
     assert given == {"ttl": 60, "kind": MPSC}
 
 
-# ---------------------------------------------------------------- refused joins
+# -- refused joins
 
 
 @pytest.mark.row("channels:A10")
@@ -231,7 +231,7 @@ async def test_unusable_store_is_refused(shared: SharedStores, a: Process) -> No
             assert producer._engine.membership.meta.payload_store in caught.value.problem
 
 
-# ---------------------------------------------------------------- expiry
+# -- expiry
 
 
 @pytest.mark.row("channels:A6")
@@ -290,7 +290,7 @@ async def test_unused_channel_expires(shared: SharedStores, a: Process, b: Proce
         assert await is_empty(frames)
 
 
-# ---------------------------------------------------------------- leases that expire at different times
+# -- leases that expire at different times
 
 
 @all_payload_modes

@@ -152,7 +152,7 @@ async def test_table_covers_repair_and_eviction(shared: SharedStores, a: Process
         await clients.check()
 
 
-# ---------------------------------------------------------------- closing
+# -- closing
 
 
 @attrs.frozen

@@ -50,7 +50,7 @@ def leases_of(*endpoints: Producer | Consumer, keep: bool = True) -> dict[int, t
     return kept
 
 
-# ---------------------------------------------------------------- renewal
+# -- renewal
 
 
 @roles
@@ -136,7 +136,7 @@ async def test_channel_expires_if_no_member_renews_it(shared: SharedStores, a: P
     assert (await shared.memory.usage(lease_of_payloads(maker))).count == 0
 
 
-# ---------------------------------------------------------------- joining
+# -- joining
 
 
 @pytest.mark.parametrize("shared", ["fetched"], indirect=True)
@@ -199,7 +199,7 @@ async def test_join_with_the_wrong_payload_store_raises(shared: SharedStores, a:
         assert shared.store.state() == before
 
 
-# ---------------------------------------------------------------- claims
+# -- claims
 
 
 @pytest.mark.parametrize("kind", ["mpmc", "mpsc"])

@@ -41,7 +41,7 @@ async def open_all(processes: list[Process], name: str = "frames") -> list[Produ
     return opened
 
 
-# ---------------------------------------------------------------- creation races
+# -- creation races
 
 
 @pytest.mark.row("channels:A88")
@@ -141,7 +141,7 @@ async def test_joining_writes_only_the_member_record(shared: SharedStores, a: Pr
         assert [call for _, call in log.calls if call not in reads] == ["grant", "commit"]
 
 
-# ---------------------------------------------------------------- stale names
+# -- stale names
 
 
 @pytest.mark.row("channels:A90")
@@ -216,7 +216,7 @@ async def test_corrupt_name_record_raises_and_is_kept(shared: SharedStores, a: P
     await shared.store.delete(FRAMES)
 
 
-# ---------------------------------------------------------------- similar names
+# -- similar names
 
 NAMES = ["x", "x_lock", "x/y", "x/", "/x", "x%2Fy", "X", " x", "", "x\n", "ж", "ж/ж", "..", "*", "1", "n" * 200]
 

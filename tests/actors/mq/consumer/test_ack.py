@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from .._clients import Process, SharedStores
 
 
-# ---------------------------------------------------------------- ack and nack
+# -- ack and nack
 
 
 @all_payload_modes
@@ -107,7 +107,7 @@ async def test_ack_timeout_causes_redelivery(a: Process) -> None:
         assert await is_empty(frames)
 
 
-# ---------------------------------------------------------------- dead letters
+# -- dead letters
 
 
 @all_payload_modes
@@ -175,7 +175,7 @@ async def test_unreadable_payload_does_not_block_other_messages(shared: SharedSt
         assert (await a.kv.channel("jobs")).dead_letters.messages == 0
 
 
-# ---------------------------------------------------------------- lost ownership
+# -- lost ownership
 
 
 @all_payload_modes
@@ -232,7 +232,7 @@ async def test_lease_revocation_closes_the_consumer_immediately(shared: SharedSt
         assert "gone" in caught.value.reason
 
 
-# ---------------------------------------------------------------- at most once
+# -- at most once
 
 
 @all_payload_modes
@@ -289,7 +289,7 @@ async def test_at_most_once_keeps_messages_of_a_cancelled_get_many(a: Process) -
         assert await is_empty(frames)
 
 
-# ---------------------------------------------------------------- flush
+# -- flush
 
 
 @main_payload_modes

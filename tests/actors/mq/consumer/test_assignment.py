@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 Owners = dict[str, str | None]
 
 
-# ---------------------------------------------------------------- single assignments
+# -- single assignments
 
 
 @pytest.mark.parametrize(
@@ -63,7 +63,7 @@ def test_assignments_are_disjoint_and_complete(count: int, owned: list[str | Non
     assert sum(after) + surplus >= count
 
 
-# ---------------------------------------------------------------- convergence
+# -- convergence
 
 
 class Channel:
@@ -162,7 +162,7 @@ def test_rebalancing_moves_the_minimum(consumers: int, more: int, seed: int) -> 
     assert channel.moves <= -(-len(channel.owners) // (consumers + 1))
 
 
-# ---------------------------------------------------------------- with a store
+# -- with a store
 
 
 async def test_claim_with_a_lost_reply_is_used(a: Process, b: Process) -> None:

@@ -31,7 +31,7 @@ def started(*batches: int, limits: BacklogLimits | None = None) -> tuple[FakeSub
     return sub_store, sub_store.new_owner(limits)
 
 
-# ---------------------------------------------------------------- delivery order
+# -- delivery order
 
 
 def test_producer_order_holds_across_nacks() -> None:
@@ -120,7 +120,7 @@ def test_empty_backlog_has_no_pending_work() -> None:
     assert not backlog.settlements.awaits_commit
 
 
-# ---------------------------------------------------------------- externally deleted batches
+# -- externally deleted batches
 
 
 def test_externally_deleted_messages_finish_without_dead_letters() -> None:
@@ -138,7 +138,7 @@ def test_externally_deleted_messages_finish_without_dead_letters() -> None:
     assert sub_store.offsets["a"].failures == {}
 
 
-# ---------------------------------------------------------------- commits
+# -- commits
 
 
 def test_every_partial_commit_is_consistent() -> None:
@@ -187,7 +187,7 @@ def test_high_water_mark_advances_in_blocks() -> None:
     assert writes <= 5
 
 
-# ---------------------------------------------------------------- close and crash
+# -- close and crash
 
 
 @pytest.mark.row("channels:A40")

@@ -58,7 +58,7 @@ class Machine(RuleBasedStateMachine):
         self.settled: set[Name] = set()
         self.in_flight: dict[Name, UnackedMessage] = {}
 
-    # ---------------------------------------------------------------- producers and the store
+    # -- producers and the store
 
     @rule(
         producer=st.sampled_from("ab"), some=st.lists(st.none() | options, min_size=1, max_size=5), store=st.booleans()
@@ -96,7 +96,7 @@ class Machine(RuleBasedStateMachine):
         self.unseen = list(self.sub_store.batches)
         self.deliver_events()
 
-    # ---------------------------------------------------------------- the consumer
+    # -- the consumer
 
     @rule(count=st.integers(1, 10))
     def take(self, count: int) -> None:
@@ -209,7 +209,7 @@ class Machine(RuleBasedStateMachine):
             del self.in_flight[name_of(item)]
             self.failed(item)
 
-    # ---------------------------------------------------------------- writing
+    # -- writing
 
     @precondition(lambda self: self.writing is None and self.backlog.settlements.has_changes)
     @rule()
@@ -245,7 +245,7 @@ class Machine(RuleBasedStateMachine):
         else:
             raise AssertionError("it never stops")
 
-    # ---------------------------------------------------------------- close and crash
+    # -- close and crash
 
     @rule(is_done=st.booleans())
     def crash(self, is_done: bool) -> None:
@@ -285,7 +285,7 @@ class Machine(RuleBasedStateMachine):
             if producer in self.sub_store.offsets and number < self.sub_store.offsets[producer].handed
         }
 
-    # ---------------------------------------------------------------- invariants
+    # -- invariants
 
     @invariant()
     def stored_totals_are_consistent(self) -> None:

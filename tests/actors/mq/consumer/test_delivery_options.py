@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from .._clients import Process, SharedStores
 
 
-# ---------------------------------------------------------------- weights
+# -- weights
 
 
 async def consume_slowly(frames: Consumer, count: int) -> list[object]:
@@ -83,7 +83,7 @@ async def test_set_weight_applies_to_queued_messages(a: Process, b: Process) -> 
         await two.put(b"still here")
 
 
-# ---------------------------------------------------------------- messages
+# -- messages
 
 
 @all_payload_modes
@@ -155,7 +155,7 @@ async def test_invalid_option_error_names_the_option(a: Process, trait: str, val
         assert await is_empty(frames)
 
 
-# ---------------------------------------------------------------- iteration
+# -- iteration
 
 
 @all_payload_modes

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from .._clients import Process, SharedStores
 
 
-# ---------------------------------------------------------------- ordering
+# -- ordering
 
 
 @main_payload_modes
@@ -75,7 +75,7 @@ async def test_next_consumer_resumes_from_stored_offsets(a: Process, b: Process)
             assert await is_empty(frames)
 
 
-# ---------------------------------------------------------------- get, get_many and get_nowait
+# -- get, get_many and get_nowait
 
 
 @all_payload_modes
@@ -242,7 +242,7 @@ async def test_close_wakes_a_blocked_get(a: Process) -> None:
         frames.get_nowait()
 
 
-# ---------------------------------------------------------------- prefetch
+# -- prefetch
 
 
 def slow_payloads(shared: SharedStores, seconds: float) -> None:
@@ -420,7 +420,7 @@ async def test_put_back_wakes_a_blocked_get(a: Process) -> None:
         assert got == numbers(3)
 
 
-# ---------------------------------------------------------------- broken watches and slow stores
+# -- broken watches and slow stores
 
 
 @all_payload_modes

@@ -33,7 +33,7 @@ A_WHILE = 200.0
 """Seconds until a dead member is cleaned up."""
 
 
-# ---------------------------------------------------------------- stalled consumers
+# -- stalled consumers
 
 
 async def test_stuck_consumer_gives_up_its_backlog_but_keeps_messages_in_flight(a: Process, b: Process) -> None:
@@ -104,7 +104,7 @@ async def test_idle_consumer_is_not_evicted(a: Process, b: Process, why: str) ->
                 assert await consume(first, 1, within=200) == [b"0"]
 
 
-# ---------------------------------------------------------------- surplus sub-channels
+# -- surplus sub-channels
 
 
 async def test_surplus_sub_channel_is_removed(shared: SharedStores, a: Process, b: Process) -> None:
@@ -140,7 +140,7 @@ async def test_surplus_sub_channel_is_removed(shared: SharedStores, a: Process, 
         assert {key.split("/")[4] for key in await shared.keys(keys.offsets("").rstrip("/"))} <= {"1"}
 
 
-# ---------------------------------------------------------------- departed producers
+# -- departed producers
 
 
 async def stored_for(shared: SharedStores, producer: Producer) -> list[str]:
@@ -206,7 +206,7 @@ async def test_payload_cleanup_is_retried(shared: SharedStores, a: Process, b: P
     assert await stored_for(shared, producer) == []
 
 
-# ---------------------------------------------------------------- dead letters
+# -- dead letters
 
 
 @main_payload_modes

@@ -80,7 +80,7 @@ class DrainingConsumers:
         return Counter(payload for payloads in self.got.values() for payload in payloads)
 
 
-# ---------------------------------------------------------------- claims
+# -- claims
 
 
 @pytest.mark.row("channels:A57")
@@ -232,7 +232,7 @@ async def test_producer_follows_ownership_changes(shared: SharedStores, a: Proce
         assert await waiting(a) == {"1": 35, "2": 5}  # one sub-channel per owner
 
 
-# ---------------------------------------------------------------- unreadable sub-channels
+# -- unreadable sub-channels
 
 
 @pytest.mark.row("channels:A56")
@@ -311,7 +311,7 @@ async def test_failed_consumer_open_leaves_no_claim(shared: SharedStores, a: Pro
             assert await consume(frames, 1) == [b"0"]
 
 
-# ---------------------------------------------------------------- failover
+# -- failover
 
 
 @pytest.mark.row("channels:A65")
@@ -379,7 +379,7 @@ async def test_failover_to_a_live_consumer(shared: SharedStores, a: Process, b: 
         assert await is_empty(living)
 
 
-# ---------------------------------------------------------------- rebalancing
+# -- rebalancing
 
 
 async def leave_all_to(consumers: Sequence[Consumer], heir: Consumer) -> None:

@@ -182,7 +182,7 @@ class Simulation:
     def _duration(self):
         return self.random.choice((0.1, 2, TTL, 3 * TTL)) * self.random.uniform(0.5, 1.2)
 
-    # ---------------------------------------------------------------- operations
+    # -- operations
 
     async def put(self):
         (producer,) = self._pick(ProducerProcess) or [self._start(ProducerProcess)]
@@ -293,7 +293,7 @@ class Simulation:
 
         await self._administer(redrive)
 
-    # ---------------------------------------------------------------- final checks
+    # -- final checks
 
     async def _wait_until_none(self, violation, find_problem):
         deadline, interval = trio.current_time() + DRAIN_TIMEOUT, 1

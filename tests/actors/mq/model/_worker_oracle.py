@@ -81,7 +81,7 @@ class WorkerOracle:
             self._check_overtaking(job)
             self._check_put(job)
 
-    # ---------------------------------------------------------------- crashes
+    # -- crashes
 
     def _running_time(self, start, end):
         return sum(high - low for low, high in _subtract(start, end, self._stalls))
@@ -125,7 +125,7 @@ class WorkerOracle:
         earlier = run.job.runs[: run.job.runs.index(run)][-2:]
         return len(earlier) == 2 and all(one.process.was_killed and not one.outcome for one in earlier)
 
-    # ---------------------------------------------------------------- processes
+    # -- processes
 
     def _check_process(self, process):
         isolated = [run for run in process.runs if self._is_isolated(run)]
@@ -163,7 +163,7 @@ class WorkerOracle:
         if is_final and not is_logged(f"{run.id} ", repr(job.channel), "final"):
             self._report(TRACEABLE, f"the last attempt was not logged as final: {job}")
 
-    # ---------------------------------------------------------------- outcomes
+    # -- outcomes
 
     def _policy_rule(self, job):
         """Return the rule that a wrong number of attempts breaks."""
@@ -237,7 +237,7 @@ class WorkerOracle:
             rule = CONTAINS_CRASHES if any(map(self._crashed, job.runs)) else self._policy_rule(job)
             self._report(rule, f"became a dead letter before {last.release.max_deliveries} failures: {job}")
 
-    # ---------------------------------------------------------------- waiting
+    # -- waiting
 
     def _waits(self, job):
         """Yield each run with the parts of its wait in which nothing entitled the channel to withhold the job."""

@@ -175,7 +175,7 @@ class WorkerSimulation:
                 self.counts[f"operations: {name}"] += 1
                 await getattr(self, name)()
 
-    # ---------------------------------------------------------------- worker processes
+    # -- worker processes
 
     def _draw_release(self):
         scenario, choice = self.scenario, self._random.choice
@@ -241,7 +241,7 @@ class WorkerSimulation:
         if not is_replaced:
             self._supervisors.start_soon(self._start_worker, self._random.choice((0.5, 0.5, 3, 20)))
 
-    # ---------------------------------------------------------------- handlers
+    # -- handlers
 
     @contextmanager
     def _attempt(self, message):
@@ -286,7 +286,7 @@ class WorkerSimulation:
                 trio.from_thread.run_sync(self._kill, _PROCESS.get())
             _fail(job, action)
 
-    # ---------------------------------------------------------------- operations
+    # -- operations
 
     def _create(self, channel, action, seconds, **fields):
         self._history.jobs.append(Job(len(self._history.jobs), channel, action, seconds, **fields))
@@ -377,7 +377,7 @@ class WorkerSimulation:
             self._simulation.start_store()
             self._history.outages.append((start, time.monotonic()))
 
-    # ---------------------------------------------------------------- the end
+    # -- the end
 
     async def _check_idle(self):
         """A server's watches are checked with `status`, `range` and `watch`, so only other requests count."""

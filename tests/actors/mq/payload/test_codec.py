@@ -38,7 +38,7 @@ def exactly(value: object) -> object:
             return type(value), value
 
 
-# ---------------------------------------------------------------- bytes
+# -- bytes
 
 
 @pytest.mark.parametrize("size", [0, 1, 255, 1024, OUT_OF_BAND - 1, OUT_OF_BAND, OUT_OF_BAND + 1, MIB])
@@ -77,7 +77,7 @@ def test_unpack_accepts_memoryviews() -> None:
     assert exactly(unpack(packed.head, [memoryview(packed.buffers[0])]).payload) == exactly({"raw": raw})
 
 
-# ---------------------------------------------------------------- mappings
+# -- mappings
 
 texts = st.text(st.characters(exclude_categories=["Cs"]))
 scalars = st.one_of(
@@ -152,7 +152,7 @@ def test_packed_repr_hides_the_content() -> None:
     assert repr(pack(b"secret")) == "<Packed of 10 bytes>"
 
 
-# ---------------------------------------------------------------- unsupported values
+# -- unsupported values
 
 
 class Color(enum.IntEnum):
@@ -235,7 +235,7 @@ def test_a_tensor_needs_numpy(monkeypatch: pytest.MonkeyPatch) -> None:
         pack({"x": Tensor(None)})
 
 
-# ---------------------------------------------------------------- corruption
+# -- corruption
 
 SAMPLES = [
     pack(b"x" * 40),

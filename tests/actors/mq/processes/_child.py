@@ -104,7 +104,7 @@ class Worker:
             answer = Answer(order.number, value)
         self.tell(answer)
 
-    # ---------------------------------------------------------------- producers and consumers
+    # -- producers and consumers
 
     async def produce(self, channel: str | int = "jobs", name: str = "", **options: Any) -> tuple[int, str]:
         """Open a producer, and return its channel and member ids."""
@@ -132,7 +132,7 @@ class Worker:
         """Wait until the named consumer has closed itself."""
         await eventually(lambda: self.consumers[name].is_closed, within=30)
 
-    # ---------------------------------------------------------------- putting
+    # -- putting
 
     async def put(self, count: int = 1, name: str = "", times: int = 0) -> None:
         """Put messages sequentially.
@@ -167,7 +167,7 @@ class Worker:
         finally:
             over.set()
 
-    # ---------------------------------------------------------------- getting
+    # -- getting
 
     async def get(self, count: int = 1, name: str = "") -> list[str]:
         """Get messages without settling them."""
@@ -222,7 +222,7 @@ def _name(message: Message) -> str:
     return str(message.headers["name"])
 
 
-# ---------------------------------------------------------------- entry point
+# -- entry point
 
 
 def main(setup: Setup, line: Connection) -> None:

@@ -164,7 +164,7 @@ class Site(ProcessGroup):
         async with open_kv_client(url, payload=self.redis.url, instance="test", limits=LIMITS) as kv:
             yield kv
 
-    # ---------------------------------------------------------------- store inspection
+    # -- store inspection
 
     async def stored(self, prefix: str = "") -> dict[str, KeyValue]:
         """Return the contents of the namespace."""

@@ -47,7 +47,7 @@ class ControlledProcess:
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {self.name}, {len(self.events)} events, ended: {self.has_ended}>"
 
-    # ---------------------------------------------------------------- commands
+    # -- commands
 
     def order(self, name: str, /, **arguments: Any) -> int:
         """Send a command without waiting for the reply."""
@@ -95,7 +95,7 @@ class ControlledProcess:
         """Return the events of one kind so far."""
         return [event for event in self.events if event.what == what]
 
-    # ---------------------------------------------------------------- exit, kill and pause
+    # -- exit, kill and pause
 
     @property
     def has_ended(self) -> bool:

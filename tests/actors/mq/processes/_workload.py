@@ -59,7 +59,7 @@ class RandomWorkload:
         self.counts["messages: put"] = len(self.stage.names("put"))
         self.counts["messages: handed over again"] = len(self.stage.all("handed")) - len(self.stage.names("handed"))
 
-    # ---------------------------------------------------------------- process lifetimes
+    # -- process lifetimes
 
     async def _produce(self, child: ControlledProcess, dice: Random) -> None:
         await child.do("produce", ttl=self.ttl, weight=dice.randint(1, 3))
@@ -113,7 +113,7 @@ class RandomWorkload:
             child.resume()
             await child.wait_for_events("closed")
 
-    # ---------------------------------------------------------------- invariants
+    # -- invariants
 
     def violations(self) -> Iterator[str]:
         """Return the lost and reordered messages.

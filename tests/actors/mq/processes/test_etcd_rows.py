@@ -146,7 +146,7 @@ async def blocks(call, *args):
     return scope.cancelled_caught
 
 
-# ---------------------------------------------------------------- creating and joining
+# -- creating and joining
 
 
 @rows("A1 A2 A6 A51 A52")
@@ -224,7 +224,7 @@ async def test_channel_outlives_its_creator(a, b):
         assert await consume(consumer, 1) == [LARGE]
 
 
-# ---------------------------------------------------------------- putting
+# -- putting
 
 
 @rows("A14 A15 A16 A60")
@@ -305,7 +305,7 @@ async def test_capacity_by_scope_and_bytes(a, b, limit):
         assert await blocks(producer.put, LARGE)
 
 
-# ---------------------------------------------------------------- consuming
+# -- consuming
 
 
 @rows("A20 A21 A43")
@@ -396,7 +396,7 @@ async def test_backlog_larger_than_one_response_is_read_in_pages(site):
             assert await consume(consumer, len(sent)) == sent
 
 
-# ---------------------------------------------------------------- membership
+# -- membership
 
 
 @rows("A54 A57 A58 A62 A64 A68")

@@ -121,7 +121,7 @@ def test_closing_one_producer_loses_no_messages_of_others(ends: str) -> None:
     assert at_each_step(main, stride=scaled(5, 1)) > 20
 
 
-# ---------------------------------------------------------------- etcd
+# -- etcd
 
 
 @pytest.fixture(scope="module")

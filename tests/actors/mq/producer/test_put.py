@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from .._clients import Process, SharedStores
 
 
-# ---------------------------------------------------------------- commits
+# -- commits
 
 
 @all_payload_modes
@@ -104,7 +104,7 @@ async def test_slow_payload_write_completes(shared: SharedStores, a: Process) ->
         assert await shared.payload_names(producer) == []
 
 
-# ---------------------------------------------------------------- invalid messages
+# -- invalid messages
 
 
 @pytest.mark.parametrize("shared", ["fetched"], indirect=True)
@@ -144,7 +144,7 @@ async def test_flat_mapping_round_trips(a: Process) -> None:
         assert caught.value.part == "bad"
 
 
-# ---------------------------------------------------------------- full stores
+# -- full stores
 
 
 @pytest.mark.row("channels:A17")
@@ -188,7 +188,7 @@ async def test_a_put_waits_while_the_coordination_store_is_full(shared: SharedSt
         assert await is_empty(frames)
 
 
-# ---------------------------------------------------------------- timeouts and closing
+# -- timeouts and closing
 
 
 @all_payload_modes
@@ -256,7 +256,7 @@ async def test_close_wakes_a_put_blocked_on_capacity(a: Process) -> None:
         assert await is_empty(frames)
 
 
-# ---------------------------------------------------------------- lost leases
+# -- lost leases
 
 
 @pytest.mark.row("channels:A69")

@@ -126,7 +126,7 @@ class Producer:
         return done
 
 
-# ---------------------------------------------------------------- routing
+# -- routing
 
 
 @pytest.mark.row("channels:A62")
@@ -182,7 +182,7 @@ def test_closing_or_stale_sub_channel_is_skipped() -> None:
     assert len(producer.put_all()) == 1
 
 
-# ---------------------------------------------------------------- transactions
+# -- transactions
 
 
 def test_transactions_fit_store_limits() -> None:
@@ -264,7 +264,7 @@ def test_batch_records_options_and_preceding_bytes() -> None:
     assert batch == Batch(1, 5.0, 4, [b"x", PayloadRef("p/1", 70), b"y"], {2: DeliveryOptions(priority=3)}, None, 3)
 
 
-# ---------------------------------------------------------------- capacity
+# -- capacity
 
 
 @pytest.mark.parametrize("scope", ["channel", "sub-channel"])

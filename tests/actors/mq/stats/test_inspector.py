@@ -51,7 +51,7 @@ def size_of(payload: bytes) -> int:
     return pack(payload, None).size
 
 
-# ---------------------------------------------------------------- reference model
+# -- reference model
 
 
 class Traffic:
@@ -151,7 +151,7 @@ def test_snapshot_matches_a_reference_model(steps: list[tuple[str, int, int]]) -
     in_virtual_time(main)
 
 
-# ---------------------------------------------------------------- no side effects
+# -- no side effects
 
 
 @pytest.mark.row("channels:A112")
@@ -177,7 +177,7 @@ async def test_inspection_is_read_only(autojump_clock: trio.testing.MockClock) -
         assert message.is_in_flight
 
 
-# ---------------------------------------------------------------- snapshot contents
+# -- snapshot contents
 
 
 async def test_snapshot_shows_settings_and_members(autojump_clock: trio.testing.MockClock) -> None:
@@ -306,7 +306,7 @@ async def test_snapshot_retries_after_compaction(autojump_clock: trio.testing.Mo
         assert [channel.messages for channel in found] == [1]
 
 
-# ---------------------------------------------------------------- read cost
+# -- read cost
 
 
 async def batches(store: MemoryStore, prefix: str, producer: str, sizes: list[int], at: float) -> list[int]:
@@ -368,7 +368,7 @@ async def test_prefix_reads_are_paginated(autojump_clock: trio.testing.MockClock
     assert len(log.calls) == 3
 
 
-# ---------------------------------------------------------------- local snapshots
+# -- local snapshots
 
 
 async def test_producer_snapshot_counts_stored_and_waiting_messages(autojump_clock: trio.testing.MockClock) -> None:

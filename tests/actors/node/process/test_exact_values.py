@@ -62,7 +62,7 @@ async def receiver(system):
     return await system.spawn(in_process(Receiver))
 
 
-# ---------------------------------------------------------------- the comparison with pickle
+# -- the comparison with pickle
 
 
 def describe(value, seen=None):
@@ -216,7 +216,7 @@ async def test_arguments_differ_from_pickle_only_as_stated(system):
     await run_examples(compare)
 
 
-# ---------------------------------------------------------------- particular values
+# -- particular values
 
 
 async def test_graph_keeps_its_shared_nodes_also_between_parameters(receiver):

@@ -66,7 +66,7 @@ def refused(path: Path, error: type[TubesError], wanted: int | Topology | None =
     return caught.value
 
 
-# ---------------------------------------------------------------- initialization
+# -- initialization
 
 
 @pytest.mark.row("tubes:C7")
@@ -103,7 +103,7 @@ def test_directory_can_be_a_symlink(full: Path, tmp_path: Path) -> None:
         assert directory.path == full
 
 
-# ---------------------------------------------------------------- refusals
+# -- refusals
 
 
 @pytest.mark.row("tubes:C5")
@@ -299,7 +299,7 @@ def test_read_error_includes_its_cause(tmp_path: Path) -> None:
     assert str(tmp_path) in str(caught.value)
 
 
-# ---------------------------------------------------------------- locking
+# -- locking
 
 HOLDER = """
 import sys, time
@@ -347,7 +347,7 @@ def test_slot_lock_is_exclusive_within_a_process(full: Path) -> None:
     open_directory(FILES, full).close()
 
 
-# ---------------------------------------------------------------- power loss and full disk
+# -- power loss and full disk
 
 
 def start(files: FileLayer, wanted: int | Topology = 2) -> bytes:

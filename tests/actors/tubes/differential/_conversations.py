@@ -27,7 +27,7 @@ Connect = Callable[[], Awaitable[trio.abc.HalfCloseableStream]]
 """Opens a connection to a server."""
 
 
-# ---------------------------------------------------------------- steps
+# -- steps
 
 
 @attrs.frozen
@@ -71,7 +71,7 @@ OBSERVER = -1
 """The client that queries statistics."""
 
 
-# ---------------------------------------------------------------- running steps against one server
+# -- running steps against one server
 
 
 class ClientGroup:

@@ -100,7 +100,7 @@ def differs(said: bytes) -> bool:
     return any(line.pattern.search(said) for line in LINES)
 
 
-# ---------------------------------------------------------------- reply normalization
+# -- reply normalization
 
 _QUOTED = re.compile(rb'^(name|tube): "?(.*?)"?$', re.MULTILINE)
 _OWN = re.compile(

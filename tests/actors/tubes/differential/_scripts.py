@@ -55,7 +55,7 @@ def _put(priority: bytes, delay: bytes, ttr: bytes, body: bytes, more: bytes) ->
     return (b"put %b %b %b %d\r\n%b%b" % (priority, delay, ttr, len(body), body, more),)
 
 
-# ---------------------------------------------------------------- invalid input
+# -- invalid input
 
 _verbs = st.sampled_from(
     b"put use reserve reserve-with-timeout reserve-job delete release bury touch watch ignore peek peek-ready"
@@ -111,7 +111,7 @@ def _commands(times: Times) -> Commands:
 _harmless = _said(b"list-tube-used\r\n", b"list-tubes-watched\r\n", b"nosuch\r\n")
 
 
-# ---------------------------------------------------------------- arbitrary bytes and chunk boundaries
+# -- arbitrary bytes and chunk boundaries
 
 
 def _cut(stream: bytes, sizes: list[int]) -> tuple[bytes, ...]:
@@ -136,7 +136,7 @@ streams = st.builds(
 """Arbitrary chunks of bytes, mostly valid commands."""
 
 
-# ---------------------------------------------------------------- conversations
+# -- conversations
 
 
 def scripts(clients: int = 1) -> st.SearchStrategy[list[Say]]:

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 pytestmark = pytest.mark.system
 
 
-# ---------------------------------------------------------------- time
+# -- time
 
 
 async def test_timed_behavior(server: Server) -> None:
@@ -143,7 +143,7 @@ async def a_warning(connect: Connect) -> None:
     await client.delete(job)
 
 
-# ---------------------------------------------------------------- settings and signals
+# -- settings and signals
 
 
 @pytest.mark.row("tubes:H12")
@@ -181,7 +181,7 @@ async def test_server_listens_on_a_unix_socket(kind: str, tmp_path: Path) -> Non
         assert (await client.peek(await client.put(b"body"))).body == b"body"
 
 
-# ---------------------------------------------------------------- with a directory
+# -- with a directory
 
 
 @pytest.mark.row("tubes:H13")

@@ -80,7 +80,7 @@ class Model:
     reservations: int = 0
     burials: int = 0
 
-    # ---------------------------------------------------------------- queries
+    # -- queries
 
     def job(self, number: int) -> Job | None:
         return next((job for job in self.jobs if job.id == number), None)
@@ -110,7 +110,7 @@ class Model:
     def soonest(self, guest: Name) -> float:
         return min((job.due for job in self.jobs if job.state == "reserved" and job.guest == guest), default=inf)
 
-    # ---------------------------------------------------------------- time
+    # -- time
 
     def events(self) -> Iterator[tuple[float, str, object]]:
         """Return all pending timer events."""
@@ -155,7 +155,7 @@ class Model:
                 job.state, job.guest = "ready", ""
         self.tubes = {name: Tube() for name in (b"default", *(job.tube for job in self.jobs))}
 
-    # ---------------------------------------------------------------- job assignment
+    # -- job assignment
 
     def make_ready(self, job: Job) -> None:
         """Requeue the job, or give it to the tube's first waiter."""
@@ -189,7 +189,7 @@ class Model:
             wanted.update(guest.watched, [guest.used] if guest.used else [])
         self.tubes = {name: tube for name, tube in self.tubes.items() if name in wanted}
 
-    # ---------------------------------------------------------------- clients
+    # -- clients
 
     def arrive(self, guest: Name) -> None:
         self.tubes.setdefault(b"default", Tube())
@@ -245,7 +245,7 @@ class Model:
         self.take_away(job)
         return self.hand(guest, job)
 
-    # ---------------------------------------------------------------- commands
+    # -- commands
 
     def put(self, guest: Name, priority: int, delay: int, ttr: int, body: bytes) -> bytes:
         if self.is_full:

@@ -58,7 +58,7 @@ class Machine(RuleBasedStateMachine):
                 self.watch(name, b"b")
                 self.watch(name, b"a")
 
-    # ---------------------------------------------------------------- comparing store and model
+    # -- comparing store and model
 
     def tick(self) -> None:
         self.harness.pass_time(MOMENT)
@@ -97,7 +97,7 @@ class Machine(RuleBasedStateMachine):
         known = fitting if which > 2 and fitting else [job.id for job in self.model.jobs]
         return known[which % len(known)] if known else which
 
-    # ---------------------------------------------------------------- commands
+    # -- commands
 
     @rule(guest=guests, priority=priorities, delay=delays, ttr=st.integers(0, 5), body=st.binary(max_size=3))
     def put(self, guest: str, priority: int, delay: int, ttr: int, body: bytes) -> None:
@@ -178,7 +178,7 @@ class Machine(RuleBasedStateMachine):
     def pause(self, guest: str, tube: bytes, seconds: int) -> None:
         self.do(guest, b"pause-tube %b %d" % (tube, seconds), lambda: self.model.pause(guest, tube, seconds))
 
-    # ---------------------------------------------------------------- session operations
+    # -- session operations
 
     @rule(guest=guests)
     def leave_and_come_back(self, guest: str) -> None:
@@ -231,7 +231,7 @@ class Machine(RuleBasedStateMachine):
         self.harness.check()
         self.compare()
 
-    # ---------------------------------------------------------------- time, and the journal
+    # -- time, and the journal
 
     @rule(seconds=st.sampled_from([0.5, 1, 2, 10]))
     def sleep(self, seconds: float) -> None:
@@ -285,7 +285,7 @@ TestAgainstModel = Machine.TestCase
 TestAgainstModel.settings = settings(stateful_step_count=40, max_examples=scaled(5, 25))
 
 
-# ---------------------------------------------------------------- long random sequences
+# -- long random sequences
 
 # Hypothesis generates and shrinks short sequences. Cases with many workers and timeouts need long ones.
 OFTEN = {

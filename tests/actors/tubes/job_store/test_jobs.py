@@ -31,7 +31,7 @@ def figure(harness: StoreHarness, what: bytes, key: str) -> str:
     return lines[key]
 
 
-# ---------------------------------------------------------------- the order
+# -- the order
 
 
 def test_jobs_are_ordered_by_priority_then_id_across_tubes(harness: StoreHarness) -> None:
@@ -94,7 +94,7 @@ def test_waiter_on_several_tubes_gets_one_job(harness: StoreHarness) -> None:
     assert figure(harness, b"job 2", "state") == "ready"
 
 
-# ---------------------------------------------------------------- time to run
+# -- time to run
 
 
 def test_reservation_expires_after_ttr(harness: StoreHarness) -> None:
@@ -171,7 +171,7 @@ def test_a_deadline_soon_disregards_that_a_tube_is_paused(harness: StoreHarness)
     assert harness.say("worker", b"reserve") == b"DEADLINE_SOON\r\n"
 
 
-# ---------------------------------------------------------------- job ownership
+# -- job ownership
 
 
 def test_only_the_holder_releases_buries_and_touches(harness: StoreHarness) -> None:
@@ -235,7 +235,7 @@ def test_disconnected_waiter_gets_no_job(harness: StoreHarness) -> None:
     assert figure(harness, b"job 1", "reserves") == "0"
 
 
-# ---------------------------------------------------------------- buried and delayed
+# -- buried and delayed
 
 
 def test_kick_takes_buried_jobs_in_the_order_of_their_burial_and_else_delayed_ones(harness: StoreHarness) -> None:
@@ -295,7 +295,7 @@ def test_buried_jobs_keep_their_order_over_any_number_of_starts() -> None:
     assert list(harness.store.tubes[b"default"].buried) == [4, 3, 2, 1]
 
 
-# ---------------------------------------------------------------- multiple owners
+# -- multiple owners
 
 
 def test_offer_becomes_a_reservation_only_when_claimed(harness: StoreHarness) -> None:

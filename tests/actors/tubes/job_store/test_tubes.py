@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 NOT_FOUND = b"NOT_FOUND\r\n"
 
 
-# ---------------------------------------------------------------- tube lifetime
+# -- tube lifetime
 
 
 def _put(harness: StoreHarness, numbers: bytes) -> None:
@@ -144,7 +144,7 @@ def test_a_job_stays_reserved_when_its_tube_is_ignored(harness: StoreHarness) ->
     assert harness.say("worker", b"reserve-with-timeout 0") == b"TIMED_OUT\r\n"
 
 
-# ---------------------------------------------------------------- pauses
+# -- pauses
 
 
 def test_pause_affects_only_reserve(harness: StoreHarness) -> None:
@@ -177,7 +177,7 @@ def test_a_later_pause_replaces_the_one_before(harness: StoreHarness, second: in
     assert harness.told() == [("worker", 1)]
 
 
-# ---------------------------------------------------------------- statistics
+# -- statistics
 
 
 def test_exact_stats_job_reply(harness: StoreHarness) -> None:

@@ -122,7 +122,7 @@ async def test_torn_binlog_tail_loses_one_job_and_the_next_file_is_read(tmp_path
     assert 0 < damage.offset < end
 
 
-# ---------------------------------------------------------------- synthetic binlogs
+# -- synthetic binlogs
 
 
 def record(

@@ -160,7 +160,7 @@ def test_a_full_disk_stops_an_import_with_the_first_job_that_is_left_out(tmp_pat
     assert 1 < caught.value.job < 40
 
 
-# ---------------------------------------------------------------- damage
+# -- damage
 
 
 def damaged(path: Path, changes: dict[int, int], *, cut: int | None = None) -> None:

@@ -43,7 +43,7 @@ class Served:
     def __repr__(self) -> str:
         return f"<Served by {self.slots} owners>"
 
-    # ---------------------------------------------------------------- clients
+    # -- clients
 
     async def connect(self, ours: trio.abc.Stream | None = None, theirs: trio.abc.Stream | None = None) -> TubeClient:
         """Connect a client, by default over in-memory streams."""
@@ -56,7 +56,7 @@ class Served:
         """Enter drain mode."""
         await self.ref.ask(Drain())
 
-    # ---------------------------------------------------------------- names
+    # -- names
 
     def names(self, slot: int) -> Iterator[str]:
         """Return tube names that map to the slot. With one slot, any name does."""
@@ -78,7 +78,7 @@ class Served:
             found.append(name)
         return found
 
-    # ---------------------------------------------------------------- owner state
+    # -- owner state
 
     def check(self) -> None:
         """Check the invariants of each store and across stores."""

@@ -33,7 +33,7 @@ async def watching(served: Served, tubes: list[str]) -> tuple[TubeClient, trio.S
     return client, ours
 
 
-# ---------------------------------------------------------------- disconnection
+# -- disconnection
 
 
 @pytest.mark.parametrize("count", [1, 3])
@@ -144,7 +144,7 @@ async def _end_while_jobs_come(
         await producers[0].delete(number)
 
 
-# ---------------------------------------------------------------- many clients
+# -- many clients
 
 
 async def test_a_thousand_clients_wait_and_each_job_wakes_one(served: Served) -> None:
@@ -200,7 +200,7 @@ async def test_shutdown_is_prompt_at_the_connection_limit(actor_system: System, 
         assert await outcome(client.reserve()) is TubeDisconnected
 
 
-# ---------------------------------------------------------------- stalled and misbehaving clients
+# -- stalled and misbehaving clients
 
 
 @pytest.mark.row("tubes:H15")
@@ -280,7 +280,7 @@ async def test_protocol_errors_do_not_affect_other_clients(served: Served) -> No
     assert await other.reserve() == TubeJob(1, b"still here")
 
 
-# ---------------------------------------------------------------- sockets
+# -- sockets
 
 
 class ExhaustedListener(socket.socket):

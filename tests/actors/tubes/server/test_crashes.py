@@ -50,7 +50,7 @@ def home_of(served: Served, tube: str) -> int:
     return served.state.slot_of(tube.encode())
 
 
-# ---------------------------------------------------------------- an owner crashes
+# -- an owner crashes
 
 
 @pytest.mark.row("tubes:H11")
@@ -177,7 +177,7 @@ async def test_owner_crash_closes_a_job_holder_waiting_on_another_owner(
     assert await other.reserve_job(1) == TubeJob(1, b"")
 
 
-# ---------------------------------------------------------------- an owner is down or slow
+# -- an owner is down or slow
 
 
 @pytest.mark.row("tubes:H2")
@@ -217,7 +217,7 @@ async def test_slow_owners_still_give_correct_replies(system: System, slots: int
             assert await outcome(stranger.delete(job)) is TubeNotFound
 
 
-# ---------------------------------------------------------------- a frontend crashes
+# -- a frontend crashes
 
 
 @pytest.mark.row("tubes:A7")
@@ -314,7 +314,7 @@ async def test_use_acquires_the_new_tube_before_releasing_the_old(system: System
         assert two not in served.references()
 
 
-# ---------------------------------------------------------------- random crashes
+# -- random crashes
 
 WORKLOAD_SECONDS = scaled(3, 10)
 

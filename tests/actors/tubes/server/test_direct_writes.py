@@ -44,7 +44,7 @@ def writes(disk):
     return [call for call in disk.take_calls() if call.endswith("write")]
 
 
-# ---------------------------------------------------------------- in an application
+# -- in an application
 
 
 @attrs.frozen
@@ -73,7 +73,7 @@ async def test_other_actors_of_an_application_run_while_the_disk_hangs(data, dis
             assert (put.result, writes(disk)) == (2, ["threaded write"])
 
 
-# ---------------------------------------------------------------- a standalone server, in this process
+# -- a standalone server, in this process
 
 
 async def test_only_small_appends_are_written_directly(data, disk):
@@ -124,7 +124,7 @@ async def test_failed_direct_write_is_not_acknowledged_and_restarts_the_owner(da
         assert (served.starts, list(served.jobs()), system.crashes) == ([0, 0], [kept], 1)
 
 
-# ---------------------------------------------------------------- tenure tubes
+# -- tenure tubes
 
 
 @pytest.mark.system

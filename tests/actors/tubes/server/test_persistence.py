@@ -153,7 +153,7 @@ async def test_mismatched_directory_is_refused_and_unchanged(tmp_path: Path) -> 
     assert contents(tmp_path) == before
 
 
-# ---------------------------------------------------------------- as a process
+# -- as a process
 
 
 @pytest.mark.row("tubes:H1")

@@ -42,7 +42,7 @@ async def producer_of(served: Served, tube: str) -> TubeClient:
     return client
 
 
-# ---------------------------------------------------------------- two jobs for one waiter
+# -- two jobs for one waiter
 
 
 @pytest.mark.row("tubes:H4")
@@ -125,7 +125,7 @@ async def test_nonblocking_reserve_can_take_an_offered_job(system: System, slots
         assert {answer.id, wait.result.id} == {1, 2}
 
 
-# ---------------------------------------------------------------- races with a timeout
+# -- races with a timeout
 
 
 @pytest.mark.row("tubes:H5")
@@ -161,7 +161,7 @@ def test_reserve_never_both_succeeds_and_times_out(slots: int, count: int, seed:
     run()
 
 
-# ---------------------------------------------------------------- concurrency
+# -- concurrency
 
 
 @pytest.mark.row("tubes:H1")

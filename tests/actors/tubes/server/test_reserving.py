@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from ._servers import Served
 
 
-# ---------------------------------------------------------------- order
+# -- order
 
 
 @pytest.mark.row("tubes:H3")
@@ -106,7 +106,7 @@ async def test_waiter_gets_the_first_ready_job_regardless_of_priority(served: Se
     assert (await worker.reserve()).id == 2
 
 
-# ---------------------------------------------------------------- time-outs
+# -- time-outs
 
 
 async def test_reserve_times_out(served: Served) -> None:
@@ -157,7 +157,7 @@ async def test_delay_expires_on_an_idle_server(served: Served) -> None:
     assert (await client.stats_tube(tube))["current-jobs-ready"] == 1
 
 
-# ---------------------------------------------------------------- time to run
+# -- time to run
 
 
 @pytest.mark.row("tubes:H7")
@@ -286,7 +286,7 @@ async def test_touch_restarts_ttr(served: Served) -> None:
     assert await outcome(client.touch(1)) is TubeNotFound
 
 
-# ---------------------------------------------------------------- pauses
+# -- pauses
 
 
 async def test_pause_applies_to_waiting_clients(served: Served) -> None:
@@ -337,7 +337,7 @@ async def test_paused_jobs_are_accessible_by_id(served: Served) -> None:
     assert await outcome(client.reserve_job(1)) is TubeNotFound
 
 
-# ---------------------------------------------------------------- jobs by their ids
+# -- jobs by their ids
 
 
 @pytest.mark.row("tubes:H2")

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from ._servers import Served
 
 
-# ---------------------------------------------------------------- tube lifetime
+# -- tube lifetime
 
 
 @pytest.mark.row("tubes:T5")
@@ -131,7 +131,7 @@ async def test_each_tube_exists_in_one_slot(served: Served) -> None:
     assert len(found) == served.slots
 
 
-# ---------------------------------------------------------------- default
+# -- default
 
 
 @pytest.mark.row("tubes:T6")
@@ -158,7 +158,7 @@ async def test_default_tube_is_shared_by_all_clients(served: Served) -> None:
     assert await first.list_tubes() == ["default", tube]
 
 
-# ---------------------------------------------------------------- concurrent creation
+# -- concurrent creation
 
 
 @pytest.mark.row("tubes:S1")
@@ -189,7 +189,7 @@ async def test_concurrent_creation_yields_one_tube(system: System, slots: int) -
         served.check_idle()
 
 
-# ---------------------------------------------------------------- lists
+# -- lists
 
 
 @pytest.mark.row("tubes:H14")
@@ -215,7 +215,7 @@ async def test_the_last_watched_tube_cannot_be_ignored(served: Served) -> None:
     assert await client.list_tubes_watched() == [two]
 
 
-# ---------------------------------------------------------------- statistics
+# -- statistics
 
 
 @pytest.mark.row("tubes:H8")
