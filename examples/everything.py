@@ -217,7 +217,7 @@ async def crash_and_recover(shop: Shop, crashes: Crashes, body: str) -> ActorDum
 
 
 async def crash_all(shop: Shop, crashes: Crashes) -> None:
-    """Crash each component under load. Raises AssertionError unless all recover and no accepted order is lost."""
+    """Crash each component under load. Raises `AssertionError` unless all recover and no accepted order is lost."""
     await eventually(lambda: shop.done, within=PATIENCE)
     renewals = math.inf
     for component, body in COMPONENTS.items():
@@ -241,7 +241,10 @@ async def crash_all(shop: Shop, crashes: Crashes) -> None:
 
 
 async def check_after_shutdown(shop: Shop, payloads: MemoryPayloads) -> None:
-    """Reopen the file, the tube and the channel. Raises AssertionError unless each accepted order is in one of them."""
+    """Reopen the file, the tube and the channel.
+
+    Raises `AssertionError` unless each accepted order is in one of them.
+    """
     recorded = await shop.recorded()
     missing = {order for order in range(1, shop.accepted + 1) if order not in recorded}
     unfinished = len(missing)

@@ -196,7 +196,7 @@ class _Redrive:
 
 
 async def _find_letter(member: ChannelMembership, letter_id: str) -> KeyValue:
-    """Return the dead letter with an id. Raises NoMessage."""
+    """Return the dead letter with an id. Raises `NoMessage`."""
     control = member.context.control
     scan = PrefixScan(control, member.keys.log(DEAD))
     while scan.has_more:

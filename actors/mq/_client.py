@@ -73,7 +73,7 @@ class ChannelClient:
     """A channel client, which opens producers and consumers. Create it with `open_channels`.
 
     A channel given by name is created if needed, and one given by id must exist. `None` creates a channel without a
-    name. If an existing channel has other `ChannelSettings`, opening raises ChannelDiffers and changes nothing; use
+    name. If an existing channel has other `ChannelSettings`, opening raises `ChannelDiffers` and changes nothing; use
     `configure` to change them.
 
     Each producer and consumer is an actor under the client's supervisor, with its own lease. It runs until it is closed
@@ -142,8 +142,8 @@ class ChannelClient:
         A busy consumer takes `weight` of its messages for each one from a producer of weight 1. With
         `keep_shared_leases=False` it does not keep the channel alive, so the channel can expire while it is open.
 
-        Raises ChannelNotFound, ChannelDiffers, ChannelBroken, SettingRefused, ClientClosed and store errors. If
-        cancelled, it leaves no member behind.
+        Raises `ChannelNotFound`, `ChannelDiffers`, `ChannelBroken`, `SettingRefused`, `ClientClosed` and store errors.
+        If cancelled, it leaves no member behind.
         """
         wanted, channel = ChannelSettings.of(settings), await self._context.directory.producer_target(channel)
         engine = ProducerEngine(self._context, channel, wanted, weight=weight, keep_shared_leases=keep_shared_leases)
@@ -185,8 +185,8 @@ class ChannelClient:
         An idle consumer takes undelivered messages from busy ones. It evicts a consumer that has a backlog but, for
         `stall_after` seconds, neither works on it nor gives it away.
 
-        Raises like `open_producer`, ConsumerPresent if only one consumer is allowed and there is one, and
-        SettingRefused for a queue of an app's job table.
+        Raises like `open_producer`, `ConsumerPresent` if only one consumer is allowed and there is one, and
+        `SettingRefused` for a queue of an app's job table.
         """
         options = ConsumerOptions(
             prefetch=prefetch, window=window, ack_within=ack_within, stall_after=stall_after, delivery=delivery
@@ -288,7 +288,7 @@ class ChannelClient:
     async def channel(self, channel: str | int) -> ChannelSnapshot:
         """Return the snapshot of one channel, by name or id; see `channels`.
 
-        Raises ChannelNotFound and store errors.
+        Raises `ChannelNotFound` and store errors.
         """
         return await self._context.directory.channel(channel)
 
@@ -304,7 +304,7 @@ class ChannelClient:
         Read-only, and safe to cancel. It holds no lease and does not exclude a consumer of dead letters. Each call
         reads the keys of all dead letters, and makes one or two calls for each that it returns.
 
-        Raises ChannelNotFound, SettingRefused and store errors.
+        Raises `ChannelNotFound`, `SettingRefused` and store errors.
         """
         check_integer(limit, "limit")
         if after is not None and not isinstance(after, FailedMessage):  # pyright: ignore[reportUnnecessaryIsInstance]
@@ -325,14 +325,14 @@ class ChannelClient:
         Settings that are omitted or None stay as they are, except that `capacity_bytes=None` removes that limit.
         Running members adopt the new values, unless they are workers with values of their own. A member adopts a new
         `ttl` by rejoining when it is next idle. A lower capacity deletes nothing. Update any code that passes the old
-        value before that code next starts, or it gets ChannelDiffers.
+        value before that code next starts, or it gets `ChannelDiffers`.
 
         A new `retention`, higher or lower, or a `ttl` above the retention moves the channel to new leases. That copies
         its payloads, so the store briefly needs twice the space, and messages in flight are redelivered. A `ttl` alone
         never shortens the retention.
 
-        Raises ChannelNotFound, ChannelDiffers (for `kind` and `scope`), SettingRefused, ChannelBroken and store errors.
-        After an error or a cancellation the change may have been made; it is safe to call again.
+        Raises `ChannelNotFound`, `ChannelDiffers` (for `kind` and `scope`), `SettingRefused`, `ChannelBroken` and store
+        errors. After an error or a cancellation the change may have been made; it is safe to call again.
         """
         if (queue := await self._context.directory.queue(channel)) is not None:
             await _queue_admin.configure(self._context, queue, settings)
@@ -344,8 +344,8 @@ class ChannelClient:
 
         Stop its workers first, because a running `ChannelWorker` creates the channel again.
 
-        Raises ChannelNotFound, ChannelBroken (this client lacks the channel's payload store) and store errors. After an
-        error or a cancellation it is safe to call again.
+        Raises `ChannelNotFound`, `ChannelBroken` (this client lacks the channel's payload store) and store errors.
+        After an error or a cancellation it is safe to call again.
         """
         if (queue := await self._context.directory.queue(channel)) is not None:
             await _queue_admin.delete(self._context, queue)
@@ -355,12 +355,12 @@ class ChannelClient:
     async def purge(self, channel: str | int, *, dead_letters: bool = False, id: str | None = None) -> int:
         """Delete a channel's unacknowledged messages, or its `dead_letters`, and return how many there were.
 
-        Members stay open. Messages in flight are deleted too, so settling them raises DeliveryEnded. With `id`, which
+        Members stay open. Messages in flight are deleted too, so settling them raises `DeliveryEnded`. With `id`, which
         needs `dead_letters=True`, it deletes only that dead letter.
 
-        Raises ChannelNotFound, ChannelBroken, ConsumerPresent (a consumer is reading the dead letters), NoMessage (no
-        dead letter has that `id`), SettingRefused and store errors. After an error or a cancellation some messages may
-        be deleted; it is safe to call again.
+        Raises `ChannelNotFound`, `ChannelBroken`, `ConsumerPresent` (a consumer is reading the dead letters),
+        `NoMessage` (no dead letter has that `id`), `SettingRefused` and store errors. After an error or a cancellation
+        some messages may be deleted; it is safe to call again.
         """
         if id is not None and not dead_letters:
             raise SettingRefused("id", id, "only a dead letter can be deleted by id; pass dead_letters=True")
@@ -410,7 +410,8 @@ class ChannelClient:
     async def aclose(self) -> None:
         """Drain the workers, close all producers and consumers, and stop renewing leases. Idempotent.
 
-        Raises CloseFailed if an endpoint cannot be closed. The client then keeps running, and this can be called again.
+        Raises `CloseFailed` if an endpoint cannot be closed. The client then keeps running, and this can be called
+        again.
         """
         await self._wait_for_drain()
         await self.workers_.close(self._close_within)

@@ -156,7 +156,7 @@ class TubeClient:
     """
 
     def __init__(self, stream: trio.abc.Stream, *, largest: int = JOB_SIZE_LIMIT) -> None:
-        """Take ownership of `stream`. A reply body of more than `largest` bytes makes its call raise ValueError."""
+        """Take ownership of `stream`. A reply body of more than `largest` bytes makes its call raise `ValueError`."""
         self._stream = stream
         self._largest = largest
         self._received = bytearray()
@@ -166,7 +166,7 @@ class TubeClient:
     async def connect(cls, address: str, *, largest: int = JOB_SIZE_LIMIT) -> Self:
         """Connect to `HOST:PORT` or `unix:PATH`.
 
-        Raises OSError if the connection fails, and ValueError for an invalid address.
+        Raises `OSError` if the connection fails, and `ValueError` for an invalid address.
         """
         address = normalize_url(address)
         try:

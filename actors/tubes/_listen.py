@@ -17,7 +17,7 @@ FIRST_INHERITED = 3
 def listen(host: str, port: int, *, backlog: int | None = BACKLOG) -> socket.socket:
     """Listen on a TCP address or `unix:PATH`, replacing an existing socket file as beanstalkd does.
 
-    If `backlog` is None, only bind: clients are refused until the socket's `listen` is called. Raises OSError.
+    If `backlog` is None, only bind: clients are refused until the socket's `listen` is called. Raises `OSError`.
     """
     if host.startswith("unix:"):
         return _listen_on_file(host.removeprefix("unix:"), backlog)

@@ -123,7 +123,7 @@ class Attempt:
                 self.lose("lease", exc)
 
     def check(self) -> None:
-        """Raise ClaimLost if the claim or its lease is lost, or NotHolding after a release."""
+        """Raise `ClaimLost` if the claim or its lease is lost, or `NotHolding` after a release."""
         self.check_lease()
         if self.reason is not None:
             raise ClaimLost(self.name, self.token, self.reason) from self._cause
@@ -139,8 +139,8 @@ class Attempt:
     async def enter(self) -> bool:
         """Create the contender's key and return whether the queue was empty.
 
-        An unknown outcome is retried: the nonce identifies a key that an earlier request created. Raises ClaimLost,
-        ClaimRefused or a store error.
+        An unknown outcome is retried: the nonce identifies a key that an earlier request created. Raises `ClaimLost`,
+        `ClaimRefused` or a store error.
         """
         tries = 0
         while True:
@@ -263,7 +263,7 @@ class Attempt:
         """Wait until the store confirms that this contender is first.
 
         Confirmation takes one call. The next contender in line also polls once per TTL, in case the watch missed an
-        event. Raises ClaimLost or a store error.
+        event. Raises `ClaimLost` or a store error.
         """
         tries = 0
         while True:
@@ -290,7 +290,10 @@ class Attempt:
             return False
 
     async def confirm(self) -> Contender | None:
-        """Read the queue and return the holder, or None if it is this contender. Raises ClaimLost or a store error."""
+        """Read the queue and return the holder, or None if it is this contender.
+
+        Raises `ClaimLost` or a store error.
+        """
         # With `keys_only`, etcd 3.7 omits the leases (etcd #22209).
         result = await self._store.transact([Compare.created_at(self.key, self.token)], [List(self._prefix)])
         if not result.succeeded:
@@ -311,7 +314,7 @@ class Attempt:
     async def write(self, value: bytes) -> None:
         """Replace the published value if this contender still owns the key.
 
-        Raises ClaimLost or a store error. The revision guard keeps a delayed earlier write from overwriting this one.
+        Raises `ClaimLost` or a store error. The revision guard keeps a delayed earlier write from overwriting this one.
         """
         async with self._write_lock:
             self.check()

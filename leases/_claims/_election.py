@@ -56,7 +56,7 @@ class Leadership:
         return self._held.lost
 
     def check(self) -> None:
-        """Raise ClaimLost or NotHolding if no longer the leader; see `HeldClaim.check`. Not a checkpoint."""
+        """Raise `ClaimLost` or `NotHolding` if no longer the leader; see `HeldClaim.check`. Not a checkpoint."""
         self._held.check()
 
     def compare(self) -> Compare:
@@ -88,7 +88,7 @@ class Leaders:
 
     @property
     def current(self) -> Leader | None:
-        """The last known leader, or None if there is none. Raises NewerFormat."""
+        """The last known leader, or None if there is none. Raises `NewerFormat`."""
         queue = contenders(self._prefix, self._view.items.values())
         if not queue:
             return None
@@ -150,7 +150,7 @@ class Election:
         """Wait to become the leader, and lead until the block exits.
 
         `value`, such as an address, is published while this process leads. The candidacy uses `lease`, or a new lease
-        by default. Raises ClaimLost if leadership is lost; see `Claim` for the other errors.
+        by default. Raises `ClaimLost` if leadership is lost; see `Claim` for the other errors.
         """
         ttl = self._ttl if lease is None else None
         claim = Claim(self._store, self._manager, self._hub, self.name, ttl=ttl, lease=lease, value=value)
@@ -158,7 +158,7 @@ class Election:
             yield Leadership(held)
 
     async def leader(self) -> Leader | None:
-        """Read the current leader, or None, from the store. Raises NewerFormat or another store error."""
+        """Read the current leader, or None, from the store. Raises `NewerFormat` or another store error."""
         holder = await self._claim.holder()
         return None if holder is None else Leader(holder.value, holder.token)
 

@@ -49,7 +49,7 @@ class ClaimRecord:
 
     @classmethod
     def of(cls, store: str, item: KeyValue) -> ClaimRecord:
-        """Parse a stored record. Data without a header is a value with no nonce. Raises NewerFormat."""
+        """Parse a stored record. Data without a header is a value with no nonce. Raises `NewerFormat`."""
         head = _HEADER.match(item.value)
         if head is None:
             return cls(b"", item.value)

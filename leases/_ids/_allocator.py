@@ -76,8 +76,8 @@ class IdAllocator:
     more IDs than remain in the block. A cancelled call consumes no IDs.
 
     **No ID is allocated twice** while the counter exists. A leased counter is deleted with its lease. Its allocators
-    then finish their current block and raise LeaseNotFound, or IdCounterBound if the counter was recreated. Allocators
-    with a new lease begin at `start`, so the objects that the IDs identify must not outlive the lease.
+    then finish their current block and raise `LeaseNotFound`, or `IdCounterBound` if the counter was recreated.
+    Allocators with a new lease begin at `start`, so the objects that the IDs identify must not outlive the lease.
 
     **Restoring the store from a backup**, or wiping it, loses reservations. An allocator detects this at its next
     reservation (see `rewind`), discards its block, skips all IDs that it knows of, and logs a warning. A new allocator
@@ -92,7 +92,7 @@ class IdAllocator:
         cache: Saves the highest known ID, and on close any unused IDs, for later processes on this machine.
         seed: Random seed for retry jitter.
 
-    Raises ArgumentRefused or KeyRefused for invalid arguments.
+    Raises `ArgumentRefused` or `KeyRefused` for invalid arguments.
     """
 
     def __init__(
@@ -162,9 +162,9 @@ class IdAllocator:
 
         This is a checkpoint. Calls are served in order, and one reservation covers all waiting calls.
 
-        Raises IdsContended, IdsExhausted, IdCounterDamaged, IdCounterBound, NewerFormat, IdsClosed, ArgumentRefused,
-        LeaseNotFound or another store error. After OutcomeUnknown, the next call finds out whether the reservation
-        succeeded.
+        Raises `IdsContended`, `IdsExhausted`, `IdCounterDamaged`, `IdCounterBound`, `NewerFormat`, `IdsClosed`,
+        `ArgumentRefused`, `LeaseNotFound` or another store error. After `OutcomeUnknown`, the next call finds out
+        whether the reservation succeeded.
         """
         _check("number of ids", count, 1, MAX_IDS)
         self._wanted += count
@@ -187,7 +187,7 @@ class IdAllocator:
         await self.aclose()
 
     async def aclose(self) -> None:
-        """Close the allocator and save unused IDs to the cache, if any. Waiting calls raise IdsClosed.
+        """Close the allocator and save unused IDs to the cache, if any. Waiting calls raise `IdsClosed`.
 
         This is an idempotent checkpoint and makes no store call. Saving is shielded and is abandoned after two seconds.
         """

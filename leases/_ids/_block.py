@@ -130,7 +130,7 @@ class AllocatorState:
     # Requests
 
     def reserve(self, size: int, need: int) -> IdReservation:
-        """Return the next counter write. Raises IdsExhausted.
+        """Return the next counter write. Raises `IdsExhausted`.
 
         In order of preference: the pending write, one that reclaims a valid cached block of at least `need` IDs, or one
         for a new block of up to `size` and at least `need` IDs.
@@ -189,7 +189,7 @@ class AllocatorState:
     def refused(self, item: KeyValue | None) -> bool:
         """Handle a failed compare, and return whether an earlier attempt with a lost reply succeeded.
 
-        Raises IdCounterBound, IdCounterDamaged or NewerFormat, leaving the reservation pending.
+        Raises `IdCounterBound`, `IdCounterDamaged` or `NewerFormat`, leaving the reservation pending.
         """
         asked = self._pending
         assert asked is not None

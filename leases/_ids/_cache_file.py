@@ -64,7 +64,7 @@ def read_cache(layer: FileLayer, directory: Path, place: CounterLocation) -> Cac
     """Read a counter's cached state, ignoring unknown fields.
 
     The state is empty if the file is missing or belongs to another counter, such as one with an earlier lease. Raises
-    EnvelopeCorrupt, EnvelopeUnreadable or FormatTooNew.
+    `EnvelopeCorrupt`, `EnvelopeUnreadable` or `FormatTooNew`.
     """
     path = cache_path(directory, place.store, place.key)
     try:
@@ -98,8 +98,8 @@ def write_cache(
 ) -> None:
     """Durably merge `kept` into the cache file and remove the `spent` blocks, under the directory lock.
 
-    The high-water mark never decreases. A corrupt file is renamed to `*.damaged`. Raises DirectoryInUse, PersistFailed,
-    EnvelopeUnreadable, OSError, or FormatTooNew (which leaves the file unchanged).
+    The high-water mark never decreases. A corrupt file is renamed to `*.damaged`. Raises `DirectoryInUse`,
+    `PersistFailed`, `EnvelopeUnreadable`, `OSError`, or `FormatTooNew` (which leaves the file unchanged).
     """
     with lock_directory(layer, directory):
         path = cache_path(directory, place.store, place.key)

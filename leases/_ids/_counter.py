@@ -51,7 +51,7 @@ class IdCounter:
 
     @classmethod
     def of(cls, place: CounterLocation, item: KeyValue) -> IdCounter:
-        """Parse a stored counter. Raises IdCounterBound, IdCounterDamaged or NewerFormat."""
+        """Parse a stored counter. Raises `IdCounterBound`, `IdCounterDamaged` or `NewerFormat`."""
         if item.lease != place.lease:
             raise IdCounterBound(place.store, place.key, item.lease, place.lease)
         found = _VALUE.fullmatch(item.value)
@@ -73,7 +73,7 @@ class IdCounter:
 
 
 def counter_key(name: object) -> str:
-    """Return the key of the counter `name`. Raises ArgumentRefused if the name is invalid."""
+    """Return the key of the counter `name`. Raises `ArgumentRefused` if the name is invalid."""
     if not isinstance(name, str) or not all(name.split("/")):
         raise ArgumentRefused("name", "must be a non-empty string without leading, trailing or doubled slashes")
     return f"ids/{name}"

@@ -107,7 +107,7 @@ class LeaseHandle:
         return self._state.reason
 
     def check(self) -> None:
-        """Raise LeaseLost or LeaseReleased if the lease is no longer held.
+        """Raise `LeaseLost` or `LeaseReleased` if the lease is no longer held.
 
         This does no I/O. It reads the clock, including time spent suspended, and reports any overdue loss to all
         holders.
@@ -117,7 +117,7 @@ class LeaseHandle:
             raise error
 
     def release(self) -> None:
-        """Stop renewing the lease for this handle. Its open blocks are cancelled and raise LeaseReleased.
+        """Stop renewing the lease for this handle. Its open blocks are cancelled and raise `LeaseReleased`.
 
         This is idempotent, does no I/O, and is safe in any thread or finalizer. It never revokes or deletes anything.
         """
@@ -133,7 +133,7 @@ class LeaseHandle:
     async def __aenter__(self) -> Self:
         """Enter a block like `holding()` that also releases the handle on exit. Not a checkpoint.
 
-        Raises LeaseLost, LeaseReleased, or ArgumentRefused if the handle is already entered.
+        Raises `LeaseLost`, `LeaseReleased`, or `ArgumentRefused` if the handle is already entered.
         """
         if self._block is not None:
             raise ArgumentRefused(
@@ -220,8 +220,9 @@ class LossEvent:
 class Holding:
     """A single-use synchronous context manager tied to a lease. Created by `LeaseHandle.holding`.
 
-    If the lease is lost, the body is cancelled and the block raises LeaseLost, even if the body then finishes normally.
-    Releasing the handle does the same with LeaseReleased. Entering raises these errors if the lease is not held.
+    If the lease is lost, the body is cancelled and the block raises `LeaseLost`, even if the body then finishes
+    normally. Releasing the handle does the same with `LeaseReleased`. Entering raises these errors if the lease is not
+    held.
 
     An exception from the body propagates with the loss as its context. Outside cancellation passes through.
     """

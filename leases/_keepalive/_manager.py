@@ -105,7 +105,7 @@ class LeaseManager:
     async def run(self) -> None:
         """Renew leases and report losses until cancelled. Cancellation also cancels requests in flight.
 
-        Raises ManagerAlreadyRunning or ManagerClosed.
+        Raises `ManagerAlreadyRunning` or `ManagerClosed`.
         """
         if self._closed:
             raise ManagerClosed(self.name)
@@ -150,8 +150,9 @@ class LeaseManager:
             since: Without `probe`, the Trio time of the grant or last renewal. The default is now.
             label: A name for errors, logs and snapshots.
 
-        Raises TtlMismatch, TtlRefused, ArgumentRefused, LeaseNotFound, StoreUnavailable, a permanent backend error,
-        ManagerNotRunning, ManagerClosed or HandlesExhausted. After an error or cancellation, nothing is registered.
+        Raises `TtlMismatch`, `TtlRefused`, `ArgumentRefused`, `LeaseNotFound`, `StoreUnavailable`, a permanent backend
+        error, `ManagerNotRunning`, `ManagerClosed` or `HandlesExhausted`. After an error or cancellation, nothing is
+        registered.
         """
         ttl = to_whole_seconds(ttl)
         check_lease_id(lease_id)
@@ -168,8 +169,8 @@ class LeaseManager:
         """Create a lease of `ttl` seconds and return a handle that keeps it alive.
 
         The store may grant a longer TTL, which the handle reports. The TTL counts from when the request was sent.
-        Raises TtlRefused, ManagerNotRunning, ManagerClosed, HandlesExhausted, or a store error such as StoreFull or
-        OutcomeUnknown.
+        Raises `TtlRefused`, `ManagerNotRunning`, `ManagerClosed`, `HandlesExhausted`, or a store error such as
+        `StoreFull` or `OutcomeUnknown`.
 
         This is a checkpoint. If the call is cancelled, or the reply is lost or too late, the lease is revoked in the
         background or else expires.
@@ -329,7 +330,7 @@ class LeaseProber:
     async def probe(self, backend: LeaseBackend, lease_id: int, ttl: int) -> tuple[float, float]:
         """Renew a lease and return the send time and the reported TTL.
 
-        Raises LeaseNotFound, a permanent store error, or StoreUnavailable after all attempts fail.
+        Raises `LeaseNotFound`, a permanent store error, or `StoreUnavailable` after all attempts fail.
         """
         last: StoreError = StoreUnavailable(backend.uid, "keep_alive", "timed out before the first attempt")
         limit = min(self._timing.limit(ttl), self.timeout(ttl) / self._settings.probe_attempts)

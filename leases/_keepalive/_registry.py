@@ -87,7 +87,7 @@ class Registry:
         return self._entries.get((uid, lease_id))
 
     def admit(self, uid: str, lease_id: int, ttl: int) -> None:
-        """Raise TtlMismatch or HandlesExhausted if a handle cannot be added."""
+        """Raise `TtlMismatch` or `HandlesExhausted` if a handle cannot be added."""
         entry = self.find(uid, lease_id)
         if entry is not None and entry.ttl != ttl:
             raise TtlMismatch(uid, lease_id, entry.ttl, ttl)

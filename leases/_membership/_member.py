@@ -105,7 +105,7 @@ def member_key(cluster: str, name: str, lease: int) -> str:
 
 
 def pack_member(key: str, info: MemberInfo, *, mark: str = "") -> bytes:
-    """Serialize a member record. `mark` is a nonce that readers ignore. Raises ValueTooLarge above `MEMBER_LIMIT`."""
+    """Serialize a member record. `mark` is a nonce that readers ignore. Raises `ValueTooLarge` above `MEMBER_LIMIT`."""
     import msgspec
 
     record = {
@@ -124,7 +124,7 @@ def pack_member(key: str, info: MemberInfo, *, mark: str = "") -> bytes:
 
 
 def unpack_member(store: str, cluster: str, item: KeyValue) -> Member:
-    """Parse a member record, ignoring unknown fields. Raises NewerFormat or RecordDamaged."""
+    """Parse a member record, ignoring unknown fields. Raises `NewerFormat` or `RecordDamaged`."""
     import msgspec
 
     from ._json import MemberJson, MemberJsonHeader
@@ -146,7 +146,7 @@ def unpack_member(store: str, cluster: str, item: KeyValue) -> Member:
 
 
 def check_name(what: str, name: str) -> None:
-    """Raise ArgumentRefused unless `name` is a non-empty string without a slash."""
+    """Raise `ArgumentRefused` unless `name` is a non-empty string without a slash."""
     _check_text(what, name)
     if "/" in name:
         raise ArgumentRefused(what, f"must not contain a slash (got {name!r})")

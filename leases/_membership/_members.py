@@ -206,7 +206,7 @@ class Members(Mapping[str, Member]):
         """Return the next `Joined`, `Updated` or `Left` event since the view was opened.
 
         For each name the order is Joined, any number of Updated, then Left. `Resynced` means that events were skipped,
-        so reread the mapping. This is a checkpoint, and cancellation loses nothing. Raises ViewClosed after the block
+        so reread the mapping. This is a checkpoint, and cancellation loses nothing. Raises `ViewClosed` after the block
         exits.
         """
         return await self._queue.take()
@@ -238,7 +238,7 @@ async def members(hub: WatchHub, cluster: str = "default") -> AsyncGenerator[Mem
     """Yield a live view of a cluster's members. The caller need not be a member.
 
     Entering waits for the initial list; see `WatchHub.view` for errors. Views of one cluster share a watch. Raises
-    ArgumentRefused if `cluster` contains a slash.
+    `ArgumentRefused` if `cluster` contains a slash.
     """
     prefix = cluster_prefix(cluster)
     async with hub.view(prefix) as view:

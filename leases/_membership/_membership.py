@@ -118,7 +118,7 @@ class Membership:
         return Compare.created_at(self._member.key, self.incarnation)
 
     def check(self) -> None:
-        """Raise MembershipLost if the membership is known to be lost or its lease is past its deadline."""
+        """Raise `MembershipLost` if the membership is known to be lost or its lease is past its deadline."""
         if self._reason is None:
             try:
                 self._handle.check()
@@ -137,11 +137,11 @@ class Membership:
     ) -> Member:
         """Replace the given fields of the record and return the updated member.
 
-        Updates are serialized. Raises MembershipLost, a store error, or CompareFailed if another client modified the
-        record (the next update overwrites it).
+        Updates are serialized. Raises `MembershipLost`, a store error, or `CompareFailed` if another client modified
+        the record (the next update overwrites it).
 
-        This is a checkpoint. After cancellation or OutcomeUnknown, the store has either the old or the new record, and
-        the next update handles both.
+        This is a checkpoint. After cancellation or `OutcomeUnknown`, the store has either the old or the new record,
+        and the next update handles both.
         """
         async with self._write_lock:
             self.check()
@@ -242,7 +242,7 @@ class Membership:
             )
 
     def raise_if_lost(self) -> None:
-        """Raise MembershipLost if a loss was recorded, with any lease error as its cause."""
+        """Raise `MembershipLost` if a loss was recorded, with any lease error as its cause."""
         if self._reason is None:
             return
         try:
@@ -277,10 +277,10 @@ async def join(
     long a crashed member stays visible. A restarted process can rejoin immediately, with a higher incarnation.
 
     On exit the record is deleted, shielded and with a 2-second timeout; if that fails, it expires. If the lease is lost
-    or the record deleted, the block is cancelled and raises MembershipLost, unless the body raises another error.
+    or the record deleted, the block is cancelled and raises `MembershipLost`, unless the body raises another error.
 
-    Raises ArgumentRefused, ValueTooLarge, LeaseLost, KeyExists if `lease` already has a member with this name, or
-    another store error, including OutcomeUnknown.
+    Raises `ArgumentRefused`, `ValueTooLarge`, `LeaseLost`, `KeyExists` if `lease` already has a member with this name,
+    or another store error, including `OutcomeUnknown`.
     """
     ttl = to_optional_whole_seconds(ttl)
     record = pack_member(f"{cluster_prefix(cluster)}{info.name}", info, mark=id_random().randbytes(8).hex())
@@ -335,7 +335,7 @@ async def publish(
     """Create a member record, which must contain a nonce.
 
     Returns the incarnation, and whether an unanswered duplicate could still recreate the key after it is deleted.
-    Raises KeyExists if another member owns the key. On failure, unconfirmed writes are rolled back.
+    Raises `KeyExists` if another member owns the key. On failure, unconfirmed writes are rolled back.
     """
     sent = 0  # Unanswered attempts, including the current one.
     try:

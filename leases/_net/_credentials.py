@@ -27,7 +27,7 @@ class Credentials:
     password_env: str | None = None
 
     async def read(self) -> str:
-        """Return the password. Raises OSError, or ValueError if it is empty."""
+        """Return the password. Raises `OSError`, or `ValueError` if it is empty."""
         if self.password_file is not None:
             return await trio.to_thread.run_sync(self.read_blocking, limiter=trio.CapacityLimiter(1))
         return self.read_blocking()

@@ -39,7 +39,7 @@ class StoreDialer:
     _reading: trio.CapacityLimiter = attrs.field(factory=lambda: trio.CapacityLimiter(1), init=False)
 
     async def __call__(self, endpoint: Endpoint) -> trio.abc.Stream:
-        """Connect to `endpoint`. Raises NotSent, which wraps CertificateRefused for TLS failures."""
+        """Connect to `endpoint`. Raises `NotSent`, which wraps `CertificateRefused` for TLS failures."""
         problem = f"connection timed out after {self.limit:g} s"
         with trio.move_on_after(self.limit), on_thread_limit(NotSent):
             try:
@@ -76,7 +76,7 @@ class StoreDialer:
             self._context = None
 
     async def context(self, endpoint: Endpoint) -> ssl.SSLContext:
-        """Return the cached TLS context, loading it if necessary. Raises NotSent wrapping CertificateRefused."""
+        """Return the cached TLS context, loading it if necessary. Raises `NotSent` wrapping `CertificateRefused`."""
         if self._context is None:
             try:
                 with on_thread_limit(NotSent):

@@ -30,7 +30,7 @@ class CallLimiter:
     async def slot(self, operation: str, timeout: float) -> AsyncGenerator[float, None]:  # noqa: ASYNC109
         """Wait for a slot and yield the call's deadline, which the caller must enforce.
 
-        Raises StoreUnavailable if the server did not reply to any call for `timeout` seconds of the wait.
+        Raises `StoreUnavailable` if the server did not reply to any call for `timeout` seconds of the wait.
         """
         await trio.lowlevel.checkpoint_if_cancelled()
         queued_at, holder = trio.current_time(), object()

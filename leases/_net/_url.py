@@ -26,7 +26,7 @@ _INLINE_PASSWORD = "inline passwords are not supported; use password-file= or pa
 
 
 class StoreUrl:
-    """A store URL split into its components. The constructor and the methods raise StoreUrlInvalid.
+    """A store URL split into its components. The constructor and the methods raise `StoreUrlInvalid`.
 
     Args:
         schemes: the accepted schemes.
@@ -121,7 +121,7 @@ class StoreUrl:
 
 
 def _is_host_name(host: str) -> bool:
-    """Return whether every label has 1 to 63 characters. The resolver raises UnicodeError otherwise."""
+    """Return whether every label has 1 to 63 characters. The resolver raises `UnicodeError` otherwise."""
     try:
         host.encode("idna")
     except UnicodeError:

@@ -53,15 +53,15 @@ class StoreBase(ABC):
     ) -> TransactionResult:
         """Atomically run `then` if all `compares` hold, or else `otherwise`.
 
-        Raises LeaseNotFound, ValueTooLarge, KeyRefused, StoreFull, or TransactionRefused if there are too many
-        operations or a key is written twice.
+        Raises `LeaseNotFound`, `ValueTooLarge`, `KeyRefused`, `StoreFull`, or `TransactionRefused` if there are too
+        many operations or a key is written twice.
         """
         return await self._transact("transact", tuple(compares), tuple(then), tuple(otherwise))
 
     async def commit(
         self, compares: Sequence[Compare], actions: Sequence[Action], otherwise: Sequence[Get | List] = ()
     ) -> TransactionResult:
-        """Atomically run `actions` if all `compares` hold, or else raise CompareFailed.
+        """Atomically run `actions` if all `compares` hold, or else raise `CompareFailed`.
 
         On failure, the `otherwise` reads run in the same transaction, and the error carries their results. See
         `transact` for other errors.
@@ -74,13 +74,13 @@ class StoreBase(ABC):
     async def put(self, key: str, value: bytes, *, lease: int) -> int:
         """Write a key attached to `lease` (or `NO_LEASE`) and return the revision.
 
-        Raises LeaseNotFound, ValueTooLarge, KeyRefused or StoreFull.
+        Raises `LeaseNotFound`, `ValueTooLarge`, `KeyRefused` or `StoreFull`.
         """
         result = await self._transact("put", (), (self._put(key, value, lease),))
         return result.revision
 
     async def create(self, key: str, value: bytes, *, lease: int) -> int:
-        """Create a key and return the revision. Raises KeyExists if it exists; see `put` for other errors."""
+        """Create a key and return the revision. Raises `KeyExists` if it exists; see `put` for other errors."""
         put = self._put(key, value, lease)
         result = await self._transact("create", (Compare.absent(key),), (put,))
         if not result.succeeded:
@@ -115,7 +115,7 @@ class StoreBase(ABC):
 
 
 def succeeded(store: str, compares: Sequence[Compare], result: TransactionResult) -> TransactionResult:
-    """Return `result`, or raise CompareFailed if its conditions did not hold."""
+    """Return `result`, or raise `CompareFailed` if its conditions did not hold."""
     if not result.succeeded:
         keys = tuple(dict.fromkeys(compare.key for compare in compares))
         raise CompareFailed(store, keys, result.revision, result.answers)

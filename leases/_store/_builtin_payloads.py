@@ -46,7 +46,7 @@ class BuiltinPayloads(ABC):
 
     @abstractmethod
     async def _put(self, lease_id: int, values: Sequence[tuple[str, Parts, int]], total: int) -> None:
-        """Store values, each with its name and size, in one transaction. Raises LeaseNotFound."""
+        """Store values, each with its name and size, in one transaction. Raises `LeaseNotFound`."""
 
     async def put(self, lease_id: int, values: Mapping[str, Parts]) -> None:
         """Store values. A large call is split into transactions, so that it does not delay other calls for long."""
@@ -81,7 +81,7 @@ class BuiltinPayloads(ABC):
         await self._store.revoke(lease_id)
 
     async def aclose(self) -> None:
-        """Make later calls raise StoreClosed. The coordination store stays open."""
+        """Make later calls raise `StoreClosed`. The coordination store stays open."""
         self._closed = True
         await trio.lowlevel.checkpoint()
 

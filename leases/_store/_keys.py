@@ -27,7 +27,7 @@ _LEASE: Final = "{lease}"
 
 
 def _check_layout(layout: str) -> None:
-    """Raise ArgumentRefused if `layout` is not a valid key pattern."""
+    """Raise `ArgumentRefused` if `layout` is not a valid key pattern."""
     parts = layout.split("/")
     readable = all(_PLACEHOLDER.fullmatch(part) or (part and not {"{", "}"} & {*part}) for part in parts)
     if not readable or parts.count(_LEASE) > 1:
@@ -68,8 +68,8 @@ class KeyTable:
     `permanent` lists the patterns of keys that may have no lease; they can be narrower than the rules. All other keys
     must have one.
 
-    Raises KeyNotInTable, with an example key, if two rules overlap. Raises ArgumentRefused if a rule has no lease and
-    is not permanent, or if a permanent pattern has no rule.
+    Raises `KeyNotInTable`, with an example key, if two rules overlap. Raises `ArgumentRefused` if a rule has no lease
+    and is not permanent, or if a permanent pattern has no rule.
     """
 
     rules: tuple[KeyRule, ...]
@@ -89,7 +89,7 @@ class KeyTable:
                 raise ArgumentRefused("permanent", f"must include {rule.layout!r}, which has no lease")
 
     def find(self, key: str) -> KeyRule:
-        """Return the rule that matches `key`. Raises KeyNotInTable."""
+        """Return the rule that matches `key`. Raises `KeyNotInTable`."""
         for rule in self.rules:
             if re.fullmatch(_layout_regex(rule.layout), key):
                 return rule
@@ -100,11 +100,11 @@ class KeyTable:
         return any(re.fullmatch(_layout_regex(layout), key) for layout in self.permanent)
 
     def merged(self, other: KeyTable) -> KeyTable:
-        """Return the union of both tables. Raises KeyNotInTable if they overlap."""
+        """Return the union of both tables. Raises `KeyNotInTable` if they overlap."""
         return KeyTable((*self.rules, *other.rules), (*self.permanent, *other.permanent))
 
     def explain(self, key: str) -> str:
-        """Describe a key's content, lease, owner and the effect of deleting it, in one line. Raises KeyNotInTable."""
+        """Describe a key's content, lease, owner and the effect of deleting it, in one line. Raises `KeyNotInTable`."""
         rule = self.find(key)
         leases = " or ".join((*rule.leases, *(["none (permanent)"] if self.may_stay(key) else [])))
         deleters = " or ".join(name for name in (rule.owner, rule.operator) if name) or "nobody"

@@ -26,7 +26,7 @@ class UnreadablePayload(ValueError):
 
 
 def read_sizes(written: bytes) -> tuple[int, ...]:
-    """Parse comma-separated sizes. Raises UnreadablePayload."""
+    """Parse comma-separated sizes. Raises `UnreadablePayload`."""
     if not _SIZES.fullmatch(written):
         raise UnreadablePayload("its list of part sizes is invalid")
     return tuple(map(int, written.split(b","))) if written else ()
@@ -39,7 +39,7 @@ def encode_frame(parts: Sequence[bytes | memoryview]) -> bytes:
 
 
 def decode_frame(value: bytes) -> Parts:
-    """Split a frame into its parts, copying each once. Raises UnreadablePayload."""
+    """Split a frame into its parts, copying each once. Raises `UnreadablePayload`."""
     end = value.find(b"\n")
     version, _, written = value[: max(end, 0)].partition(b" ")
     check_format(version)
@@ -51,7 +51,7 @@ def decode_frame(value: bytes) -> Parts:
 
 
 def check_format(version: bytes) -> None:
-    """Raise UnreadablePayload unless `version` is the supported format."""
+    """Raise `UnreadablePayload` unless `version` is the supported format."""
     if not version.isdigit() or len(version) > 9:
         raise UnreadablePayload("it was not written by a payload store")
     if int(version) != FORMAT:

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 def check_name(name: str, limits: StoreLimits) -> None:
-    """Raise KeyRefused unless `name` is a non-empty string within the key limit."""
+    """Raise `KeyRefused` unless `name` is a non-empty string within the key limit."""
     try:
         if 0 < len(name) <= limits.max_key and name.isascii():
             return
@@ -25,7 +25,7 @@ def check_name(name: str, limits: StoreLimits) -> None:
 
 
 def check_names(names: Collection[str], limits: StoreLimits) -> None:
-    """Validate each name. A bare string raises ArgumentRefused instead of being split into characters."""
+    """Validate each name. A bare string raises `ArgumentRefused` instead of being split into characters."""
     if isinstance(names, str):
         raise ArgumentRefused("collection of names", f"got the single string {names[:80]!r}; wrap it in a list")
     for name in names:
@@ -45,7 +45,7 @@ def check_values(lease_id: int, values: Mapping[str, Parts], limits: StoreLimits
 def size_of(name: str, parts: Parts, limits: StoreLimits) -> int:
     """Return a value's size in bytes.
 
-    Raises ArgumentRefused if it is not a tuple, ValueRefused if a part is not a buffer, or ValueTooLarge.
+    Raises `ArgumentRefused` if it is not a tuple, `ValueRefused` if a part is not a buffer, or `ValueTooLarge`.
     """
     if not isinstance(parts, tuple):  # pyright: ignore[reportUnnecessaryIsInstance]  # For untyped callers.
         raise ArgumentRefused(f"value of {name!r}", f"must be a tuple of buffers, not {type(parts).__name__}")

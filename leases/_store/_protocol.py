@@ -31,7 +31,7 @@ class LeaseBackend(Protocol):
         A lease missing from the result got no reply and should be retried. A replicated store reports a result only if
         it had a quorum after the renewal.
 
-        This is an idempotent checkpoint. Raises StoreUnavailable if nothing was answered. A cancelled call may have
+        This is an idempotent checkpoint. Raises `StoreUnavailable` if nothing was answered. A cancelled call may have
         renewed any of the leases.
         """
         ...
@@ -43,16 +43,16 @@ class LeaseStore(LeaseBackend, Protocol):
     async def grant(self, ttl: int, *, lease_id: int = 0) -> LeaseGrant:
         """Create a lease of `ttl` seconds. The store chooses the ID unless `lease_id` is given.
 
-        Raises TtlRefused, LeaseExists or StoreFull.
+        Raises `TtlRefused`, `LeaseExists` or `StoreFull`.
         """
         ...
 
     async def time_to_live(self, lease_id: int) -> LeaseInfo:
-        """Return a lease's granted and remaining TTL. Raises LeaseNotFound."""
+        """Return a lease's granted and remaining TTL. Raises `LeaseNotFound`."""
         ...
 
     async def revoke(self, lease_id: int) -> None:
-        """Revoke a lease and atomically delete everything attached to it. Raises LeaseNotFound."""
+        """Revoke a lease and atomically delete everything attached to it. Raises `LeaseNotFound`."""
         ...
 
 
@@ -62,7 +62,7 @@ class WatchStream(Protocol):
     async def receive(self) -> Batch:
         """Wait for the next batch of changes.
 
-        Raises WatchLost if the stream ended, or Compacted if the next changes are no longer available. This is a
+        Raises `WatchLost` if the stream ended, or `Compacted` if the next changes are no longer available. This is a
         checkpoint, and cancellation loses nothing.
         """
         ...
@@ -74,10 +74,10 @@ class CoordinationStore(LeaseStore, Protocol):
     Keys are non-empty strings, ordered by their UTF-8 bytes and relative to the store's prefix. Values are bytes. Every
     call is a cancellable checkpoint and also has its own timeout.
 
-    Any call can raise StoreUnavailable (it had no effect), StoreClosed, LoginRefused, PermissionRefused, NotAStore,
-    CertificateRefused, StoreBusy or ServerError. A write, including `grant` and `revoke`, raises OutcomeUnknown if it
-    was sent but not answered. The outcome of a cancelled write is also unknown. A write is retried automatically only
-    if it is known to have had no effect.
+    Any call can raise `StoreUnavailable` (it had no effect), `StoreClosed`, `LoginRefused`, `PermissionRefused`,
+    `NotAStore`, `CertificateRefused`, `StoreBusy` or `ServerError`. A write, including `grant` and `revoke`, raises
+    `OutcomeUnknown` if it was sent but not answered. The outcome of a cancelled write is also unknown. A write is
+    retried automatically only if it is known to have had no effect.
     """
 
     async def status(self) -> StoreStatus:
@@ -85,7 +85,7 @@ class CoordinationStore(LeaseStore, Protocol):
         ...
 
     async def get(self, key: str, *, revision: int = 0) -> KeyValue | None:
-        """Return a key at `revision` (0 for the latest), or None. Raises Compacted or RevisionNotReached."""
+        """Return a key at `revision` (0 for the latest), or None. Raises `Compacted` or `RevisionNotReached`."""
         ...
 
     async def range(
@@ -94,7 +94,7 @@ class CoordinationStore(LeaseStore, Protocol):
         """Return a page of the keys under `prefix`, in key order. An empty prefix matches all keys.
 
         The page has up to `limit` keys (0 for all) greater than `after`, as of `revision` (0 for the latest).
-        `keys_only` omits the values, and on etcd 3.7 the leases. Raises Compacted or RevisionNotReached.
+        `keys_only` omits the values, and on etcd 3.7 the leases. Raises `Compacted` or `RevisionNotReached`.
         """
         ...
 
@@ -105,12 +105,12 @@ class CoordinationStore(LeaseStore, Protocol):
     async def put(self, key: str, value: bytes, *, lease: int) -> int:
         """Write a key attached to `lease` (or `NO_LEASE`) and return the revision.
 
-        Raises LeaseNotFound, ValueTooLarge, KeyRefused or StoreFull.
+        Raises `LeaseNotFound`, `ValueTooLarge`, `KeyRefused` or `StoreFull`.
         """
         ...
 
     async def create(self, key: str, value: bytes, *, lease: int) -> int:
-        """Create a key and return the revision. Raises KeyExists if it exists; see `put` for other errors."""
+        """Create a key and return the revision. Raises `KeyExists` if it exists; see `put` for other errors."""
         ...
 
     async def delete(self, key: str, *, created_at: int = 0) -> bool:
@@ -126,15 +126,15 @@ class CoordinationStore(LeaseStore, Protocol):
     ) -> TransactionResult:
         """Atomically run `then` if all `compares` hold, or else `otherwise`.
 
-        Raises LeaseNotFound, ValueTooLarge, KeyRefused, StoreFull, or TransactionRefused if there are too many
-        operations or a key is written twice.
+        Raises `LeaseNotFound`, `ValueTooLarge`, `KeyRefused`, `StoreFull`, or `TransactionRefused` if there are too
+        many operations or a key is written twice.
         """
         ...
 
     async def commit(
         self, compares: Sequence[Compare], actions: Sequence[Action], otherwise: Sequence[Get | List] = ()
     ) -> TransactionResult:
-        """Atomically run `actions` if all `compares` hold, or else raise CompareFailed.
+        """Atomically run `actions` if all `compares` hold, or else raise `CompareFailed`.
 
         On failure, the `otherwise` reads run in the same transaction, and the error carries their results. See
         `transact` for other errors.
@@ -144,28 +144,28 @@ class CoordinationStore(LeaseStore, Protocol):
     async def grant(self, ttl: int, *, lease_id: int = 0) -> LeaseGrant:
         """Create a lease of `ttl` seconds. The store chooses the ID unless `lease_id` is given.
 
-        Raises TtlRefused, LeaseExists or StoreFull.
+        Raises `TtlRefused`, `LeaseExists` or `StoreFull`.
         """
         ...
 
     async def time_to_live(self, lease_id: int, *, keys: bool = False) -> LeaseInfo:
-        """Return a lease's granted and remaining TTL, and with `keys` its attached keys. Raises LeaseNotFound."""
+        """Return a lease's granted and remaining TTL, and with `keys` its attached keys. Raises `LeaseNotFound`."""
         ...
 
     async def revoke(self, lease_id: int) -> None:
-        """Revoke a lease and atomically delete everything attached to it. Raises LeaseNotFound."""
+        """Revoke a lease and atomically delete everything attached to it. Raises `LeaseNotFound`."""
         ...
 
     def watch(self, prefix: str, *, after: int) -> AbstractAsyncContextManager[WatchStream]:
         """Open a stream of changes under `prefix` with revisions greater than `after`.
 
-        The watch is active from entering the block until leaving it. Entering raises RevisionNotReached if the store is
-        behind `after`, as after a restore. Entering or the first `receive` can raise Compacted.
+        The watch is active from entering the block until leaving it. Entering raises `RevisionNotReached` if the store
+        is behind `after`, as after a restore. Entering or the first `receive` can raise `Compacted`.
         """
         ...
 
     async def compact(self, revision: int) -> None:
-        """Discard history before `revision`. Raises RevisionNotReached, or Compacted if already done."""
+        """Discard history before `revision`. Raises `RevisionNotReached`, or `Compacted` if already done."""
         ...
 
     async def aclose(self) -> None:

@@ -26,7 +26,7 @@ _DEFAULT = StoreLimits()
 
 
 def check_key(key: str, limits: StoreLimits = _DEFAULT) -> bytes:
-    """Return the key as UTF-8. Raises KeyRefused unless it is a non-empty, encodable string within the limit."""
+    """Return the key as UTF-8. Raises `KeyRefused` unless it is a non-empty, encodable string within the limit."""
     written = _encode_key(key, limits)
     if not written:
         raise KeyRefused(key, "must not be empty")
@@ -48,7 +48,7 @@ def prefix_range(prefix: str) -> tuple[bytes, bytes]:
 
 
 def check_value(key: str, value: bytes, limits: StoreLimits = _DEFAULT) -> None:
-    """Raise ValueRefused unless `value` is bytes, or ValueTooLarge if it exceeds the limit."""
+    """Raise `ValueRefused` unless `value` is bytes, or `ValueTooLarge` if it exceeds the limit."""
     if not isinstance(value, bytes):  # pyright: ignore[reportUnnecessaryIsInstance]
         raise ValueRefused(key, type(value).__name__)
     if len(value) > limits.max_value:
@@ -56,7 +56,7 @@ def check_value(key: str, value: bytes, limits: StoreLimits = _DEFAULT) -> None:
 
 
 def check_ttl(ttl: int, limits: StoreLimits = _DEFAULT) -> None:
-    """Raise TtlRefused unless `ttl` is an integer within the limits."""
+    """Raise `TtlRefused` unless `ttl` is an integer within the limits."""
     if not is_integer(ttl) or not limits.min_ttl <= ttl <= limits.max_ttl:
         raise TtlRefused(ttl, limits.min_ttl, limits.max_ttl)
 
@@ -67,28 +67,28 @@ def clamp_ttl(ttl: int, limits: StoreLimits) -> int:
 
 
 def check_lease_id(lease_id: int) -> None:
-    """Raise ArgumentRefused unless `lease_id` is an integer from 1 to 2**63 - 1."""
+    """Raise `ArgumentRefused` unless `lease_id` is an integer from 1 to 2**63 - 1."""
     _check_number("lease id", lease_id, 1)
 
 
 def check_lease_ids(lease_ids: Iterable[int]) -> None:
-    """Raise ArgumentRefused if any lease ID is invalid."""
+    """Raise `ArgumentRefused` if any lease ID is invalid."""
     for lease_id in lease_ids:
         _check_number("lease id", lease_id, 1)
 
 
 def check_binding(lease: int) -> None:
-    """Raise ArgumentRefused unless `lease` is a lease ID or `NO_LEASE`."""
+    """Raise `ArgumentRefused` unless `lease` is a lease ID or `NO_LEASE`."""
     _check_number("lease", lease, 0)
 
 
 def check_revision(revision: int, least: int = 0) -> None:
-    """Raise ArgumentRefused unless `revision` is an integer no smaller than `least`."""
+    """Raise `ArgumentRefused` unless `revision` is an integer no smaller than `least`."""
     _check_number("revision", revision, least)
 
 
 def check_limit(limit: int) -> None:
-    """Raise ArgumentRefused unless `limit` is a non-negative integer."""
+    """Raise `ArgumentRefused` unless `limit` is a non-negative integer."""
     _check_number("limit", limit, 0)
 
 
@@ -98,7 +98,7 @@ def check_transaction(
     otherwise: Sequence[Action] = (),
     limits: StoreLimits = _DEFAULT,
 ) -> None:
-    """Validate a transaction, raising TransactionRefused or the error for an invalid key, value or number.
+    """Validate a transaction, raising `TransactionRefused` or the error for an invalid key, value or number.
 
     Its size is the total of all keys and values in the compares and both branches.
     """

@@ -308,7 +308,7 @@ class PrefixWatcher:
             after = following
 
     async def _verify_history(self) -> None:
-        """Verify that the store had the cached contents at the cached revision. Raises Compacted."""
+        """Verify that the store had the cached contents at the cached revision. Raises `Compacted`."""
         if (await self._read(self.cache.revision)).items != self.cache.items:
             self._store_reset = True
             raise _RelistRequired

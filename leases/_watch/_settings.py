@@ -27,7 +27,7 @@ def _check_count(_: HubSettings, attribute: attrs.Attribute[int], value: object)
 
 @attrs.frozen(kw_only=True)
 class HubSettings:
-    """Settings of a `WatchHub`. Times are in seconds. An invalid value raises ArgumentRefused.
+    """Settings of a `WatchHub`. Times are in seconds. An invalid value raises `ArgumentRefused`.
 
     Attributes:
         quiet: The idle time after which a watch on a server is reopened, to detect dead connections.

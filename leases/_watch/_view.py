@@ -104,7 +104,7 @@ class ChangeQueue(Generic[T]):
         await self._readers.park()
 
     async def take(self) -> T | Resynced:
-        """Return the next event. Raises ViewClosed. This is a checkpoint, and cancellation loses nothing."""
+        """Return the next event. Raises `ViewClosed`. This is a checkpoint, and cancellation loses nothing."""
         await trio.lowlevel.checkpoint()
         while True:
             self.check()
@@ -198,7 +198,7 @@ class PrefixView:
         `Resynced` means that events were skipped: read `items` before the next checkpoint. Revisions increase per key,
         except after a `Resynced` with `anew`.
 
-        This is a checkpoint, and cancellation loses nothing. Raises ViewClosed after the block exits.
+        This is a checkpoint, and cancellation loses nothing. Raises `ViewClosed` after the block exits.
         """
         return await self._queue.take()
 
@@ -206,7 +206,7 @@ class PrefixView:
         """Wait until `predicate(view)` is true, checking now and after each change.
 
         The predicate runs in the calling task, so it can miss a state that lasts less than one scheduler iteration.
-        This is a checkpoint. Raises ViewClosed or any exception from the predicate.
+        This is a checkpoint. Raises `ViewClosed` or any exception from the predicate.
         """
         holds = synchronous(predicate, "predicate")
         await trio.lowlevel.checkpoint()

@@ -60,7 +60,7 @@ class Authenticator:
     async def token(self) -> str | None:
         """Return the token, or None if authentication is disabled.
 
-        Raises LoginRefused or another store error. It is a checkpoint only if a login is needed; if cancelled, the
+        Raises `LoginRefused` or another store error. It is a checkpoint only if a login is needed; if cancelled, the
         login continues for the next caller.
         """
         while not self._valid:

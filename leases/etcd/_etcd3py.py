@@ -86,7 +86,7 @@ class Etcd3Py(Gateway):
             threads.release()
 
     async def load(self) -> None:
-        """Import etcd3-py now instead of during the first call. Raises Etcd3PyMissing."""
+        """Import etcd3-py now instead of during the first call. Raises `Etcd3PyMissing`."""
         try:
             await self._session_class()
         except NotSent as error:
@@ -151,7 +151,7 @@ class _ThreadedConnection(PooledConnection):
         self.sent: bool = False
 
     async def secure(self, context: ssl.SSLContext) -> None:
-        """Perform the TLS handshake. Raises OSError, including ssl.SSLError."""
+        """Perform the TLS handshake. Raises `OSError`, including `ssl.SSLError`."""
         await self._in_thread(self._session.secure, context)
 
     async def call(self, path: str, body: bytes, token: str | None) -> bytes:

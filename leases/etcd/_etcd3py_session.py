@@ -64,13 +64,13 @@ class Etcd3PySession:
         self.reusable = False
 
     def secure(self, context: ssl.SSLContext) -> None:
-        """Perform the TLS handshake. Raises OSError, including ssl.SSLError."""
+        """Perform the TLS handshake. Raises `OSError`, including `ssl.SSLError`."""
         self._socket.socket = context.wrap_socket(self._socket.socket, server_hostname=self._endpoint.host)
 
     def call(self, path: str, body: bytes, token: str | None) -> tuple[int, bytes]:
         """Send a request and return the status and body.
 
-        Error bodies are truncated. Raises NotSent or SentUnanswered.
+        Error bodies are truncated. Raises `NotSent` or `SentUnanswered`.
         """
         with self._failures():
             answer = self._request(path, body, token)
@@ -109,7 +109,7 @@ class Etcd3PySession:
                 self._chunk = failure
 
     def take(self) -> bytes:
-        """Return the buffered chunk, which is empty at the end. Raises SentUnanswered if the connection broke."""
+        """Return the buffered chunk, which is empty at the end. Raises `SentUnanswered` if the connection broke."""
         piece = self._chunk
         if isinstance(piece, CallFailed):
             raise piece

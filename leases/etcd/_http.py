@@ -109,7 +109,10 @@ class H11Connection(PooledConnection):
         self.calls: int = 0
 
     async def call(self, path: str, body: bytes, token: str | None) -> bytes:
-        """Send a request and return the body of a 2xx response. Raises `HttpStatusError`, SentUnanswered or NotSent."""
+        """Send a request and return the body of a 2xx response.
+
+        Raises `HttpStatusError`, `SentUnanswered` or `NotSent`.
+        """
         self.reusable = False
         status = await self._request(path, body, token)
         good = 200 <= status < 300
@@ -128,7 +131,7 @@ class H11Connection(PooledConnection):
     async def receive(self) -> bytes:
         """Return the next bytes of the body, or empty bytes at its end.
 
-        Raises SentUnanswered if the connection breaks. Cancellation loses nothing.
+        Raises `SentUnanswered` if the connection breaks. Cancellation loses nothing.
         """
         if self._h11.their_state is h11.DONE:
             await trio.lowlevel.checkpoint()

@@ -61,13 +61,15 @@ class ResponseStream(Protocol):
     async def receive(self) -> bytes:
         """Return the next bytes of the body, or empty bytes at its end.
 
-        Raises SentUnanswered if the connection breaks. Cancellation loses nothing.
+        Raises `SentUnanswered` if the connection breaks. Cancellation loses nothing.
         """
         ...
 
 
 class Transport(Protocol):
-    """An HTTP client for etcd endpoints. Requests raise only `HttpStatusError`, NotSent, SentUnanswered or Cancelled.
+    """An HTTP client for etcd endpoints.
+
+    Requests raise only `HttpStatusError`, `NotSent`, `SentUnanswered` or `Cancelled`.
 
     `path` starts with `/v3/`, `token` is sent verbatim as the `Authorization` header, and `deadline` is a Trio time.
     """

@@ -186,7 +186,7 @@ class RpcClient:
     ) -> AsyncGenerator[ResponseStream, None]:
         """Open a streaming response within the `attempt` timeout.
 
-        Opening raises store errors, and reading raises SentUnanswered.
+        Opening raises store errors, and reading raises `SentUnanswered`.
         """
         deadline = self._deadline(min(self.settings.attempt, self.settings.timeout))
         async with AsyncExitStack() as stack:

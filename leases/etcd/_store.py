@@ -81,9 +81,9 @@ _Answer = TypeVar("_Answer", bound=msgspec.Struct)
 class EtcdStore(StoreBase):
     """A `CoordinationStore` on etcd 3.4.23 or newer. Use it in an `async with` block.
 
-    Entering makes a linearizable read, which raises StoreUnavailable (within the URL's `timeout`), NotAStore,
-    CertificateRefused, LoginRefused or PermissionRefused. Leaving closes all connections and threads. The store can be
-    entered again.
+    Entering makes a linearizable read, which raises `StoreUnavailable` (within the URL's `timeout`), `NotAStore`,
+    `CertificateRefused`, `LoginRefused` or `PermissionRefused`. Leaving closes all connections and threads. The store
+    can be entered again.
 
     Args:
         url: The cluster and key prefix; see `EtcdUrl`.
@@ -127,7 +127,7 @@ class EtcdStore(StoreBase):
         return StoreStatus(found.header.cluster_id, found.header.revision, self._version)
 
     async def get(self, key: str, *, revision: int = 0) -> KeyValue | None:
-        """Return a key at `revision` (0 for the latest), or None. Raises Compacted or RevisionNotReached."""
+        """Return a key at `revision` (0 for the latest), or None. Raises `Compacted` or `RevisionNotReached`."""
         check_key(key, self._limits)
         check_revision(revision)
         found = await self._range({"key": self._namespace.key(key)}, f"get {key!r}", revision)
@@ -139,7 +139,7 @@ class EtcdStore(StoreBase):
         """Return a page of the keys under `prefix`, in key order. An empty prefix matches all keys.
 
         The page has up to `limit` keys (0 for all) greater than `after`, as of `revision` (0 for the latest).
-        `keys_only` omits the values. Raises Compacted or RevisionNotReached.
+        `keys_only` omits the values. Raises `Compacted` or `RevisionNotReached`.
         """
         check_prefix(prefix, self._limits)
         check_prefix(after, self._limits)
@@ -218,7 +218,7 @@ class EtcdStore(StoreBase):
     async def compact(self, revision: int) -> None:
         """Discard history before `revision` for the whole cluster.
 
-        Raises RevisionNotReached, or Compacted if already done.
+        Raises `RevisionNotReached`, or `Compacted` if already done.
         """
         check_revision(revision, 1)
         body = msgspec.json.encode({"revision": revision})
@@ -232,7 +232,7 @@ class EtcdStore(StoreBase):
     async def grant(self, ttl: int, *, lease_id: int = 0) -> LeaseGrant:
         """Create a lease of `ttl` seconds. The store chooses the ID unless `lease_id` is given.
 
-        Raises TtlRefused, LeaseExists or StoreFull.
+        Raises `TtlRefused`, `LeaseExists` or `StoreFull`.
         """
         check_ttl(ttl, self._limits)
         check_binding(lease_id)
@@ -258,7 +258,7 @@ class EtcdStore(StoreBase):
     async def time_to_live(self, lease_id: int, *, keys: bool = False) -> LeaseInfo:
         """Return a lease's remaining TTL, rounded down to seconds, and with `keys` its keys under this store's prefix.
 
-        Raises LeaseNotFound.
+        Raises `LeaseNotFound`.
         """
         check_lease_id(lease_id)
         body = msgspec.json.encode({"ID": lease_id, "keys": keys})
@@ -270,7 +270,7 @@ class EtcdStore(StoreBase):
         return LeaseInfo(lease_id, lasting.granted, float(lasting.ttl), tuple(names))
 
     async def revoke(self, lease_id: int) -> None:
-        """Revoke a lease and atomically delete everything attached to it. Raises LeaseNotFound."""
+        """Revoke a lease and atomically delete everything attached to it. Raises `LeaseNotFound`."""
         check_lease_id(lease_id)
         body = msgspec.json.encode({"ID": lease_id})
         try:
@@ -287,7 +287,7 @@ class EtcdStore(StoreBase):
         """Open a stream of changes after revision `after`; see `CoordinationStore.watch`.
 
         If the cluster ID has changed since this store last watched `prefix`, the next watch of it, and only that one,
-        raises RevisionNotReached.
+        raises `RevisionNotReached`.
         """
         check_prefix(prefix, self._limits)
         check_revision(after)
@@ -335,7 +335,7 @@ class EtcdStore(StoreBase):
     async def aclose(self) -> None:
         """Close all connections and threads.
 
-        Calls in flight fail, watches are lost, and later calls raise StoreClosed. This is idempotent and does not
+        Calls in flight fail, watches are lost, and later calls raise `StoreClosed`. This is idempotent and does not
         change stored data.
         """
         calls, self._calls = self._calls, None
@@ -347,7 +347,7 @@ class EtcdStore(StoreBase):
     # Helpers
 
     async def _check_untrimmed_prefix(self) -> None:
-        """Raise StoreUrlInvalid if trimming the URL would hide data: Tenure 0.1.0 kept whitespace in the prefix."""
+        """Raise `StoreUrlInvalid` if trimming the URL would hide data: Tenure 0.1.0 kept whitespace in the prefix."""
         prefix = self.url.untrimmed_prefix_
         if prefix is None:
             return

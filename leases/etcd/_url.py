@@ -67,7 +67,7 @@ class EtcdUrl:
 
     @classmethod
     def parse(cls, url: str) -> EtcdUrl:
-        """Parse a URL. Raises StoreUrlInvalid, whose message omits anything that could be a secret."""
+        """Parse a URL. Raises `StoreUrlInvalid`, whose message omits anything that could be a secret."""
         parsed = StoreUrl(url, schemes=("etcd",), options=("rpc", "tls"))
         tls = _tls(parsed)
         return cls(

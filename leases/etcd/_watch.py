@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from ._rpc_client import RpcClient
 
 MESSAGE_LIMIT = 64 << 20
-"""Maximum size of a watch message in bytes. A larger one raises Compacted, which forces a relist."""
+"""Maximum size of a watch message in bytes. A larger one raises `Compacted`, which forces a relist."""
 
 _WATCH = "/v3/watch"
 _RANGE = "/v3/kv/range"
@@ -107,7 +107,7 @@ async def open_watch(
     """Yield a stream once etcd confirms the watch; see `CoordinationStore.watch`.
 
     A read on the same endpoint comes first, because a watch checks neither the quorum nor the token. Raises
-    RevisionNotReached if the cluster is behind `after` or its ID has changed.
+    `RevisionNotReached` if the cluster is behind `after` or its ID has changed.
     """
     async with AsyncExitStack() as stack:
         yield await _open_with_failover(stack, calls, watched, clusters)

@@ -95,7 +95,7 @@ class MemoryClient(StoreBase):
         return await self._network.call(SimulatedRequest("status", lambda _: self._status()))
 
     async def get(self, key: str, *, revision: int = 0) -> KeyValue | None:
-        """Return a key at `revision` (0 for the latest), or None. Raises Compacted or RevisionNotReached."""
+        """Return a key at `revision` (0 for the latest), or None. Raises `Compacted` or `RevisionNotReached`."""
         check_key(key, self.limits)
         check_revision(revision)
         return await self._network.call(SimulatedRequest("get", lambda _: self._engine.get(key, revision)))
@@ -106,7 +106,7 @@ class MemoryClient(StoreBase):
         """Return a page of the keys under `prefix`, in key order. An empty prefix matches all keys.
 
         The page has up to `limit` keys (0 for all) greater than `after`, as of `revision` (0 for the latest).
-        `keys_only` omits the values. Raises Compacted or RevisionNotReached.
+        `keys_only` omits the values. Raises `Compacted` or `RevisionNotReached`.
         """
         check_prefix(prefix, self.limits)
         check_prefix(after, self.limits)
@@ -176,7 +176,7 @@ class MemoryClient(StoreBase):
         return SimulatedRequest(operation, effect, write=changes_something(then) or changes_something(otherwise))
 
     async def compact(self, revision: int) -> None:
-        """Discard history before `revision`. Raises RevisionNotReached, or Compacted if already done."""
+        """Discard history before `revision`. Raises `RevisionNotReached`, or `Compacted` if already done."""
         check_revision(revision, 1)
         await self._network.call(SimulatedRequest("compact", lambda _: self._engine.compact(revision)))
 
@@ -185,7 +185,7 @@ class MemoryClient(StoreBase):
     async def grant(self, ttl: int, *, lease_id: int = 0) -> LeaseGrant:
         """Create a lease of `ttl` seconds. The store chooses the ID unless `lease_id` is given.
 
-        Raises TtlRefused, LeaseExists or StoreFull.
+        Raises `TtlRefused`, `LeaseExists` or `StoreFull`.
         """
         check_ttl(ttl, self.limits)
         check_binding(lease_id)
@@ -213,7 +213,7 @@ class MemoryClient(StoreBase):
         )
 
     async def time_to_live(self, lease_id: int, *, keys: bool = False) -> LeaseInfo:
-        """Return a lease's granted and remaining TTL, and with `keys` its attached keys. Raises LeaseNotFound."""
+        """Return a lease's granted and remaining TTL, and with `keys` its attached keys. Raises `LeaseNotFound`."""
         check_lease_id(lease_id)
 
         def effect(now: float) -> LeaseInfo:
@@ -222,7 +222,7 @@ class MemoryClient(StoreBase):
         return await self._network.call(SimulatedRequest("time_to_live", effect))
 
     async def revoke(self, lease_id: int) -> None:
-        """Revoke a lease and atomically delete everything attached to it. Raises LeaseNotFound."""
+        """Revoke a lease and atomically delete everything attached to it. Raises `LeaseNotFound`."""
         check_lease_id(lease_id)
         await self._network.call(SimulatedRequest("revoke", lambda _: self._engine.revoke(lease_id), write=True))
 
@@ -252,7 +252,7 @@ class MemoryClient(StoreBase):
         await trio.lowlevel.cancel_shielded_checkpoint()  # Cancellation must not replace the body's exception.
 
     async def aclose(self) -> None:
-        """End this client's watches and make later calls raise StoreClosed.
+        """End this client's watches and make later calls raise `StoreClosed`.
 
         Stored data and other clients are unaffected. This is an idempotent checkpoint that takes effect even if
         cancelled.
@@ -263,7 +263,8 @@ class MemoryClient(StoreBase):
     def partition(self, *, lasting: float | timedelta = inf, patience: float | timedelta = 0.0) -> None:
         """Simulate a network partition until `heal` is called or `lasting` seconds pass.
 
-        Watches end, and calls wait up to `patience` seconds before raising StoreUnavailable. Leases continue to expire.
+        Watches end, and calls wait up to `patience` seconds before raising `StoreUnavailable`. Leases continue to
+        expire.
         """
         lasting = to_seconds(lasting)
         patience = to_seconds(patience)
@@ -286,7 +287,7 @@ class MemoryClient(StoreBase):
         return SimulatedStore(self, connection)
 
     def lose_watches(self) -> None:
-        """Make this client's watches raise WatchLost, as if their connections broke."""
+        """Make this client's watches raise `WatchLost`, as if their connections broke."""
         self._network.lose_watches("the connection was closed")
 
     @property

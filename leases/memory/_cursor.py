@@ -56,7 +56,7 @@ class WatchCursor:
         return 0 < self._next < self._space.compacted
 
     def read(self) -> Batch | None:
-        """Return the next batch, or None if caught up. Raises Compacted."""
+        """Return the next batch, or None if caught up. Raises `Compacted`."""
         if not self._next:
             return None
         if self.compacted:

@@ -90,19 +90,19 @@ class Engine:
         return tuple(lease.id for lease in self._leases)
 
     def get(self, key: str, revision: int = 0) -> KeyValue | None:
-        """Return a key at `revision` (0 for the latest), or None. Raises Compacted or RevisionNotReached."""
+        """Return a key at `revision` (0 for the latest), or None. Raises `Compacted` or `RevisionNotReached`."""
         self._space.check_revision(revision)
         return self._space.get(key, revision)
 
     def page(self, prefix: str, *, limit: int, after: str, keys_only: bool, revision: int) -> Page:
-        """Return a page of keys at a revision. Raises Compacted or RevisionNotReached."""
+        """Return a page of keys at a revision. Raises `Compacted` or `RevisionNotReached`."""
         self._space.check_revision(revision)
         return self._space.page(prefix, limit=limit, after=after, keys_only=keys_only, revision=revision)
 
     def transact(
         self, operation: str, compares: Sequence[Compare], then: Sequence[Action], otherwise: Sequence[Action]
     ) -> TransactionResult:
-        """Execute a transaction. Raises LeaseNotFound or StoreFull."""
+        """Execute a transaction. Raises `LeaseNotFound` or `StoreFull`."""
         held = self._evaluate(compares)
         actions = then if held else otherwise
         self._check_puts(operation, actions)
@@ -110,7 +110,7 @@ class Engine:
         return TransactionResult(held, self._commit(), answers)
 
     def compact(self, revision: int) -> None:
-        """Discard history before `revision`. Raises RevisionNotReached, or Compacted if already done."""
+        """Discard history before `revision`. Raises `RevisionNotReached`, or `Compacted` if already done."""
         self._space.compact(revision)
         self._full = self._full and self._space.size >= self._quota
 
@@ -121,7 +121,7 @@ class Engine:
     # Leases
 
     def grant(self, ttl: int, lease_id: int, now: float) -> LeaseGrant:
-        """Create a lease. Raises LeaseExists or StoreFull."""
+        """Create a lease. Raises `LeaseExists` or `StoreFull`."""
         if self._full:
             raise StoreFull(self._name, "grant")
         if lease_id and self._leases.get(lease_id) is not None:
@@ -136,19 +136,19 @@ class Engine:
         return {lease_id: float(self._leases.renew(lease_id, now)) for lease_id in lease_ids}
 
     def time_to_live(self, lease_id: int, now: float, *, keys: bool) -> LeaseInfo:
-        """Return a lease's granted and remaining TTL. Raises LeaseNotFound."""
+        """Return a lease's granted and remaining TTL. Raises `LeaseNotFound`."""
         lease = self._lease(lease_id)
         names = tuple(sorted(lease.keys)) if keys else ()
         return LeaseInfo(lease.id, lease.ttl, lease.expires - now, names)
 
     def revoke(self, lease_id: int) -> None:
-        """Revoke a lease and atomically delete everything attached to it. Raises LeaseNotFound."""
+        """Revoke a lease and atomically delete everything attached to it. Raises `LeaseNotFound`."""
         self._end(self._lease(lease_id))
 
     # Watches
 
     def watch(self, prefix: str, after: int, wake: Callable[[], None]) -> WatchCursor:
-        """Create a cursor that calls `wake` when it becomes readable. Raises Compacted or RevisionNotReached."""
+        """Create a cursor that calls `wake` when it becomes readable. Raises `Compacted` or `RevisionNotReached`."""
         cursor = WatchCursor(self._space, self._name, prefix, after, wake)
         self._cursors.add(cursor)
         return cursor

@@ -52,11 +52,12 @@ FaultKind = Literal[
 ]
 """The type of an injected fault.
 
-*slow* delays the request and *slow_reply* the reply. *error* waits, then raises StoreUnavailable or a given error, with
-no effect.
+*slow* delays the request and *slow_reply* the reply. *error* waits, then raises `StoreUnavailable` or a given error,
+with no effect.
 
 *lost_request* fails after the delay with no effect. *lost_reply* takes effect, then fails after the delay. *late* fails
-immediately and takes effect after the delay. All three raise OutcomeUnknown for writes and StoreUnavailable otherwise.
+immediately and takes effect after the delay. All three raise `OutcomeUnknown` for writes and `StoreUnavailable`
+otherwise.
 
 *short_answer* skips about half the leases of a keepalive. *lost_watch* ends the client's watches but lets the call
 succeed. *partition* disconnects the client, and *restart* stops the store, for the delay; the call fails with no
@@ -126,7 +127,7 @@ class MemoryFaults:
         """Inject a fault into the next `times` calls of `operation`.
 
         Scripted faults apply in order and override random ones; those for a specific operation precede those for *any*.
-        Raises ArgumentRefused if the operation does not support the fault.
+        Raises `ArgumentRefused` if the operation does not support the fault.
         """
         delay = to_seconds(delay)
         _check(operation, kind, (delay, delay))
@@ -213,7 +214,7 @@ class MemoryFaults:
 
 
 def check_duration(what: str, seconds: float) -> None:
-    """Raise ArgumentRefused if `seconds` is negative or NaN."""
+    """Raise `ArgumentRefused` if `seconds` is negative or NaN."""
     if not seconds >= 0.0:
         raise ArgumentRefused(what, f"must be at least 0 seconds (got {seconds})")
 

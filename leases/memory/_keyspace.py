@@ -190,7 +190,7 @@ class MemoryKeyspace:
         return len(self.items)
 
     def check_revision(self, revision: int) -> None:
-        """Raise RevisionNotReached or Compacted if `revision` is unreadable. 0 means the latest."""
+        """Raise `RevisionNotReached` or `Compacted` if `revision` is unreadable. 0 means the latest."""
         if revision > self.revision:
             raise RevisionNotReached(self._name, revision)
         if 0 < revision < self.compacted:
@@ -267,7 +267,7 @@ class MemoryKeyspace:
     # Compaction
 
     def compact(self, revision: int) -> None:
-        """Discard history before `revision`. Raises RevisionNotReached, or Compacted if already done."""
+        """Discard history before `revision`. Raises `RevisionNotReached`, or `Compacted` if already done."""
         if revision > self.revision:
             raise RevisionNotReached(self._name, revision)
         if revision <= self.compacted:

@@ -49,13 +49,13 @@ class SimulatedNetwork:
         self._watches: dict[MemoryWatch, None] = {}
 
     async def call(self, call: SimulatedRequest[_Result]) -> _Result:
-        """Execute a request. Raises its own error, StoreClosed, StoreUnavailable or OutcomeUnknown."""
+        """Execute a request. Raises its own error, `StoreClosed`, `StoreUnavailable` or `OutcomeUnknown`."""
         fault = self.begin(call.operation)
         await trio.lowlevel.checkpoint()
         return await self.finish(call, fault)
 
     def begin(self, operation: Operation) -> StoreFault | None:
-        """Choose a request's fault before its checkpoint. Raises StoreClosed."""
+        """Choose a request's fault before its checkpoint. Raises `StoreClosed`."""
         if self.closed:
             raise StoreClosed(self.label)
         return self.faults.draw(operation)

@@ -118,7 +118,7 @@ class MemoryServer:
     # Stopping and starting
 
     def stop(self) -> None:
-        """Simulate an outage: calls raise StoreUnavailable, watches end, and leases do not expire."""
+        """Simulate an outage: calls raise `StoreUnavailable`, watches end, and leases do not expire."""
         self.now()
         self._start_at = inf
         if self.running:
@@ -171,7 +171,7 @@ class MemoryServer:
 
 
 def capture_result(effect: Callable[[float], _Result], now: float) -> Callable[[], _Result]:
-    """Run `effect` now, and return a function that returns its result or raises its StoreError."""
+    """Run `effect` now, and return a function that returns its result or raises its `StoreError`."""
     try:
         result = effect(now)
     except StoreError as error:

@@ -46,7 +46,7 @@ class MemoryStore(MemoryClient):
         seed: Random seed for lease IDs and injected faults.
         retention: The amount of history to keep.
         quota: Maximum bytes of keys and values, including old versions. Once a write exceeds it, writes and grants
-            raise StoreFull until data is deleted or compacted.
+            raise `StoreFull` until data is deleted or compacted.
     """
 
     def __init__(
@@ -76,7 +76,7 @@ class MemoryStore(MemoryClient):
         return MemoryClient(self._server, name, faults or self._faults_of(name))
 
     def stop(self) -> None:
-        """Simulate an outage: calls raise StoreUnavailable, watches end, and leases do not expire."""
+        """Simulate an outage: calls raise `StoreUnavailable`, watches end, and leases do not expire."""
         self._server.stop()
 
     def start(self) -> None:

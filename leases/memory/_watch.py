@@ -48,7 +48,7 @@ class MemoryWatch:
         self.lose("its `async with` block has exited")
 
     async def receive(self) -> Batch:
-        """Wait for the next batch; see `WatchStream.receive`. A concurrent call raises trio.BusyResourceError."""
+        """Wait for the next batch; see `WatchStream.receive`. A concurrent call raises `trio.BusyResourceError`."""
         if self._receiving:
             raise trio.BusyResourceError("Another task is already receiving from this watch")
         self._receiving = True

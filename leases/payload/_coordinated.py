@@ -86,7 +86,7 @@ class CoordinatedPayloads:
         return attrs.evolve(self._store.limits, max_key=self._store.limits.max_key - _PREFIX_LENGTH)
 
     async def put(self, lease_id: int, values: Mapping[str, Parts]) -> None:
-        """Store values. Raises LeaseNotFound, StoreFull, ValueTooLarge, KeyRefused."""
+        """Store values. Raises `LeaseNotFound`, `StoreFull`, `ValueTooLarge`, `KeyRefused`."""
         store = self._open()
         check_values(lease_id, values, self.limits)
         lease, guards, limits = lease_id, list["Action"](), store.limits
@@ -110,7 +110,7 @@ class CoordinatedPayloads:
     async def get(self, lease_id: int, names: Collection[str]) -> dict[str, Parts]:
         """Return values by name, omitting missing and expired ones.
 
-        Raises RecordDamaged or NewerFormat for an unreadable value.
+        Raises `RecordDamaged` or `NewerFormat` for an unreadable value.
         """
         store = self._open()
         check_lease_id(lease_id)
@@ -157,11 +157,11 @@ class CoordinatedPayloads:
         return await self._open().keep_alive(lease_ids)
 
     async def time_to_live(self, lease_id: int) -> LeaseInfo:
-        """Return a lease's granted and remaining TTL. Raises LeaseNotFound."""
+        """Return a lease's granted and remaining TTL. Raises `LeaseNotFound`."""
         return await self._open().time_to_live(lease_id)
 
     async def revoke(self, lease_id: int) -> None:
-        """Revoke a lease and delete its values. Raises LeaseNotFound."""
+        """Revoke a lease and delete its values. Raises `LeaseNotFound`."""
         store, missing = self._open(), None
         self._is_permanent.pop(lease_id, None)
         try:
@@ -174,7 +174,7 @@ class CoordinatedPayloads:
             raise missing
 
     async def aclose(self) -> None:
-        """Make later calls raise StoreClosed. This is idempotent and leaves the underlying store open."""
+        """Make later calls raise `StoreClosed`. This is idempotent and leaves the underlying store open."""
         self._closed = True
         await trio.lowlevel.checkpoint()
 

@@ -32,8 +32,8 @@ _OVERHEAD = 250  # Bytes charged per value and per lease, so that empty ones als
 class MemoryPayloads:
     """An in-process `PayloadStore` on Trio's clock. Share it between clients to simulate several processes.
 
-    `max_bytes` limits the total size, including names and overhead; exceeding it raises StoreFull. `bytes` objects are
-    stored without copying, and other buffers are copied once. `seed` makes lease IDs reproducible.
+    `max_bytes` limits the total size, including names and overhead; exceeding it raises `StoreFull`. `bytes` objects
+    are stored without copying, and other buffers are copied once. `seed` makes lease IDs reproducible.
 
     Leases expire exactly on time, and the next call frees their values. The store belongs to one `trio.run` and is not
     thread-safe. `async with` is optional; it closes the store on exit and can be entered again.
@@ -109,7 +109,7 @@ class MemoryPayloads:
     # Values
 
     async def put(self, lease_id: int, values: Mapping[str, Parts]) -> None:
-        """Store values atomically. Raises LeaseNotFound, StoreFull, ValueTooLarge or KeyRefused."""
+        """Store values atomically. Raises `LeaseNotFound`, `StoreFull`, `ValueTooLarge` or `KeyRefused`."""
         await trio.lowlevel.checkpoint()
         self.put_now(lease_id, values)
 
@@ -142,7 +142,7 @@ class MemoryPayloads:
     async def grant(self, ttl: int, *, lease_id: int = 0) -> LeaseGrant:
         """Create a lease of `ttl` seconds. The store chooses the ID unless `lease_id` is given.
 
-        Raises TtlRefused, LeaseExists or StoreFull.
+        Raises `TtlRefused`, `LeaseExists` or `StoreFull`.
         """
         check_ttl(ttl, self._limits)
         check_binding(lease_id)
@@ -169,7 +169,7 @@ class MemoryPayloads:
         return {lease_id: float(self._leases.renew(lease_id, now)) for lease_id in asked}
 
     async def time_to_live(self, lease_id: int) -> LeaseInfo:
-        """Return a lease's granted and remaining TTL. Raises LeaseNotFound."""
+        """Return a lease's granted and remaining TTL. Raises `LeaseNotFound`."""
         check_lease_id(lease_id)
         await trio.lowlevel.checkpoint()
         now = self._now()
@@ -179,7 +179,7 @@ class MemoryPayloads:
         return LeaseInfo(lease_id, lease.ttl, lease.expires - now)
 
     async def revoke(self, lease_id: int) -> None:
-        """Revoke a lease and atomically delete everything attached to it. Raises LeaseNotFound."""
+        """Revoke a lease and atomically delete everything attached to it. Raises `LeaseNotFound`."""
         check_lease_id(lease_id)
         await trio.lowlevel.checkpoint()
         self._now()
@@ -201,7 +201,7 @@ class MemoryPayloads:
         await trio.lowlevel.cancel_shielded_checkpoint()  # Cancellation must not replace the body's exception.
 
     async def aclose(self) -> None:
-        """Make later calls raise StoreClosed, keeping the stored data.
+        """Make later calls raise `StoreClosed`, keeping the stored data.
 
         This is an idempotent checkpoint that takes effect even if cancelled.
         """
@@ -219,7 +219,7 @@ class MemoryPayloads:
         return held
 
     def _now(self) -> float:
-        """Expire due leases and return the current time. Raises StoreClosed."""
+        """Expire due leases and return the current time. Raises `StoreClosed`."""
         if self._closed:
             raise StoreClosed(self._uid)
         now = trio.current_time()

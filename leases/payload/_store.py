@@ -30,16 +30,16 @@ class PayloadStore(LeaseStore, Protocol):
     A value is identified by a lease ID and a non-empty name. `put` copies mutable buffers, and `get` returns read-only
     ones. Every call is a cancellable checkpoint and also has its own timeout.
 
-    Any call can raise StoreUnavailable, StoreClosed, PermissionRefused, LoginRefused, StoreBusy or ServerError, and
-    KeyRefused or ArgumentRefused for an invalid name or lease ID. `put`, `get` and `delete` are idempotent. Only
-    `grant` and `revoke` raise OutcomeUnknown after a lost reply.
+    Any call can raise `StoreUnavailable`, `StoreClosed`, `PermissionRefused`, `LoginRefused`, `StoreBusy` or
+    `ServerError`, and `KeyRefused` or `ArgumentRefused` for an invalid name or lease ID. `put`, `get` and `delete` are
+    idempotent. Only `grant` and `revoke` raise `OutcomeUnknown` after a lost reply.
     """
 
     async def put(self, lease_id: int, values: Mapping[str, Parts]) -> None:
         """Store values under an existing lease.
 
-        Raises LeaseNotFound (the lease is never recreated) or StoreFull (nothing is evicted). ValueTooLarge and
-        KeyRefused are raised before anything is stored. After any other error or cancellation, some values may have
+        Raises `LeaseNotFound` (the lease is never recreated) or `StoreFull` (nothing is evicted). `ValueTooLarge` and
+        `KeyRefused` are raised before anything is stored. After any other error or cancellation, some values may have
         been stored.
         """
         ...
@@ -47,7 +47,7 @@ class PayloadStore(LeaseStore, Protocol):
     async def get(self, lease_id: int, names: Collection[str]) -> dict[str, Parts]:
         """Return values by name, omitting missing and expired ones.
 
-        Raises RecordDamaged or NewerFormat for an unreadable value.
+        Raises `RecordDamaged` or `NewerFormat` for an unreadable value.
         """
         ...
 

@@ -31,7 +31,7 @@ class PostgresPayloads(BuiltinPayloads):
         self._session = session
 
     async def get(self, lease_id: int, names: Collection[str]) -> dict[str, Parts]:
-        """Return the values that exist. Raises RecordDamaged or NewerFormat."""
+        """Return the values that exist. Raises `RecordDamaged` or `NewerFormat`."""
         unique, arguments = self._arguments(lease_id, names)
         result = await self._session.rows("get", _routines.GET_PAYLOADS, arguments, "bulk")
         values = ((name, result.get_value(row, 0)) for row, name in enumerate(unique))

@@ -175,7 +175,7 @@ class Session:
         raise StoreUnavailable(self.uid, operation, "the server keeps changing; check that the address has one primary")
 
     async def read_at(self, operation: str, revision: int, sql: str, *arguments: bytes) -> Reply:
-        """Call a routine that needs the history from `revision`. Raises Compacted or RevisionNotReached."""
+        """Call a routine that needs the history from `revision`. Raises `Compacted` or `RevisionNotReached`."""
         reply = await self.read(operation, sql, *arguments)
         outcome, number = reply.number(), reply.number()
         if outcome == _routines.COMPACTED:

@@ -89,7 +89,7 @@ class PostgresWatch:
         return len(self._changes) >= _routines.BATCH_CHANGES or self._size >= _routines.BATCH_BYTES
 
     async def receive(self) -> Batch:
-        """Wait for the next changes. Raises WatchLost or Compacted. Cancellation loses nothing."""
+        """Wait for the next changes. Raises `WatchLost` or `Compacted`. Cancellation loses nothing."""
         if self._receiver:
             raise trio.BusyResourceError("Another task is already receiving from this watch")
         if self._changes or self.error is not None:

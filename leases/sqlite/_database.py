@@ -135,7 +135,7 @@ class Database:
             return None
 
     def prepare_write(self) -> None:
-        """Checkpoint if the log is over its limit. Raises NotAStore if a write would go to a deleted file."""
+        """Checkpoint if the log is over its limit. Raises `NotAStore` if a write would go to a deleted file."""
         self._stat(*self._main)
         if self._stat(*self._log).st_size > _WAL_BYTES:
             self.checkpoint()

@@ -88,7 +88,7 @@ class Keyspace:
         self._delete(self.revision + 1, "keys WHERE lease = ? ORDER BY key", lease_id)
 
     def check_watchable(self, after: int) -> None:
-        """Raise RevisionNotReached or Compacted unless all changes after a revision are available."""
+        """Raise `RevisionNotReached` or `Compacted` unless all changes after a revision are available."""
         if after > self.revision:
             raise RevisionNotReached(self._uid, after)
         if after + 1 < self._compacted:

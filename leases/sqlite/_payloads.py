@@ -34,7 +34,7 @@ class SqlitePayloads(BuiltinPayloads):
         self._client = client
 
     async def get(self, lease_id: int, names: Collection[str]) -> dict[str, Parts]:
-        """Return the values that exist. Raises RecordDamaged or NewerFormat."""
+        """Return the values that exist. Raises `RecordDamaged` or `NewerFormat`."""
         keys = self._keys(lease_id, names)
 
         def read(tx: Transaction) -> dict[str, Parts]:

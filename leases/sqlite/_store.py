@@ -150,7 +150,7 @@ class SqliteStore(StoreBase):
         return await self._call("read", "status", lambda tx: StoreStatus(tx.cluster, tx.keys.revision, version))
 
     async def get(self, key: str, *, revision: int = 0) -> KeyValue | None:
-        """Read a key, optionally at a past revision. Raises Compacted or RevisionNotReached."""
+        """Read a key, optionally at a past revision. Raises `Compacted` or `RevisionNotReached`."""
         check_key(key, self._limits)
         check_revision(revision)
         return await self._call("read", "get", lambda tx: tx.keys.get(key, revision))
@@ -189,13 +189,16 @@ class SqliteStore(StoreBase):
         await self._call("write", "compact", lambda tx: tx.keys.compact(revision))
 
     async def grant(self, ttl: int, *, lease_id: int = 0) -> LeaseGrant:
-        """Create a lease of `ttl` seconds, with a random id by default. Raises TtlRefused, LeaseExists or StoreFull."""
+        """Create a lease of `ttl` seconds, with a random id by default.
+
+        Raises `TtlRefused`, `LeaseExists` or `StoreFull`.
+        """
         check_ttl(ttl, self._limits)
         check_binding(lease_id)
         return await self._call("write", "grant", lambda tx: tx.grant(ttl, lease_id))
 
     async def keep_alive(self, lease_ids: Collection[int]) -> dict[int, float]:
-        """Renew leases. Return the TTL of each in seconds, or 0 if it does not exist. Raises StoreUnavailable."""
+        """Renew leases. Return the TTL of each in seconds, or 0 if it does not exist. Raises `StoreUnavailable`."""
         ids = tuple(lease_ids)
         check_lease_ids(ids)
         try:
@@ -206,18 +209,18 @@ class SqliteStore(StoreBase):
             raise StoreUnavailable(self._uid, "keep_alive", "the disk is full") from error
 
     async def time_to_live(self, lease_id: int, *, keys: bool = False) -> LeaseInfo:
-        """Return the remaining seconds of a lease and, optionally, its keys. Raises LeaseNotFound."""
+        """Return the remaining seconds of a lease and, optionally, its keys. Raises `LeaseNotFound`."""
         check_lease_id(lease_id)
         return await self._call("read", "time_to_live", lambda tx: tx.time_to_live(lease_id, keys=keys))
 
     async def revoke(self, lease_id: int) -> None:
-        """Atomically delete a lease with its keys and payloads. Raises LeaseNotFound."""
+        """Atomically delete a lease with its keys and payloads. Raises `LeaseNotFound`."""
         check_lease_id(lease_id)
         await self._call("write", "revoke", lambda tx: tx.revoke(lease_id))
 
     @asynccontextmanager
     async def watch(self, prefix: str, *, after: int) -> AsyncGenerator[WatchStream, None]:
-        """Stream the changes under a prefix after a revision. Raises Compacted or RevisionNotReached on entry."""
+        """Stream the changes under a prefix after a revision. Raises `Compacted` or `RevisionNotReached` on entry."""
         check_prefix(prefix, self._limits)
         check_revision(after)
 
@@ -246,7 +249,7 @@ class SqliteStore(StoreBase):
         await self._close()  # noqa: ASYNC102 (shields itself)
 
     async def aclose(self) -> None:
-        """Close the file and stop the thread, even if cancelled. Queued and later calls raise StoreClosed."""
+        """Close the file and stop the thread, even if cancelled. Queued and later calls raise `StoreClosed`."""
         await self._close()
         await trio.lowlevel.checkpoint()
 

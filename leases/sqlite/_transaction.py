@@ -113,7 +113,7 @@ class Transaction:
         return ttls
 
     def time_to_live(self, lease_id: int, *, keys: bool = False) -> LeaseInfo:
-        """Describe a lease. Raises LeaseNotFound."""
+        """Describe a lease. Raises `LeaseNotFound`."""
         row = self.connection.execute("SELECT ttl, expires FROM leases WHERE id = ?", (lease_id,)).fetchone()
         if row is None:
             raise LeaseNotFound(self._uid, lease_id)
@@ -122,7 +122,7 @@ class Transaction:
         return LeaseInfo(lease_id, row[0], max(0.0, row[1] - self._now), names)
 
     def revoke(self, lease_id: int) -> None:
-        """Delete a lease with its keys and payloads. Raises LeaseNotFound."""
+        """Delete a lease with its keys and payloads. Raises `LeaseNotFound`."""
         if not self.connection.execute("DELETE FROM leases WHERE id = ?", (lease_id,)).rowcount:
             raise LeaseNotFound(self._uid, lease_id)
         self.keys.delete_leased(lease_id)

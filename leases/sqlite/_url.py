@@ -23,7 +23,7 @@ class SqliteUrl:
 
     @classmethod
     def parse(cls, url: str) -> SqliteUrl:
-        """Parse a URL, resolving a relative path against the working directory. Raises StoreUrlInvalid."""
+        """Parse a URL, resolving a relative path against the working directory. Raises `StoreUrlInvalid`."""
         location, _, query = normalize_url(url).partition("?")
         scheme, _, path = location.partition(":")
         shown = redact(url, brief=True)

@@ -37,7 +37,7 @@ class SqliteWatch:
         return time.monotonic() - (max(self._read_at, self._client.checked_at) if is_waiting else self._read_at)
 
     async def receive(self) -> Batch:
-        """Wait for the next changes. Raises WatchLost or Compacted. Cancellation loses nothing."""
+        """Wait for the next changes. Raises `WatchLost` or `Compacted`. Cancellation loses nothing."""
         await trio.lowlevel.checkpoint_if_cancelled()
         if self._receiving:
             raise trio.BusyResourceError("Another task is already receiving from this watch")

@@ -164,7 +164,7 @@ class FileLayer(Protocol):
         ...
 
     def remove(self, path: Path) -> None:
-        """Remove a file or a link. Raises FileNotFoundError."""
+        """Remove a file or a link. Raises `FileNotFoundError`."""
         ...
 
     def make_directory(self, path: Path) -> None:
@@ -269,7 +269,7 @@ class LocalFiles:
             os.rmdir(path)
 
     def sync_directory(self, path: Path) -> None:
-        """See `FileLayer.sync_directory`. Raises OSError (EINVAL) on a file system that cannot do it."""
+        """See `FileLayer.sync_directory`. Raises `OSError` (EINVAL) on a file system that cannot do it."""
         if (disk := self._simulated()) is not None:
             disk.sync_directory(path)
             return

@@ -45,7 +45,7 @@ class EtcdQueries:
     def ask(self, path: str, request: dict[str, object], *, token: str = "", timeout: float = 5) -> dict[str, Any]:
         """Call the JSON gateway, such as `/v3/kv/range`.
 
-        Raises EtcdFailed on an error reply and OSError on no reply.
+        Raises `EtcdFailed` on an error reply and `OSError` on no reply.
         """
         connection: http.client.HTTPConnection
         if self.tls is None:

@@ -66,7 +66,7 @@ class SoakServer(Protocol):
     def life(self) -> int: ...
 
     async def connect(self) -> TubeClient:
-        """Connect to the server. Raises OSError if it is down."""
+        """Connect to the server. Raises `OSError` if it is down."""
         ...
 
     def excuses(self, life: int) -> bool:

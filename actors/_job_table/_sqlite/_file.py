@@ -56,7 +56,7 @@ async def open_file_jobs(file: SqliteStore, path: Path, app: str, *, create: boo
 
 
 def begin(connection: Connection, uid: str, app: str) -> JobTransaction:
-    """Return what the SQL functions need, within a transaction on a file. Raises NewerFormat."""
+    """Return what the SQL functions need, within a transaction on a file. Raises `NewerFormat`."""
     check_format(connection, uid)  # A newer release may migrate the tables while this one has them open.
     return JobTransaction(connection, app, time.time(), _clock.uptime(), _clock.boot_id())
 

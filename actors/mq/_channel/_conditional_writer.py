@@ -27,7 +27,7 @@ class ConditionalWriter:
         self._successes = 0
 
     async def commit(self, compares: Sequence[Compare], actions: Sequence[Action], keys: Iterable[str]) -> int:
-        """Commit and return the revision. Raises store errors, or CompareFailed with an answer for each of `keys`."""
+        """Commit and return the revision. Raises store errors, or `CompareFailed` with an answer for each of `keys`."""
         successes, self._successes = self._successes, 0
         omit_reads = successes >= OMIT_READS_AFTER
         try:

@@ -81,7 +81,7 @@ class ChannelEndpoint(Generic[E]):
         return self._engine.is_closed
 
     async def aclose(self) -> None:
-        """Leave the channel. Calls that are waiting raise ChannelClosed.
+        """Leave the channel. Calls that are waiting raise `ChannelClosed`.
 
         Waits for the stores for a few seconds at most; if they do not respond, it logs a warning and the member lease
         expires. Idempotent and safe to call concurrently. If it raises, it can be called again. A checkpoint; closing
@@ -181,7 +181,7 @@ class EndpointRegistry:
         return sum(registration.is_alive for registration in self._registrations)
 
     def register(self, close: Callable[[], Awaitable[None]]) -> EndpointRegistration:
-        """Add an endpoint before opening it. `close` is a bound method and is held weakly. Raises ClientClosed."""
+        """Add an endpoint before opening it. `close` is a bound method and is held weakly. Raises `ClientClosed`."""
         if self.state != "open":
             raise ClientClosed(self.name)
         for dead in [registration for registration in self._registrations if not registration.is_alive]:
@@ -199,7 +199,7 @@ class EndpointRegistry:
         self.state = "closing" if self.state == "open" else self.state
 
     async def close(self, grace: float) -> None:
-        """Close all endpoints, allowing those that are opening `grace` seconds to finish. Raises CloseFailed."""
+        """Close all endpoints, allowing those that are opening `grace` seconds to finish. Raises `CloseFailed`."""
         self.begin_closing()
         async with self._closing:
             failures: list[Exception] = []

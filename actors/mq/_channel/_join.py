@@ -58,8 +58,8 @@ async def join_channel(
     With `accepts_other_settings`, the `WORKER_SETTINGS` apply to this member alone, and the `CAPACITY_SETTINGS` only
     to a new channel.
 
-    Raises ChannelNotFound (only by id), ChannelDiffers, ChannelBroken, ConsumerPresent and store errors. After an error
-    or a cancellation no lease is renewed, and every key that was written is bound to a lease.
+    Raises `ChannelNotFound` (only by id), `ChannelDiffers`, `ChannelBroken`, `ConsumerPresent` and store errors. After
+    an error or a cancellation no lease is renewed, and every key that was written is bound to a lease.
     """
     settings.check_ttl(context.control.limits)
     settings.check_ttl(context.payloads.limits)
@@ -196,7 +196,7 @@ class _JoinAttempt:
     # -- steps
 
     async def _check_settings(self, channel: int, keys: ChannelKeys, item: KeyValue, meta: Meta) -> bool:
-        """Raise ChannelDiffers if this member must not join. Return whether it is the first to state a capacity."""
+        """Raise `ChannelDiffers` if this member must not join. Return whether it is the first to state a capacity."""
         settings, is_first = self._settings, False
         if self._accepts_other_settings:
             settings = ChannelSettings(**stated(settings, FIXED_SETTINGS))

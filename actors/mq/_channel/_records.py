@@ -230,7 +230,7 @@ _NEWEST: Final[dict[type[Any], int]] = {Batch: EXTENDED_FORMAT, AckBitmap: EXTEN
 
 
 def read(kind: type[R], store: str, item: KeyValue) -> R:
-    """Decode a record. Raises NewerFormat or RecordDamaged."""
+    """Decode a record. Raises `NewerFormat` or `RecordDamaged`."""
     decoder = _JSON.get(kind) or _PACKED[kind]
     try:
         record: R = decoder.decode(item.value)
@@ -244,7 +244,7 @@ def read(kind: type[R], store: str, item: KeyValue) -> R:
 
 
 def _refuse_newer(kind: type[Any], store: str, item: KeyValue) -> None:
-    """Raise NewerFormat if applicable, decoding only the format number because the other fields may differ."""
+    """Raise `NewerFormat` if applicable, decoding only the format number because the other fields may differ."""
     try:
         if kind in _JSON:
             found = msgspec.json.decode(item.value, type=dict[str, Any]).get("format")

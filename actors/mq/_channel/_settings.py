@@ -45,7 +45,7 @@ WORKER_SETTINGS: Final = ("ttl", "max_deliveries", "max_dead_letters", "dead_let
 
 
 def check_integer(value: object, setting: str, minimum: int = 1) -> None:
-    """Raise SettingRefused unless `value` is an integer (not a bool) of at least `minimum`."""
+    """Raise `SettingRefused` unless `value` is an integer (not a bool) of at least `minimum`."""
     if not is_integer(value, minimum):
         raise SettingRefused(setting, value, f"it must be an integer of at least {minimum}")
 
@@ -70,7 +70,7 @@ class ChannelSettings:
     `ChannelClient.configure` changes the stored settings. A `ChannelWorker` uses its own `ttl`, `max_deliveries` and
     dead-letter limits, if it has them, instead of the stored ones.
 
-    Raises SettingRefused for an invalid value.
+    Raises `SettingRefused` for an invalid value.
     """
 
     kind: Kind | None = None
@@ -103,7 +103,7 @@ class ChannelSettings:
     def of(cls, settings: Mapping[str, Any]) -> ChannelSettings:
         """Create settings from a mapping, such as a configuration file's.
 
-        Raises SettingRefused for unknown keys too.
+        Raises `SettingRefused` for unknown keys too.
         """
         known = [field.name for field in attrs.fields(cls)]
         for setting, value in settings.items():
@@ -112,7 +112,7 @@ class ChannelSettings:
         return cls(**settings)
 
     def check_ttl(self, limits: StoreLimits) -> None:
-        """Raise SettingRefused if `ttl` or `retention` is outside the store's limits."""
+        """Raise `SettingRefused` if `ttl` or `retention` is outside the store's limits."""
         if self.ttl is not None:
             check_integer(self.ttl, "ttl", limits.min_ttl)
         for setting, seconds in stated(self, ("ttl", "retention")).items():
@@ -121,7 +121,7 @@ class ChannelSettings:
                 raise SettingRefused(setting, getattr(self, setting), problem)
 
     def check(self, channel: str, meta: Meta) -> None:
-        """Raise ChannelDiffers if the stored channel has other settings."""
+        """Raise `ChannelDiffers` if the stored channel has other settings."""
         for setting in attrs.fields(type(self)):
             asked, found = getattr(self, setting.name), getattr(meta, setting.name)
             # A program may spell out the former default, beside another that creates the channel without it.
@@ -170,7 +170,7 @@ def stated(settings: ChannelSettings, names: Iterable[str]) -> dict[str, Any]:
 
 
 def settings_of(meta: Meta) -> ChannelSettings:
-    """Return the settings of a stored channel. Raises SettingRefused if they are invalid."""
+    """Return the settings of a stored channel. Raises `SettingRefused` if they are invalid."""
     settings = ChannelSettings(**{field.name: getattr(meta, field.name) for field in attrs.fields(ChannelSettings)})
     if meta.max_dead_letters == UNLIMITED:
         settings = attrs.evolve(settings, max_dead_letters=None)

@@ -344,7 +344,7 @@ class LogHistory:
         return True
 
     async def matches(self, store: CoordinationStore, prefix: str, revision: int) -> bool:
-        """Return whether the store had this log at `revision`. Raises Compacted and other store errors."""
+        """Return whether the store had this log at `revision`. Raises `Compacted` and other store errors."""
         page = await store.range(prefix, limit=1, keys_only=True, revision=revision)
         if page.count != sum(count for count, _ in self._producers.values()):
             return False

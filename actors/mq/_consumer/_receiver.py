@@ -194,7 +194,7 @@ class MessageReceiver:
         self._ready.unpark_all()
 
     async def flush(self) -> None:
-        """Wait until all settlements are written. Raises DeliveryEnded if an acknowledgment was lost."""
+        """Wait until all settlements are written. Raises `DeliveryEnded` if an acknowledgment was lost."""
         lost = ""
         for feed in self._order:
             if not feed.is_over and not await feed.flush():
@@ -241,7 +241,7 @@ class MessageReceiver:
                 return message
 
     def take_for_worker(self) -> Message | None:
-        """Return what `get` would return without yielding to other tasks, or else None. Raises ChannelClosed."""
+        """Return what `get` would return without yielding to other tasks, or else None. Raises `ChannelClosed`."""
         if self._may_skip_yield() and self._lagging_feed() is None:
             self._calls += 1
             return self.take()
@@ -252,7 +252,7 @@ class MessageReceiver:
         return (self._calls + 1) % YIELD_EVERY != 0 and trio.current_time() < self._yield_at
 
     def take(self, wanted: int = 1) -> Message | None:
-        """Return the next message if one is available, or prepare `wanted` ones. Raises ChannelClosed."""
+        """Return the next message if one is available, or prepare `wanted` ones. Raises `ChannelClosed`."""
         if self.closed is not None:
             raise attrs.evolve(self.closed)
         if self._kept:
@@ -292,7 +292,7 @@ class MessageReceiver:
         return None
 
     def take_nowait(self) -> Message | None:
-        """Call `take`, but raise SettingRefused with at-most-once delivery."""
+        """Call `take`, but raise `SettingRefused` with at-most-once delivery."""
         if self._options.delivery == "at-most-once":
             raise SettingRefused("delivery", "at-most-once", "get_nowait() does not support it; use `await get()`")
         message = self.take()

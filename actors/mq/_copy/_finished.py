@@ -45,7 +45,7 @@ async def end_cancelled(table: JobStore, queue: str, report: Callable[[str], Non
     """End the jobs that were cancelled while they ran on a dead worker, and return whether there were any.
 
     Their copies would run again. They end in the source, because the target has no entities to tell yet. This joins as
-    a worker without queues, which rescues the jobs of dead ones like any other. Raises CopyFailed.
+    a worker without queues, which rescues the jobs of dead ones like any other. Raises `CopyFailed`.
     """
     if not await _has_cancelled(table, queue):
         return False

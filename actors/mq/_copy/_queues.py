@@ -105,7 +105,7 @@ class SourceQueue:
         return digest.hexdigest()
 
     def check_unchanged(self, checksum: str) -> None:
-        """Raise CopyFailed unless it still has this checksum."""
+        """Raise `CopyFailed` unless it still has this checksum."""
         if checksum != self.checksum:
             raise CopyFailed(f"{self.label} changed during the copy; stop the application and run the command again")
 
@@ -123,7 +123,7 @@ async def list_queues(store: CoordinationStore, app: str | None, name: str | Non
 async def read_queues(queues: Sequence[SourceQueue], report: Callable[[str], None]) -> None:
     """End the cancelled jobs of dead workers, and compute the checksums.
 
-    Raises CopyFailed if a worker is running, or if a queue is itself an unfinished copy.
+    Raises `CopyFailed` if a worker is running, or if a queue is itself an unfinished copy.
     """
     await _check_stopped(queues, report)
     for queue in queues:
@@ -137,7 +137,7 @@ async def read_queues(queues: Sequence[SourceQueue], report: Callable[[str], Non
 
 
 async def _check_stopped(queues: Sequence[SourceQueue], report: Callable[[str], None]) -> None:
-    """Raise CopyFailed at a heartbeat. A killed worker's row stays, and counts as dead after half of its TTL."""
+    """Raise `CopyFailed` at a heartbeat. A killed worker's row stays, and counts as dead after half of its TTL."""
     beats: dict[int, float] = {}
     deadline = trio.current_time() + WORKER_TTL / 2
     while served := [queue for queue in queues if queue.record.workers]:
@@ -156,7 +156,7 @@ async def _check_stopped(queues: Sequence[SourceQueue], report: Callable[[str], 
 
 
 async def plan_queues(queues: Sequence[SourceQueue], target: CoordinationStore) -> list[QueueCopy]:
-    """Return the copies to make, and create the target's job tables if there are any. Raises CopyFailed."""
+    """Return the copies to make, and create the target's job tables if there are any. Raises `CopyFailed`."""
     copies = list[QueueCopy]()
     for queue in queues:
         if (table := await open_job_store(target, queue.app)) is not None:
@@ -187,7 +187,7 @@ class QueueCopy:
         self._token = 0
 
     async def check(self, *, has_channel: bool) -> None:
-        """Look for an earlier copy, and raise CopyFailed if another queue or channel is in the way. Writes nothing.
+        """Look for an earlier copy, and raise `CopyFailed` if another queue or channel is in the way. Writes nothing.
 
         `has_channel` says whether a real channel of this name is copied too, and so makes its own check.
         """

@@ -82,7 +82,7 @@ async def copy_channels(
     A copy of all clusters includes all id counters. The target is opened only once the source has passed its checks.
     Nothing is published before all is verified. After an error or a cancellation it is safe to call again.
 
-    Raises CopyFailed and store errors.
+    Raises `CopyFailed` and store errors.
     """
     contents = await _read_source(source, cluster, channel, report)
     counters = _counters_to_raise(contents)
@@ -118,7 +118,7 @@ async def copy_channels(
 async def _read_source(
     source: Stores, cluster: str | None, channel: int | None, report: Callable[[str], None]
 ) -> _Contents:
-    """Read what is to be copied. Raises CopyFailed if it is in use."""
+    """Read what is to be copied. Raises `CopyFailed` if it is in use."""
     counters = await read_counters(source.control)
     listed = await list_channels(source.control, cluster)
     name = None
@@ -147,7 +147,10 @@ def _counters_to_raise(contents: _Contents) -> dict[str, int]:
 
 
 async def _check_source(source: Stores, contents: _Contents) -> None:
-    """Raise CopyFailed if the source has changed since `contents` was read, because the copy would lack the change."""
+    """Raise `CopyFailed` if the source has changed since `contents` was read.
+
+    The copy would lack the change.
+    """
     for one in contents.channels:
         await check_unchanged(source, one)
     for queue in contents.queues:
@@ -170,7 +173,7 @@ async def _has_other_changes(store: CoordinationStore, contents: _Contents) -> b
 
 
 async def _check_target(store: CoordinationStore, copies: Sequence[ChannelCopy], queues: Sequence[QueueCopy]) -> None:
-    """Find earlier copies, and raise CopyFailed if a channel or a queue is in the way of either kind."""
+    """Find earlier copies, and raise `CopyFailed` if a channel or a queue is in the way of either kind."""
     clusters = sorted({copy.source.cluster for copy in copies})
     markers = {cluster: await find_markers(store, cluster) for cluster in clusters}
     taken = {queue.name for cluster in clusters for queue in await list_queues(store, cluster)}

@@ -78,7 +78,7 @@ async def list_channels(store: CoordinationStore, cluster: str | None) -> list[t
 
 
 async def read_channel(source: Stores, cluster: str, channel: int) -> SourceChannel | None:
-    """Return a channel, or None if there is none with this id. Raises CopyFailed if it cannot be copied."""
+    """Return a channel, or None if there is none with this id. Raises `CopyFailed` if it cannot be copied."""
     control, keys = source.control, ChannelKeys.of(cluster, channel)
     version = await _version(control, keys)  # first, so that it covers all later reads
     snapshot = await ChannelInspector(control, cluster, WallClock.of_run().now).find(channel)
@@ -100,7 +100,7 @@ async def read_channel(source: Stores, cluster: str, channel: int) -> SourceChan
 async def check_stopped(
     store: CoordinationStore, channels: Sequence[SourceChannel], report: Callable[[str], None]
 ) -> None:
-    """Raise CopyFailed if a channel has a live member.
+    """Raise `CopyFailed` if a channel has a live member.
 
     A killed process leaves its members behind. They count as dead once half of their TTL has passed without a renewal.
     Waiting for them to expire would lose a channel without retention, which expires at the same time.
@@ -132,7 +132,7 @@ async def check_stopped(
 
 
 async def check_unchanged(source: Stores, channel: SourceChannel) -> None:
-    """Raise CopyFailed if a channel has changed, expired or gained a member since it was read."""
+    """Raise `CopyFailed` if a channel has changed, expired or gained a member since it was read."""
     version = await _version(source.control, channel.keys)
     if not version[0] or (channel.has_payloads and not await has_lease(source.payloads, channel.meta.payload_lease)):
         raise CopyFailed(

@@ -117,7 +117,7 @@ class ChannelCopy:
         return ChannelKeys.of(self.source.cluster, self.id)
 
     async def check(self, markers: dict[int, Marker], *, has_queue: bool) -> None:
-        """Look for an earlier copy, and raise CopyFailed if another channel is in the way. Writes nothing.
+        """Look for an earlier copy, and raise `CopyFailed` if another channel is in the way. Writes nothing.
 
         `has_queue` says whether the target has a job queue of this name that is no part of the copy.
         """
@@ -159,7 +159,7 @@ class ChannelCopy:
         await ContentReader(source, self.source.keys, lease, self._put_records, self._put_payloads).run()
 
     async def verify(self) -> None:
-        """Read everything back. Raises CopyFailed unless it matches the source."""
+        """Read everything back. Raises `CopyFailed` unless it matches the source."""
         found = Summary()
 
         async def add_records(records: list[Record]) -> None:
@@ -312,7 +312,7 @@ class ContentReader:
     on_payloads: Callable[[dict[str, Parts]], Awaitable[None]]
 
     async def run(self) -> None:
-        """Read everything. Raises NewerFormat, RecordDamaged for a corrupt payload, and store errors."""
+        """Read everything. Raises `NewerFormat`, `RecordDamaged` for a corrupt payload, and store errors."""
         control, keys = self.stores.control, self.keys
         scan, dead = PrefixScan(control, f"{keys.root}/"), keys.log(DEAD)
         while scan.has_more:

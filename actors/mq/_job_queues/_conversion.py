@@ -127,7 +127,7 @@ def failed_message(job: StoredJob) -> FailedMessage:
 
 
 def _content(arguments: bytes, headers: dict[str, Scalar]) -> Unpacked:
-    """Decode a job's arguments, or the parts of an imported message that was no job. Raises PayloadDamaged."""
+    """Decode a job's arguments, or the parts of an imported message that was no job. Raises `PayloadDamaged`."""
     try:
         stored = _decode_arguments(arguments)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:

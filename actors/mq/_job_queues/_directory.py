@@ -39,7 +39,7 @@ class Queue:
     channel: int | None
 
     async def record(self) -> QueueRecord:
-        """Return its settings and counts. Raises ChannelNotFound if it has been deleted."""
+        """Return its settings and counts. Raises `ChannelNotFound` if it has been deleted."""
         for found in await self.table.queues(self.name):
             return found
         raise ChannelNotFound(repr(self.name))
@@ -73,7 +73,7 @@ class ChannelDirectory:
         return sorted([*found, *(queue_snapshot(queue, None) for queue in queues.values())], key=lambda one: one.id)
 
     async def channel(self, target: str | int) -> ChannelSnapshot:
-        """Return one channel or queue by name or id. Raises ChannelNotFound."""
+        """Return one channel or queue by name or id. Raises `ChannelNotFound`."""
         if (queue := await self.queue(target)) is None:
             return await self.inspector.channel(target)
         channel = None if queue.channel is None else await self.inspector.find(queue.channel)
@@ -93,7 +93,7 @@ class ChannelDirectory:
         return Queue(self._table, name, await self.inspector.named(name))
 
     async def check_consumable(self, target: str | int | None) -> None:
-        """Raise SettingRefused for a queue, whose jobs a consumer would never receive."""
+        """Raise `SettingRefused` for a queue, whose jobs a consumer would never receive."""
         if (queue := await self.queue(target)) is not None:
             problem = (
                 f"{queue.name!r} is a job queue of the app {self._cluster!r}, and a consumer cannot read the job table."

@@ -47,7 +47,7 @@ class Layout(msgspec.Struct, array_like=True, frozen=True, forbid_unknown_fields
 
 
 def flatten(value: object) -> tuple[Layout, memoryview]:
-    """Return an array's layout and bytes, without copying. Raises UnsupportedValue."""
+    """Return an array's layout and bytes, without copying. Raises `UnsupportedValue`."""
     numpy = _numpy()
     if numpy is not None and isinstance(value, (numpy.ndarray, numpy.generic)):
         return _flatten_numpy(numpy, value)
@@ -65,7 +65,7 @@ def flatten(value: object) -> tuple[Layout, memoryview]:
 
 
 def restore(layout: Layout, data: bytes | memoryview) -> Buffer:
-    """Return a read-only array backed by `data`. Raises CorruptPayload."""
+    """Return a read-only array backed by `data`. Raises `CorruptPayload`."""
     element, added = SUBSTITUTES.get(layout.element, (layout.element, ()))
     if layout.order != ORDER or element not in PLAIN:
         raise CorruptPayload(f"unsupported array element type {layout.order + layout.element!r}")

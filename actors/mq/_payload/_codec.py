@@ -107,7 +107,7 @@ _UNREADABLE = (msgspec.DecodeError, UnicodeDecodeError, RecursionError)
 
 
 def pack(payload: Payload, headers: Headers | None = None) -> Packed:
-    """Serialize a payload and its headers. Raises PayloadRefused, which names the offending value.
+    """Serialize a payload and its headers. Raises `PayloadRefused`, which names the offending value.
 
     Integers have up to 64 bits. An array is a contiguous numeric buffer, a NumPy array or, if NumPy is imported, a
     tensor that it can read. Headers are a flat mapping of `str` to bool, int, float, str and bytes.
@@ -123,7 +123,7 @@ def pack(payload: Payload, headers: Headers | None = None) -> Packed:
 
 
 def unpack(head: bytes | memoryview, buffers: Sequence[bytes | memoryview] = ()) -> Unpacked:
-    """Deserialize a payload exactly. Invalid input raises only PayloadDamaged.
+    """Deserialize a payload exactly. Invalid input raises only `PayloadDamaged`.
 
     Arrays are read-only, and large ones share memory with `buffers`. A NumPy array comes back as one if NumPy is
     imported. Other arrays are `memoryview`s of the same format and shape, except that an empty one has shape (0,),
@@ -150,13 +150,13 @@ def unpack(head: bytes | memoryview, buffers: Sequence[bytes | memoryview] = ())
 
 
 def pack_contiguous(payload: Payload) -> bytes:
-    """Serialize a payload as a MessagePack array of its head and its buffers. Raises PayloadRefused."""
+    """Serialize a payload as a MessagePack array of its head and its buffers. Raises `PayloadRefused`."""
     packed = pack(payload)
     return _encode((packed.head, packed.buffers))
 
 
 def unpack_contiguous(data: bytes) -> Content:
-    """Reverse `pack_contiguous`. Raises PayloadDamaged."""
+    """Reverse `pack_contiguous`. Raises `PayloadDamaged`."""
     try:
         head, buffers = msgspec.msgpack.decode(data, type=tuple[bytes, list[bytes]])
     except _UNREADABLE as error:

@@ -60,7 +60,7 @@ Entry: TypeAlias = ScalarEntry | ArrayEntry
 
 
 def write(value: object, buffers: Buffers) -> Entry:
-    """Encode a value, appending large data to `buffers`. Raises UnsupportedValue."""
+    """Encode a value, appending large data to `buffers`. Raises `UnsupportedValue`."""
     # Exact types only: an instance of a subclass would not round-trip.
     if type(value) is str:
         return _write_text(value, buffers)
@@ -77,7 +77,7 @@ def write(value: object, buffers: Buffers) -> Entry:
 
 
 def read(entry: Entry, buffers: Buffers) -> Scalar | Buffer:
-    """Decode an entry, popping large data from `buffers`. Raises CorruptPayload."""
+    """Decode an entry, popping large data from `buffers`. Raises `CorruptPayload`."""
     if isinstance(entry, ArrayEntry):
         return restore(entry.layout, take(entry.data, buffers))
     return read_scalar(entry, buffers)
@@ -104,7 +104,7 @@ def put_aside(data: bytes | memoryview, buffers: Buffers) -> bytes | int:
 
 
 def take(data: bytes | int, buffers: Buffers) -> bytes | memoryview:
-    """Reverse `put_aside`. Raises CorruptPayload."""
+    """Reverse `put_aside`. Raises `CorruptPayload`."""
     if not isinstance(data, int):
         return data
     if not buffers:
@@ -116,14 +116,14 @@ def take(data: bytes | int, buffers: Buffers) -> bytes | memoryview:
 
 
 def check_key(key: object) -> None:
-    """Raise UnsupportedValue unless `key` is a valid mapping key."""
+    """Raise `UnsupportedValue` unless `key` is a valid mapping key."""
     if type(key) is not str:
         raise UnsupportedValue(f"keys must be str, not {type(key).__name__}")
     encoded(key)
 
 
 def encoded(text: str) -> bytes:
-    """Encode a string as UTF-8. Raises UnsupportedValue."""
+    """Encode a string as UTF-8. Raises `UnsupportedValue`."""
     try:
         return text.encode()
     except UnicodeEncodeError:
@@ -159,7 +159,7 @@ _OWN_VALUES: Final = frozenset({bool, int, float, str, type(None)})
 
 
 def write_nested(value: Any, buffers: Buffers, path: _Path = ()) -> NestedEntry:
-    """Encode a value, appending large data to `buffers`. Raises PayloadRefused with the path of an invalid value."""
+    """Encode a value, appending large data to `buffers`. Raises `PayloadRefused` with the path of an invalid value."""
     if len(path) > MAX_DEPTH:
         raise PayloadRefused(_format_path(path[:3]), f"it contains itself or is nested over {MAX_DEPTH} levels deep")
     cls = value.__class__  # exact types only: a subclass, such as a named tuple, would not round-trip
@@ -204,7 +204,7 @@ def _replace_with_entries(container: Any, items: Iterable[tuple[Any, object]], b
 
 
 def read_nested(entry: NestedEntry, buffers: Buffers, depth: int = 0) -> object:
-    """Decode an entry, reusing its dicts and popping large data from `buffers`. Raises CorruptPayload."""
+    """Decode an entry, reusing its dicts and popping large data from `buffers`. Raises `CorruptPayload`."""
     if depth > MAX_DEPTH:
         raise CorruptPayload(f"it is nested over {MAX_DEPTH} levels deep")
     decoded = _OWN_VALUES if depth < MAX_DEPTH else ()  # At the limit, any item must raise the error above.

@@ -118,7 +118,7 @@ def is_message_class(cls: type) -> bool:
 
 
 def check_payload_class(declared: object) -> list[Any]:
-    """Return the members of the type `declared`. Raise TypeError unless a payload can be decoded as each."""
+    """Return the members of the type `declared`. Raise `TypeError` unless a payload can be decoded as each."""
     kinds = [declared] if type(declared) is type else union_members(declared)
     for kind in kinds:
         if kind in _BUILTIN_PAYLOADS:
@@ -134,7 +134,7 @@ def check_payload_class(declared: object) -> list[Any]:
 
 
 def write_object(value: object, buffers: Buffers) -> ObjectEntry:
-    """Encode a typed message, appending large data to `buffers`. Raises PayloadRefused."""
+    """Encode a typed message, appending large data to `buffers`. Raises `PayloadRefused`."""
     stored = value if isinstance(value, SerializedObject) else _codec_for(_kind_of(value)).serialize(value)
     return ObjectEntry(stored.name, put_aside(stored.fields, buffers), put_aside(stored.body, buffers))
 
@@ -153,7 +153,7 @@ def _kind_of(value: object) -> object:
 
 
 def read_object(entry: ObjectEntry, buffers: Buffers) -> SerializedObject:
-    """Collect the parts of a typed message, popping large ones from `buffers`. Raises CorruptPayload."""
+    """Collect the parts of a typed message, popping large ones from `buffers`. Raises `CorruptPayload`."""
     return SerializedObject(entry.name, bytes(take(entry.fields, buffers)), bytes(take(entry.body, buffers)))
 
 

@@ -48,7 +48,7 @@ class Outgoing:
     priority: int = 0
 
     def traits(self, now: float) -> DeliveryOptions | None:
-        """Return its delivery options as of `now`, or None if all are defaults. Raises SettingRefused."""
+        """Return its delivery options as of `now`, or None if all are defaults. Raises `SettingRefused`."""
         return delivery_options(self.ttl, self.delay, self.priority, now)
 
 
@@ -191,7 +191,7 @@ class ProducerEngine(EndpointEngine):
                 await retry.wait(error)
 
     async def _current_sender(self) -> MessageSender:
-        """Return the sender of the running session, waiting for a rejoin if needed. Raises ChannelClosed."""
+        """Return the sender of the running session, waiting for a rejoin if needed. Raises `ChannelClosed`."""
         while self.closed is None:
             if self._sender is not None and self._sender.closed is None:
                 return self._sender

@@ -105,7 +105,7 @@ class MessageSender:
     # -- callers
 
     async def send(self, pending: Sequence[PendingMessage]) -> None:
-        """Queue messages and wait until the last is stored. Raises ChannelClosed.
+        """Queue messages and wait until the last is stored. Raises `ChannelClosed`.
 
         Cancellation withdraws the unsent ones, and its `__cause__` reports the outcome.
         """
@@ -303,7 +303,7 @@ class MessageSender:
         )
 
     async def set_weight(self, weight: int) -> None:
-        """Rewrite the producer's record with a new weight. Raises ChannelClosed and store errors."""
+        """Rewrite the producer's record with a new weight. Raises `ChannelClosed` and store errors."""
         if self.closed is not None:
             raise self.closed
         await self._tracker.set_weight(weight)

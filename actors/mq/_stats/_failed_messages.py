@@ -45,7 +45,7 @@ class FailedMessage:
     def decode(self, cls: type[T], /, *others: type[T]) -> T:
         """Return the payload as an instance of `cls` or of one of `others`; see `Message.decode`.
 
-        Raises PayloadDamaged, also if there is a `problem`, and TypeError for an unsupported class.
+        Raises `PayloadDamaged`, also if there is a `problem`, and `TypeError` for an unsupported class.
         """
         if self.problem:
             raise PayloadDamaged(self.problem)
@@ -138,7 +138,7 @@ async def _copy(
 
 
 async def _content(context: ClientContext, meta: Meta, batch: Batch) -> Unpacked:
-    """Fetch and deserialize a dead letter's content. Raises PayloadDamaged and store errors."""
+    """Fetch and deserialize a dead letter's content. Raises `PayloadDamaged` and store errors."""
     body = batch.bodies[0]
     if isinstance(body, bytes):
         return unpack(body)

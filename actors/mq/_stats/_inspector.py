@@ -52,7 +52,7 @@ class ChannelInspector:
         return [snapshot for snapshot in snapshots if snapshot is not None]
 
     async def channel(self, target: str | int) -> ChannelSnapshot:
-        """Return one channel by name or id. Raises ChannelNotFound."""
+        """Return one channel by name or id. Raises `ChannelNotFound`."""
         channel = target if isinstance(target, int) else await self.named(target)
         snapshot = None if channel is None else await self.find(channel)
         if snapshot is None:

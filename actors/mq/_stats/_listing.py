@@ -28,7 +28,7 @@ async def channels(
     `control` and `cluster` are as for `open_channels`. With `payload`, snapshots include that store's usage. See
     `ChannelClient.channels` for the cost. It creates no file or tables: a store that does not exist has no channels.
 
-    Raises ChannelNotFound and store errors. Safe to cancel.
+    Raises `ChannelNotFound` and store errors. Safe to cancel.
     """
     if await missing_store(control):
         if wanted:

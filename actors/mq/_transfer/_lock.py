@@ -39,7 +39,7 @@ async def hold_transfer_lock(
     """Join a channel and hold its lock during a block, which is cancelled if the member lease runs out.
 
     With `as_consumer`, it also takes the place of the one consumer of an MPSC channel, so that workers stand by.
-    Raises LockLost at once if either is taken, the errors of `join_channel`, and store errors.
+    Raises `LockLost` at once if either is taken, the errors of `join_channel`, and store errors.
     """
     member = await join_channel(
         context, channel, "producer", settings, keep_shared_leases=False, accepts_other_settings=True
@@ -69,7 +69,7 @@ class TransferLock:
         self._keys = [member.keys.owner(sub) for sub in self.subs]
 
     async def acquire(self) -> None:
-        """Take the lock. Raises LockLost."""
+        """Take the lock. Raises `LockLost`."""
         member = self.member
         actions = [self._own(key) for key in self._keys]
         if member.context.peer_monitor is not None:  # With this record, peers see the death of this process at once.
@@ -77,7 +77,7 @@ class TransferLock:
         await self._advance([Compare.present(member.key), *map(Compare.absent, self._keys)], actions)
 
     async def refresh(self) -> None:
-        """Fence every transaction whose outcome is unknown, and get a new token. Raises LockLost."""
+        """Fence every transaction whose outcome is unknown, and get a new token. Raises `LockLost`."""
         await self._advance([Compare.leased_by(key, self.member.lease) for key in self._keys], self.fence()[1])
 
     def fence(self) -> tuple[list[Compare], list[Action]]:
@@ -85,7 +85,7 @@ class TransferLock:
         return [Compare.unmodified(self._keys[0], self.token)], [self._own(self._keys[0])]
 
     async def commit(self, compares: Sequence[Compare], actions: Sequence[Action]) -> None:
-        """Run a fenced transaction. Raises CompareFailed."""
+        """Run a fenced transaction. Raises `CompareFailed`."""
         held, rewrite = self.fence()
         self.token = (await self._control.commit([*held, *compares], [*rewrite, *actions])).revision
 

@@ -83,7 +83,7 @@ class MessageReader:
         return page
 
     async def settle(self, actions: Sequence[Action]) -> None:
-        """Remove the page and run `actions` in one fenced transaction. Raises CompareFailed."""
+        """Remove the page and run `actions` in one fenced transaction. Raises `CompareFailed`."""
         held, rewrite = self._lock.fence()
         self._lock.token = await self._writer.write_prepared(self._backlog, held, [*rewrite, *actions])
 

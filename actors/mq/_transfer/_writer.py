@@ -50,7 +50,7 @@ class MessageWriter:
         self._letters = 0
 
     async def write(self, messages: Sequence[StoredMessage], actions: Sequence[Action]) -> None:
-        """Store messages and run `actions` in one fenced transaction. Raises CompareFailed and other store errors."""
+        """Store messages and run `actions` in one fenced transaction. Raises `CompareFailed` and other store errors."""
         member, payloads = self._member, dict[str, "Parts"]()
         page = [(message, self._body(message, payloads)) for message in messages]
         if payloads:

@@ -201,7 +201,7 @@ def check_can_open(files: FileLayer, path: Path, wanted: int | Topology | None =
 
 
 def read_topology(files: FileLayer, directory: Path) -> Topology:
-    """Read `topology.json`. Raises `TopologyDamaged`, `TopologyTooNew`, `TopologyDiffers` or OSError."""
+    """Read `topology.json`. Raises `TopologyDamaged`, `TopologyTooNew`, `TopologyDiffers` or `OSError`."""
     file = directory / TOPOLOGY
     return decode_topology(file, _read(files, file, MAX_TOPOLOGY_SIZE + 1))
 

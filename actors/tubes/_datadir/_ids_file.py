@@ -35,7 +35,7 @@ def create_ids(files: FileLayer, file: Path, topology: Topology, first: int = FI
 def read_ids(files: FileLayer, file: Path, topology: Topology) -> int:
     """Return the stored high-water mark, which is greater than every issued ID.
 
-    Raises `DirectoryDamaged`, `TopologyTooNew`, `TopologyDiffers` or OSError.
+    Raises `DirectoryDamaged`, `TopologyTooNew`, `TopologyDiffers` or `OSError`.
     """
     with files.open(file) as opened:
         data = opened.read(2 * PAGE, 0)

@@ -32,7 +32,7 @@ _DISCONNECTS: Final = (OSError, trio.BrokenResourceError, trio.ClosedResourceErr
 
 
 class ClientConnection(Protocol):
-    """A nonblocking byte stream to a client, which wakes its session. Methods raise OSError if it is broken."""
+    """A nonblocking byte stream to a client, which wakes its session. Methods raise `OSError` if it is broken."""
 
     peer: str
     """The client's address, for logs."""
@@ -78,7 +78,7 @@ def _peek(connection: socket.socket) -> bytes | None:
 
 @final
 class SocketConnection:
-    """An accepted socket. The constructor raises OSError if the client has already reset it.
+    """An accepted socket. The constructor raises `OSError` if the client has already reset it.
 
     The socket stays registered for reading while its command is in flight, which saves two system calls per command.
     Only if more input arrives meanwhile is reading paused, which applies backpressure to the client.

@@ -39,7 +39,7 @@ class Poller:
         return self._backend.fileno()
 
     def watch(self, descriptor: int, events: int, callback: Callable[[int], None]) -> None:
-        """Set the events to report for a socket. Pass 0 before closing it. Raises OSError."""
+        """Set the events to report for a socket. Pass 0 before closing it. Raises `OSError`."""
         if events := events & self._supported:
             (self._backend.modify if descriptor in self.callbacks else self._backend.register)(descriptor, events)
             self.callbacks[descriptor] = callback

@@ -69,7 +69,7 @@ class BeanstalkdLog:
 def read_beanstalkd(files: FileLayer, directory: Path) -> BeanstalkdLog:
     """Read the jobs of a stopped beanstalkd, up to the first invalid record of each file. Blocking and read-only.
 
-    Raises `ImportRefused` if there is no binlog or its format is unsupported, and OSError.
+    Raises `ImportRefused` if there is no binlog or its format is unsupported, and `OSError`.
     """
     found = BeanstalkdLog({}, 0, [])
     numbers = sorted(int(match[1]) for match in map(_NAME.fullmatch, files.names(directory)) if match)

@@ -191,7 +191,7 @@ class Salvage:
 
 
 def salvage(files: FileLayer, directory: Path) -> Salvage:
-    """Read all segments of a log, regardless of their labels. Raises OSError."""
+    """Read all segments of a log, regardless of their labels. Raises `OSError`."""
     found = Salvage()
     slot_dir = LogDirectory(files, directory, LogLabel(b"", 0))
     numbers = slot_dir.numbers()

@@ -48,7 +48,7 @@ class RedisClient:
             service.close()
 
     async def check_server(self) -> None:
-        """Raise NotAStore for a cluster node, a Sentinel, or a server that may evict values."""
+        """Raise `NotAStore` for a cluster node, a Sentinel, or a server that may evict values."""
         url = self._url
         server = url.uid if url.sentinel else str(url.endpoint)
         try:
@@ -83,7 +83,7 @@ class RedisClient:
         """Send a command and return its reply. `operation` and `key` appear in errors.
 
         `writes` says that it changes data. With `once`, it is not idempotent and replies with 1 if it took effect, and
-        a lost reply raises OutcomeUnknown instead of StoreSilent.
+        a lost reply raises `OutcomeUnknown` instead of `StoreSilent`.
         """
         commands = [(command, *arguments)]
         return (await self._execute(operation, commands, key, of_lease=of_lease, writes=writes, once=once))[0]
@@ -91,7 +91,7 @@ class RedisClient:
     async def put(self, *commands: Command, key: str, size: int) -> bool:
         """Run idempotent writes of `size` bytes atomically, and return whether the last one reports success.
 
-        Raises StoreSilent if fewer replicas than the URL's `min-replicas` acknowledge them.
+        Raises `StoreSilent` if fewer replicas than the URL's `min-replicas` acknowledge them.
         """
         url, transaction = self._url, len(commands) > 1
         pipeline: list[Command] = [(b"MULTI",), *commands, (b"EXEC",)] if transaction else [*commands]

@@ -98,7 +98,8 @@ class ConnectionPool:
 
         Retries on a new connection if a pooled one leads to a demoted primary or, if `idempotent`, turns out to be
         broken. With `writes` and `min-replicas`, it then checks with the Sentinels that no failover overlapped the
-        call. Raises RedisConnectFailed, PrimaryChanged, CommandUnconfirmed, or the first error reply as a RedisError.
+        call. Raises `RedisConnectFailed`, `PrimaryChanged`, `CommandUnconfirmed`, or the first error reply as a
+        `RedisError`.
         """
         while self._idle:
             connection = self._idle.pop()

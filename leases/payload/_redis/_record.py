@@ -57,7 +57,7 @@ class ValueDescriptor:
 
     @classmethod
     def read(cls, written: bytes) -> ValueDescriptor:
-        """Parse a stored descriptor. Raises UnreadablePayload."""
+        """Parse a stored descriptor. Raises `UnreadablePayload`."""
         version, _, rest = written.partition(b" ")
         check_format(version)
         place, _, sizes = rest.rpartition(b" ")
@@ -129,7 +129,7 @@ def split_chunks(parts: Parts) -> Iterator[Parts]:
 
 
 def restore_parts(record: ValueDescriptor, pieces: Sequence[bytes]) -> Parts:
-    """Rebuild a value's parts from its chunks. Raises UnreadablePayload if the total size is wrong."""
+    """Rebuild a value's parts from its chunks. Raises `UnreadablePayload` if the total size is wrong."""
     there = sum(map(len, pieces))
     if there != record.size:
         raise UnreadablePayload(f"it has {there} bytes instead of {record.size}")

@@ -154,7 +154,7 @@ class PrimaryLocator:
     async def refresh(self) -> Endpoint:
         """Return the primary according to queries that start after this call.
 
-        While no Sentinel replies, this is the last known primary. Raises RedisConnectFailed if there is none.
+        While no Sentinel replies, this is the last known primary. Raises `RedisConnectFailed` if there is none.
         """
         await self._look_up()
         if self.primary is None:
@@ -165,7 +165,7 @@ class PrimaryLocator:
         """Refresh `primary` until no Sentinel is promoting a replica. The caller sets the timeout.
 
         If `epoch` is then unchanged, any later promotion starts after the writes that preceded this call. Only one
-        Sentinel may know of a failover, so unlike `refresh`, this waits for slow ones. Raises StoreClosed.
+        Sentinel may know of a failover, so unlike `refresh`, this waits for slow ones. Raises `StoreClosed`.
         """
         while True:
             for _, done in self._request():

@@ -59,10 +59,10 @@ _Found: TypeAlias = "tuple[ValueDescriptor, Sequence[bytes] | None]"
 class RedisPayloads:
     """A `PayloadStore` on Redis or Valkey, standalone or with Sentinel. Use it in an `async with` block.
 
-    See `RedisUrl` for the URL. Entering the block logs in and checks the server. It raises CoredisMissing,
-    StoreUnavailable, LoginRefused, PermissionRefused or CertificateRefused, and NotAStore for Redis Cluster, a missing
-    database or an eviction policy. Leaving the block closes all connections; it can be entered again. The store
-    reconnects after a broken connection or a failover.
+    See `RedisUrl` for the URL. Entering the block logs in and checks the server. It raises `CoredisMissing`,
+    `StoreUnavailable`, `LoginRefused`, `PermissionRefused` or `CertificateRefused`, and `NotAStore` for Redis Cluster,
+    a missing database or an eviction policy. Leaving the block closes all connections; it can be entered again. The
+    store reconnects after a broken connection or a failover.
 
     A call times out after the URL's `timeout`, plus one second per 8 MiB that it sends. Up to `connections` calls run
     concurrently. Others wait, and the wait does not count against their timeout while the server keeps replying. Each
@@ -94,7 +94,7 @@ class RedisPayloads:
     async def put(self, lease_id: int, values: Mapping[str, Parts]) -> None:
         """Store values in atomic batches of up to 8 MiB.
 
-        Raises LeaseNotFound, StoreFull, ValueTooLarge or KeyRefused.
+        Raises `LeaseNotFound`, `StoreFull`, `ValueTooLarge` or `KeyRefused`.
         """
         sizes = check_values(lease_id, values, self._limits)
         some: list[EncodedValue] = []
@@ -130,7 +130,7 @@ class RedisPayloads:
     async def get(self, lease_id: int, names: Collection[str]) -> dict[str, Parts]:
         """Return values by name, omitting missing and expired ones.
 
-        Raises RecordDamaged or NewerFormat for an unreadable value.
+        Raises `RecordDamaged` or `NewerFormat` for an unreadable value.
         """
         check_lease_id(lease_id)
         check_names(names, self._limits)
@@ -256,7 +256,7 @@ class RedisPayloads:
     async def grant(self, ttl: int, *, lease_id: int = 0) -> LeaseGrant:
         """Create a lease of `ttl` seconds. The ID is random unless `lease_id` is given.
 
-        Raises TtlRefused, LeaseExists, StoreFull or OutcomeUnknown.
+        Raises `TtlRefused`, `LeaseExists`, `StoreFull` or `OutcomeUnknown`.
         """
         check_ttl(ttl, self._limits)
         check_binding(lease_id)
@@ -287,7 +287,7 @@ class RedisPayloads:
         return answers
 
     async def time_to_live(self, lease_id: int) -> LeaseInfo:
-        """Return a lease's granted and remaining TTL. Raises LeaseNotFound."""
+        """Return a lease's granted and remaining TTL. Raises `LeaseNotFound`."""
         check_lease_id(lease_id)
         key = _key(lease_id)
         ttl, left = await self._open().ask(
@@ -298,7 +298,7 @@ class RedisPayloads:
         return LeaseInfo(lease_id, int(ttl), left / 1000)
 
     async def revoke(self, lease_id: int) -> None:
-        """Revoke a lease and delete its values. Raises LeaseNotFound or OutcomeUnknown."""
+        """Revoke a lease and delete its values. Raises `LeaseNotFound` or `OutcomeUnknown`."""
         check_lease_id(lease_id)
         if not await self._open().ask("revoke", b"UNLINK", _key(lease_id), of_lease=True, writes=True, once=True):
             raise LeaseNotFound(self.uid, lease_id)
@@ -333,8 +333,8 @@ class RedisPayloads:
     async def aclose(self) -> None:
         """Close all connections.
 
-        Calls in flight fail, and later calls raise StoreClosed. This is idempotent and does not change stored data. The
-        `async with` block must still be exited.
+        Calls in flight fail, and later calls raise `StoreClosed`. This is idempotent and does not change stored data.
+        The `async with` block must still be exited.
         """
         calls, self._calls = self._calls, None
         if calls is not None:

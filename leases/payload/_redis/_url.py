@@ -75,7 +75,7 @@ class RedisUrl:
 
     @classmethod
     def parse(cls, url: str) -> RedisUrl:
-        """Parse a URL. Raises StoreUrlInvalid, whose message omits anything that could be a secret."""
+        """Parse a URL. Raises `StoreUrlInvalid`, whose message omits anything that could be a secret."""
         parsed = StoreUrl(url, schemes=SCHEMES, options=("db", "min-replicas", *_SENTINEL_OPTIONS))
         tls = _tls(parsed)
         if parsed.scheme.endswith("+sentinel"):

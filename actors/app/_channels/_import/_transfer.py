@@ -86,7 +86,7 @@ class Transfer:
         self._skew = 0.0
 
     async def recover(self) -> None:
-        """Finish or undo the pages that were interrupted. Raises LockLost."""
+        """Finish or undo the pages that were interrupted. Raises `LockLost`."""
         table = self._table
         await self._lock.refresh()
         # The marker comes first. By the time that it changes, the rows with its token are resolved.

@@ -71,7 +71,7 @@ class ControlledProcess:
         self._news.unpark_all()
 
     async def answer(self, number: int) -> Any:
-        """Wait for a command's result. Raises CommandFailed or ProcessExited."""
+        """Wait for a command's result. Raises `CommandFailed` or `ProcessExited`."""
         while number not in self._answers:
             if self.has_ended:
                 raise ProcessExited(f"{self}\n{self.failure}")
@@ -82,7 +82,7 @@ class ControlledProcess:
         return answer.value
 
     async def do(self, name: str, /, within: float = START, **arguments: Any) -> Any:
-        """Run a command and return its result. Raises CommandFailed or ProcessExited."""
+        """Run a command and return its result. Raises `CommandFailed` or `ProcessExited`."""
         with trio.fail_after(within):
             return await self.answer(self.order(name, **arguments))
 
