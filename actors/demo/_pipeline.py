@@ -88,12 +88,17 @@ class Pipeline:
         self.workers = workers.members
         readers = [
             await system.spawn(
-                Reader, settings.path, workers, tally, threads, name=f"reader-{number}",
+                Reader,
+                settings.path,
+                workers,
+                tally,
+                threads,
+                name=f"reader-{number}",
                 # Readers stop first, so that files in flight still reach the workers and the tally.
                 needs=[tally, workers.supervision.ref],
             )
             for number in range(1, READERS + 1)
-        ]  # fmt: skip
+        ]
         if settings.terminal is not None and settings.terminal.isatty():
             await system.spawn(Display, tally, settings.terminal, name="display", needs=[tally])
         began = trio.current_time()

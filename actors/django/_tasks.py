@@ -169,9 +169,18 @@ def new_result(task: Task, id: str, args: list[Any], kwargs: dict[str, Any], enq
 
 
 def stored_result(
-    id: str, job: str, /, task: str, args: list[Any], kwargs: dict[str, Any], enqueued_at: datetime,
-    backend: str = "default", priority: int = 0, run_after: datetime | None = None, queue: str = "",
-) -> TaskResult:  # fmt: skip
+    id: str,
+    job: str,
+    /,
+    task: str,
+    args: list[Any],
+    kwargs: dict[str, Any],
+    enqueued_at: datetime,
+    backend: str = "default",
+    priority: int = 0,
+    run_after: datetime | None = None,
+    queue: str = "",
+) -> TaskResult:
     """Like `new_result`, from the name of a job and the arguments of `run_task`. Raises `ImportError`."""
     queue, after = queue or job.removeprefix(JOB_PREFIX), _for_django(run_after)
     found = replace(find_task(task), backend=backend, queue_name=queue, priority=priority, run_after=after)

@@ -39,12 +39,24 @@ preload()  # In `listen`, this would block the actors that are already running.
 
 
 async def listen(
-    system: System, on: int | Sequence[trio.abc.Listener[Any]], connection: Callable[[*Ts], Connection[Never]], /,
-    *args: *Ts, host: str | None = "127.0.0.1", name: str | None = None, needs: Iterable[AnyRef] = (),
-    max_connections: int = 1000, max_frame: int = 65536, handshake_timeout: float | timedelta = 10,
-    idle_timeout: float | timedelta | None = 300, write_timeout: float | timedelta = 10, one_way: bool = False,
-    origins: Iterable[str] = (), pings: bool = True, health_path: str | None = None,
-) -> Server:  # fmt: skip
+    system: System,
+    on: int | Sequence[trio.abc.Listener[Any]],
+    connection: Callable[[*Ts], Connection[Never]],
+    /,
+    *args: *Ts,
+    host: str | None = "127.0.0.1",
+    name: str | None = None,
+    needs: Iterable[AnyRef] = (),
+    max_connections: int = 1000,
+    max_frame: int = 65536,
+    handshake_timeout: float | timedelta = 10,
+    idle_timeout: float | timedelta | None = 300,
+    write_timeout: float | timedelta = 10,
+    one_way: bool = False,
+    origins: Iterable[str] = (),
+    pings: bool = True,
+    health_path: str | None = None,
+) -> Server:
     """Accept clients, and start the actor `connection(*args)` for each. Return when the server is listening.
 
     `on` is a TCP port, where 0 picks a free one, or a list of Trio listeners. For TLS, pass the result of

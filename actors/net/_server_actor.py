@@ -57,10 +57,16 @@ class ServerActor(Actor[Never]):
     has_endless_tasks_: ClassVar[bool] = True
 
     def __init__(
-        self, listeners: Sequence[trio.abc.Listener[Any]], connection: Callable[..., Actor[Never]],
-        args: tuple[object, ...], mailbox: Mailbox, limits: Limits, handshake: Handshake | None, *,
+        self,
+        listeners: Sequence[trio.abc.Listener[Any]],
+        connection: Callable[..., Actor[Never]],
+        args: tuple[object, ...],
+        mailbox: Mailbox,
+        limits: Limits,
+        handshake: Handshake | None,
+        *,
         has_own_sockets: bool,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._listeners = listeners
         self._has_own_sockets = has_own_sockets
         self._connection = connection

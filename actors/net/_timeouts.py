@@ -30,9 +30,13 @@ class Timeouts:
     """
 
     def __init__(
-        self, system: System, limits: Limits, on_idle: Callable[[], None], on_long_request: Callable[[], None],
+        self,
+        system: System,
+        limits: Limits,
+        on_idle: Callable[[], None],
+        on_long_request: Callable[[], None],
         on_write_timeout: Callable[[], None],
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._timers = system.timers
         self._now = system.clock_
         self._limits = limits

@@ -94,9 +94,18 @@ def _row_fields(state: ActorDump) -> tuple[Any, ...]:
     """Return the values of `Row`'s fields in order."""
     message, age = (None, None) if state.message is None else (public(state.message), round(state.age, 3))
     return (
-        state.path, state.level, public(state.body), public(state.state), max(0, state.generation - 1), state.queued,
-        state.capacity, state.handled, message, age, state.error,
-    )  # fmt: skip
+        state.path,
+        state.level,
+        public(state.body),
+        public(state.state),
+        max(0, state.generation - 1),
+        state.queued,
+        state.capacity,
+        state.handled,
+        message,
+        age,
+        state.error,
+    )
 
 
 def detail_of(cell: Cell, path_of: Callable[[Cell], str]) -> Detail:

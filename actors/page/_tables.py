@@ -90,11 +90,18 @@ def tubes_table(tubes: Iterable[TubeCounters]) -> Table:
     """List tubes in creation order."""
     rows: list[tuple[object, ...]] = [
         (
-            tube.name.decode("ascii", "replace"), tube.ready_jobs, tube.urgent, tube.reserved, tube.delays,
-            len(tube.buried), len(tube.waiting), tube.total, tube.deletes,
+            tube.name.decode("ascii", "replace"),
+            tube.ready_jobs,
+            tube.urgent,
+            tube.reserved,
+            tube.delays,
+            len(tube.buried),
+            len(tube.waiting),
+            tube.total,
+            tube.deletes,
         )
         for tube in sorted(tubes, key=lambda tube: tube.number)
-    ]  # fmt: skip
+    ]
     return table("Tubes", "tubes", TUBE_COLUMNS, rows)
 
 
@@ -108,11 +115,19 @@ def schedules_table(schedules: Iterable[ScheduleSnapshot]) -> Table:
     """List schedules with the time until their next run."""
     rows: list[tuple[object, ...]] = [
         (
-            seen.name, seen.mode.replace("_", " "), seen.state, seen.next_due, seen.active, seen.runs, seen.failures,
-            seen.skips, seen.last_elapsed, seen.max_elapsed,
+            seen.name,
+            seen.mode.replace("_", " "),
+            seen.state,
+            seen.next_due,
+            seen.active,
+            seen.runs,
+            seen.failures,
+            seen.skips,
+            seen.last_elapsed,
+            seen.max_elapsed,
         )
         for seen in schedules
-    ]  # fmt: skip
+    ]
     return table("Schedules", "schedules", SCHEDULE_COLUMNS, rows)
 
 
@@ -126,11 +141,19 @@ def leases_table(manager: LeaseManagerSnapshot) -> Table:
     """List a manager's leases, earliest deadline first."""
     rows: list[tuple[object, ...]] = [
         (
-            ", ".join(map(str, lease.labels)), f"{lease.lease_id:x}", lease.backend, lease.state, lease.deadline_in,
-            lease.ttl, lease.last_success, lease.renewals, lease.failures, lease.contributions,
+            ", ".join(map(str, lease.labels)),
+            f"{lease.lease_id:x}",
+            lease.backend,
+            lease.state,
+            lease.deadline_in,
+            lease.ttl,
+            lease.last_success,
+            lease.renewals,
+            lease.failures,
+            lease.contributions,
         )
         for lease in manager.leases
-    ]  # fmt: skip
+    ]
     return table("Leases", f"leases, {manager.losses} lost so far", LEASE_COLUMNS, rows)
 
 
@@ -167,12 +190,18 @@ def channels_table(channels: Iterable[ChannelSnapshot], title: str) -> Table:
     """List the channels of a cluster."""
     rows: list[tuple[object, ...]] = [
         (
-            str(seen.id) if seen.name is None else seen.name, None if seen.settings is None else seen.settings.kind,
-            seen.messages, seen.size, seen.oldest, seen.in_hand, len(seen.producers), len(seen.consumers),
+            str(seen.id) if seen.name is None else seen.name,
+            None if seen.settings is None else seen.settings.kind,
+            seen.messages,
+            seen.size,
+            seen.oldest,
+            seen.in_hand,
+            len(seen.producers),
+            len(seen.consumers),
             seen.dead_letters.messages,
         )
         for seen in channels
-    ]  # fmt: skip
+    ]
     return table(title, "channels", CHANNEL_COLUMNS, rows)
 
 
@@ -192,20 +221,33 @@ def entities_tables(snapshots: Sequence[EntitiesSnapshot]) -> list[Table]:
     """List entity types and their stores. The size does not depend on the number of keys."""
     types: list[tuple[object, ...]] = [
         (
-            each.name, seen.store, f"{each.partitions} of {seen.partitions}", each.active, each.activations,
-            each.turns, each.failures, each.duplicates,
+            each.name,
+            seen.store,
+            f"{each.partitions} of {seen.partitions}",
+            each.active,
+            each.activations,
+            each.turns,
+            each.failures,
+            each.duplicates,
         )
         for seen in snapshots
         for each in seen.types
-    ]  # fmt: skip
+    ]
     stores: list[tuple[object, ...]] = [
         (
-            seen.store, seen.in_flight, seen.timeouts, seen.rejected, seen.commits,
-            seen.commit_seconds / seen.commits if seen.commits else None, seen.store_errors, seen.fenced, seen.due,
+            seen.store,
+            seen.in_flight,
+            seen.timeouts,
+            seen.rejected,
+            seen.commits,
+            seen.commit_seconds / seen.commits if seen.commits else None,
+            seen.store_errors,
+            seen.fenced,
+            seen.due,
             seen.dead_letters,
         )
         for seen in snapshots
-    ]  # fmt: skip
+    ]
     return [
         table("Entity types", "in this process", ENTITY_TYPE_COLUMNS, types),
         table("Entity stores", "open", ENTITY_STORE_COLUMNS, stores),

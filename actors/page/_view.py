@@ -195,9 +195,17 @@ class EmptyView:
         """Return an update without actors."""
         await trio.lowlevel.checkpoint()
         head = {
-            "system": REDACTED, "node": None, "uptime": 0.0, "left": None, "orders": False,
-            "tabs": [("actors", "Actors")], "home": None, "actors": 0, "crashes": 0, "dead": 0,
-        }  # fmt: skip
+            "system": REDACTED,
+            "node": None,
+            "uptime": 0.0,
+            "left": None,
+            "orders": False,
+            "tabs": [("actors", "Actors")],
+            "home": None,
+            "actors": 0,
+            "crashes": 0,
+            "dead": 0,
+        }
         return {"head": head, "points": [], "begins": True, "total": 0, "first": 0, "lines": []}
 
 

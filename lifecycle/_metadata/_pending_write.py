@@ -58,7 +58,7 @@ class PendingWrite:
         "superseded_outcome",
         "waiter_count",
         "watchers",
-    )  # fmt: skip
+    )
 
     def __init__(self, resource: str, generation: int, data: bytes, waiter_count: WaiterCount) -> None:
         self.resource: str = resource

@@ -83,9 +83,16 @@ class CompletionHistory:
             self.counts.merge(report.totals())
 
     def note_task(
-        self, name: str, outcome: Outcome, timed_out: bool, own: CompletionHistory | None, end: str, took: float,
-        *, causes: Iterable[str] = (),
-    ) -> None:  # fmt: skip
+        self,
+        name: str,
+        outcome: Outcome,
+        timed_out: bool,
+        own: CompletionHistory | None,
+        end: str,
+        took: float,
+        *,
+        causes: Iterable[str] = (),
+    ) -> None:
         """Add an entry for a task that failed or finished during shutdown. `own` is the history of its own group."""
         counts = own.counts if own is not None else OutcomeCounts()
         counts.add(outcome, timed_out)

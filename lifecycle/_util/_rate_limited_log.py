@@ -39,9 +39,14 @@ class RateLimitedLog:
         self.recovery: RecoveryLog = RecoveryLog(self._log, now, **context)
 
     def warning(
-        self, cause: str, message: str, *args: object, exc_info: BaseException | None = None,
-        failing: str | None = None, **extra: object,
-    ) -> None:  # fmt: skip
+        self,
+        cause: str,
+        message: str,
+        *args: object,
+        exc_info: BaseException | None = None,
+        failing: str | None = None,
+        **extra: object,
+    ) -> None:
         """Log a warning unless one with the same `cause` was logged recently. `failing` is a subject of `recovery`."""
         now = self._now()
         is_recent = now < self._logged_at.get(cause, -INTERVAL) + INTERVAL

@@ -110,9 +110,14 @@ class Store:
 
 
 def writer(
-    store: Any, targets: MetadataTargets | None = None, *, name: str = "writer", budget: Budget | None = None,
-    run_blocking: Any = None, **settings: Any,
-) -> MetadataWriter:  # fmt: skip
+    store: Any,
+    targets: MetadataTargets | None = None,
+    *,
+    name: str = "writer",
+    budget: Budget | None = None,
+    run_blocking: Any = None,
+    **settings: Any,
+) -> MetadataWriter:
     options = {} if run_blocking is None else {"run_blocking": run_blocking}
     return MetadataWriter(
         name,

@@ -45,9 +45,14 @@ def release(parameters=BOTH, *, decorator="@method", name="add", sends="Cart.add
     records = ", ".join(parameter.partition(":")[0] for parameter in parameters.split(","))
     classes = " | Add" if "@handles" in decorator else ""
     return RELEASE.format(
-        classes=classes, sends=sends, decorator=decorator, name=name, parameters=parameters, records=f"[{records}]",
+        classes=classes,
+        sends=sends,
+        decorator=decorator,
+        name=name,
+        parameters=parameters,
+        records=f"[{records}]",
         more=more,
-    )  # fmt: skip
+    )
 
 
 WITH_COUNT = f"{BOTH}, count: int = 1"

@@ -344,9 +344,15 @@ class SimulatedServer:
     async def launch(self) -> None:
         sync = {"always": "always", "seconds": 0.05, "never": "never"}[self.policy.sync]
         server = serving(
-            self._system, self.policy.slots, directory=self.directory, sync=sync, file_size=FILE_SIZE,
-            owners=self.owners, frontends=self.frontends, sessions=self.sessions,
-        )  # fmt: skip
+            self._system,
+            self.policy.slots,
+            directory=self.directory,
+            sync=sync,
+            file_size=FILE_SIZE,
+            owners=self.owners,
+            frontends=self.frontends,
+            sessions=self.sessions,
+        )
         self._served = await self._block.enter_async_context(server)
         self._starts += 1
 
@@ -418,9 +424,11 @@ async def simulated_server(policy: Policy, ledger: Ledger, dice: Random) -> Asyn
         async with open_test_system(seed=seed, unread_failures=True) as system:
             place = SimulatedServer(Path(path), policy, system, seed)
             for module, name, played in (
-                (_owner, "DrainingLane", lane), (_slots, "DrainingLane", lane),
-                (_fence, "LocalFiles", lambda: place.disk), (_slot, "wall_time", lambda: 1e9 + trio.current_time()),
-            ):  # fmt: skip
+                (_owner, "DrainingLane", lane),
+                (_slots, "DrainingLane", lane),
+                (_fence, "LocalFiles", lambda: place.disk),
+                (_slot, "wall_time", lambda: 1e9 + trio.current_time()),
+            ):
                 stack.enter_context(patch.object(module, name, played))
             await place.launch()
             yield place

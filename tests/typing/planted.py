@@ -21,7 +21,7 @@ from tests.typing.surface import (
     meter,
     prices,
     simulation,
-)  # fmt: skip
+)
 
 if TYPE_CHECKING:
     from actors import AnyRef, DeadLetter, Lagged, Pool, Router, Supervision, System, Terminated

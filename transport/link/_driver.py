@@ -356,8 +356,10 @@ class LinkDriver:
         for size in oversized:
             _log.error(
                 "Dropped a frame of %d bytes that was queued before the handshake: node %r accepts at most %d.",
-                size, self._handshaker.claimed, self._outbox.peer_limit,
-            )  # fmt: skip
+                size,
+                self._handshaker.claimed,
+                self._outbox.peer_limit,
+            )
         overdue, self._outbox.overdue = self._outbox.overdue, []
         for frame in overdue:
             self._expired(frame)

@@ -152,8 +152,10 @@ class Links:
                         f"duplicate name {peer.node}",
                         "Two processes are named %r: the one at %s replaces the one at %s. Unless that node has "
                         "restarted, give each node a unique name.",
-                        peer.node, peer.address, earlier.peer.address,
-                    )  # fmt: skip
+                        peer.node,
+                        peer.address,
+                        earlier.peer.address,
+                    )
                 earlier.cut(Why.REPLACED)  # Frames of the old process must not follow those of the new one.
             else:
                 earlier.close(Why.REPLACED)

@@ -125,9 +125,15 @@ class Runner(NamedTuple):
 
 
 def prepare(
-    job: JobDefinition, id: str, failures: int, scheduled_at: float, read: Callable[[J], Mapping[str, bytes]],
-    stored: J, headers: str, record: Attempt,
-) -> Call:  # fmt: skip
+    job: JobDefinition,
+    id: str,
+    failures: int,
+    scheduled_at: float,
+    read: Callable[[J], Mapping[str, bytes]],
+    stored: J,
+    headers: str,
+    record: Attempt,
+) -> Call:
     """Return the call of an attempt, with its hooks and span. `headers` are those that were stored with the job.
 
     `record` receives the result of a job that keeps it, or that `is_awaited`. Raises `UnknownFields` if this version

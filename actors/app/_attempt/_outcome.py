@@ -29,9 +29,13 @@ MAX_TRACEBACK: Final = 8000
 
 
 def decide(
-    job: JobDefinition, failures: int, error: BaseException | None, *, is_cancelled: bool = False,
+    job: JobDefinition,
+    failures: int,
+    error: BaseException | None,
+    *,
+    is_cancelled: bool = False,
     is_cut_short: bool = False,
-) -> Outcome:  # fmt: skip
+) -> Outcome:
     """Return the outcome of an attempt that follows `failures` others. `is_cut_short` blames a stop for `error`."""
     if error is None:
         return "succeeded"

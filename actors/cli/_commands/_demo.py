@@ -79,23 +79,54 @@ def parser() -> Parser:
     parser = Parser("demo", DESCRIPTION, EPILOG)
     parser.allow_abbrev = True
     add = parser.add_argument
-    add("path", nargs="?", type=Path, metavar="PATH",
-        help="Input directory (default: the sources of Python's standard library).")  # fmt: skip
-    add("--full", action="store_true",
-        help="Checksum the files in worker processes, with a work queue, a channel and the dashboard.")  # fmt: skip
+    add(
+        "path",
+        nargs="?",
+        type=Path,
+        metavar="PATH",
+        help="Input directory (default: the sources of Python's standard library).",
+    )
+    add(
+        "--full",
+        action="store_true",
+        help="Checksum the files in worker processes, with a work queue, a channel and the dashboard.",
+    )
     add("--workers", type=integer(1, 1000), default=4, metavar="N", help="Number of workers (default: %(default)s).")
-    add("--checkpoint", type=Path, metavar="FILE",
-        help="Checkpoint file (default: a file in the user's cache, XDG_CACHE_HOME).")  # fmt: skip
-    add("--fault-rate", type=number(0, 1), default=0.02, metavar="F",
-        help="Fraction of attempts that crash a worker, from 0 to 1 (default: %(default)s).")  # fmt: skip
+    add(
+        "--checkpoint",
+        type=Path,
+        metavar="FILE",
+        help="Checkpoint file (default: a file in the user's cache, XDG_CACHE_HOME).",
+    )
+    add(
+        "--fault-rate",
+        type=number(0, 1),
+        default=0.02,
+        metavar="F",
+        help="Fraction of attempts that crash a worker, from 0 to 1 (default: %(default)s).",
+    )
     add("--seed", type=int, default=1, metavar="N", help="Random seed for the injected crashes (default: %(default)s).")
-    add("--within", type=duration(0, 86400), default=10.0, metavar="SECONDS",
-        help="Graceful shutdown timeout (default: %(default)g).")  # fmt: skip
-    add("--every", type=duration(0.001, 86400), default=1.0, metavar="SECONDS",
-        help="Checkpoint interval (default: %(default)g).")  # fmt: skip
-    add("--pace", type=duration(0, 86400), metavar="SECONDS",
+    add(
+        "--within",
+        type=duration(0, 86400),
+        default=10.0,
+        metavar="SECONDS",
+        help="Graceful shutdown timeout (default: %(default)g).",
+    )
+    add(
+        "--every",
+        type=duration(0.001, 86400),
+        default=1.0,
+        metavar="SECONDS",
+        help="Checkpoint interval (default: %(default)g).",
+    )
+    add(
+        "--pace",
+        type=duration(0, 86400),
+        metavar="SECONDS",
         help="Spread the work over this long "
-        f"(default: 0 with a path; otherwise {DEFAULT_PACE:g}, or {FULL_PACE:g} with --full).")  # fmt: skip
+        f"(default: 0 with a path; otherwise {DEFAULT_PACE:g}, or {FULL_PACE:g} with --full).",
+    )
     add("--limit", type=integer(1, 10**9), metavar="N", help="Process at most N files.")
     add("--json", action="store_true", help="Print the result as JSON.")
     add("--fresh", action="store_true", help="Ignore the checkpoint and start over.")

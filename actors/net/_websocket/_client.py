@@ -45,9 +45,14 @@ class WebSocketClient(Client):
     """A client that has sent `request`, and has no response yet."""
 
     def __init__(
-        self, request: UpgradeRequest, stream: trio.abc.Stream, peer: object, slot: Slot, actor: Cell,
+        self,
+        request: UpgradeRequest,
+        stream: trio.abc.Stream,
+        peer: object,
+        slot: Slot,
+        actor: Cell,
         server: ServerParts,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.request: UpgradeRequest = request
         super().__init__(stream, peer, slot, actor, server)
         self._has_protocol_bytes = True

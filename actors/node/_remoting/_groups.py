@@ -278,8 +278,10 @@ class GroupRegistry:
             _log.error(
                 "Node %r runs a release that accepts only %d of this node's %d group memberships, so its broadcasts "
                 "miss members. Upgrade it.",
-                session.node, end.limit, len(self._memberships),
-            )  # fmt: skip
+                session.node,
+                end.limit,
+                len(self._memberships),
+            )
 
     def _add_remote(self, session: PeerSession, membership: GroupMembership) -> None:
         group = self._groups.get(membership.group)
@@ -290,8 +292,11 @@ class GroupRegistry:
         else:
             _log.warning(
                 "Ignoring actor %s of node %r in group %r: it is not a %s.",
-                membership.address, session.node, group.name, group.specimen,
-            )  # fmt: skip
+                membership.address,
+                session.node,
+                group.name,
+                group.specimen,
+            )
 
     def _remove_remote(self, session: PeerSession, name: str, address: str) -> None:
         if not session.memberships.drop(name, address):

@@ -60,9 +60,14 @@ class Sockets(trio.abc.SocketFactory, trio.abc.HostnameResolver):
         return address
 
     async def getaddrinfo(
-        self, host: bytes | None, port: bytes | str | int | None, family: int = 0, type: int = 0, proto: int = 0,
+        self,
+        host: bytes | None,
+        port: bytes | str | int | None,
+        family: int = 0,
+        type: int = 0,
+        proto: int = 0,
         flags: int = 0,
-    ) -> list[Any]:  # fmt: skip
+    ) -> list[Any]:
         await trio.lowlevel.checkpoint()
         address = self.resolve((host or b"").decode()), int(port or 0)
         return [(socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_TCP, "", address)]

@@ -29,9 +29,15 @@ class _InvalidTopologyFile(Exception):
 def encode_topology(topology: Topology) -> bytes:
     """Serialize a topology as readable JSON."""
     values = (
-        TOPOLOGY_FORMAT, HASH, SEED, topology.cluster, topology.slots, topology.partitions, topology.map,
+        TOPOLOGY_FORMAT,
+        HASH,
+        SEED,
+        topology.cluster,
+        topology.slots,
+        topology.partitions,
+        topology.map,
         topology.fingerprint.hex(),
-    )  # fmt: skip
+    )
     lines = (f'  "{key}": {json.dumps(value)}' for key, value in zip(_KEYS, values, strict=True))
     return ("{\n" + ",\n".join(lines) + "\n}\n").encode("ascii")
 

@@ -54,9 +54,15 @@ class LogLocation:
         label = LogLabel(topology.fingerprint, number)
         owns = partial(_owns, topology.slot_of, number)
         open_it = partial(
-            open_log, directory.files, directory.slot(number), label, self._settings,
-            now=trio.current_time(), wall=wall_time(), owns=owns,
-        )  # fmt: skip
+            open_log,
+            directory.files,
+            directory.slot(number),
+            label,
+            self._settings,
+            now=trio.current_time(),
+            wall=wall_time(),
+            owns=owns,
+        )
         return await run_to_completion(run_blocking, open_it)
 
     @property

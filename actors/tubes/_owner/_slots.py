@@ -52,12 +52,16 @@ class Slots:
         home = topology.slot_of(DEFAULT)
         self.all: tuple[Slot, ...] = tuple(
             Slot(
-                number, numbers, (DEFAULT,) if number == home else (),
+                number,
+                numbers,
+                (DEFAULT,) if number == home else (),
                 None if directory is None else LogLocation(directory, number, log),
-                None if limit is None else JobMemory(limit, usage, number), settings.max_reserves, stalls=stalls,
+                None if limit is None else JobMemory(limit, usage, number),
+                settings.max_reserves,
+                stalls=stalls,
             )
             for number in range(topology.slots)
-        )  # fmt: skip
+        )
         self._directory = directory
         self._run = run
 

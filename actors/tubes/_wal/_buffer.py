@@ -78,7 +78,7 @@ class WalBuffer:
         "old",
         "position",
         "used",
-    )  # fmt: skip
+    )
 
     def __init__(self, replay: Replay, used: Iterable[LogFile], ahead: Iterable[LogFile], offset: float) -> None:
         self.used: deque[LogFile] = deque(used)
@@ -143,9 +143,11 @@ class WalBuffer:
         job.file = self._number
         self._ids.append(number)
         if job.state == "ready":
-            data = pack_new(
-                size, JOB, number, job.priority, job.delay, job.ttr, job.created + self._offset, len(name)
-            ) + name + body  # fmt: skip
+            data = (
+                pack_new(size, JOB, number, job.priority, job.delay, job.ttr, job.created + self._offset, len(name))
+                + name
+                + body
+            )
             self._parts += (data, pack_sum(xxh3_64_intdigest(data, self._seed)))
         else:
             self._parts.append(job_record(job, self._seed, self._offset))
@@ -162,9 +164,19 @@ class WalBuffer:
         state = STATE_NUMBERS[job.state]
         due = job.due + self._offset if state == 1 else job.due if state == 2 else 0.0
         data = pack_change(
-            CHANGE_SIZE, CHANGE, job.id, job.priority, job.delay, state, due,
-            job.reserves, job.timeouts, job.releases, job.buries, job.kicks,
-        )  # fmt: skip
+            CHANGE_SIZE,
+            CHANGE,
+            job.id,
+            job.priority,
+            job.delay,
+            state,
+            due,
+            job.reserves,
+            job.timeouts,
+            job.releases,
+            job.buries,
+            job.kicks,
+        )
         self._parts += (data, pack_sum(xxh3_64_intdigest(data, self._seed)))
         self.position += 1
         if self.is_idle:

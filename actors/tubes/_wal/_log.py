@@ -112,7 +112,7 @@ class SlotLog(WalBuffer):
         "durable",
         "on_blocked",
         "on_commit",
-    )  # fmt: skip
+    )
 
     def __init__(self, log_dir: LogDirectory, settings: LogSettings, found: RecoveredLog, offset: float) -> None:
         super().__init__(found.replay, found.used, found.ahead, offset)

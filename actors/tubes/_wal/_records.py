@@ -80,9 +80,22 @@ def job_record(job: Job, seed: int, offset: float) -> bytes:
     state = STATE_NUMBERS[job.state]
     due = job.due + offset if state == 1 else job.due if state == 2 else 0.0
     data = pack_job(
-        JOB_SIZE + len(name) + len(body), JOB, job.id, job.priority, job.delay, state, due,
-        job.reserves, job.timeouts, job.releases, job.buries, job.kicks, job.ttr, job.created + offset, len(name),
-    )  # fmt: skip
+        JOB_SIZE + len(name) + len(body),
+        JOB,
+        job.id,
+        job.priority,
+        job.delay,
+        state,
+        due,
+        job.reserves,
+        job.timeouts,
+        job.releases,
+        job.buries,
+        job.kicks,
+        job.ttr,
+        job.created + offset,
+        len(name),
+    )
     return _sealed(data + name + body, seed)
 
 

@@ -106,12 +106,13 @@ class SegmentManager:
         "_last_number",
         "_log_dir",
         "_needed",
-        "_recovery", "_retry",
+        "_recovery",
+        "_retry",
         "_wanted",
         "compactor",
         "is_full",
         "obsolete",
-    )  # fmt: skip
+    )
 
     def __init__(self, buffer: WalBuffer, log_dir: LogDirectory, file_size: int, last_number: int) -> None:
         self.obsolete: deque[tuple[int, LogFile]] = deque()

@@ -185,8 +185,10 @@ class PrimaryLocator:
             self._log.warning(
                 "unlisted",
                 "The URL lists %d of the %d Sentinels of %r. List them all: a failover led by another can lose writes.",
-                len(self._sentinels), known, self._service,
-            )  # fmt: skip
+                len(self._sentinels),
+                known,
+                self._service,
+            )
 
     def _request(self) -> list[tuple[_Sentinel, trio.Event]]:
         """Query all Sentinels, and return those that are worth waiting for."""

@@ -290,8 +290,10 @@ async def test_a_cancellation_passes_the_hooks_frees_the_lock_and_is_no_failure(
         await sync.result(behind, timeout=1)
         info = await sync.get(stuck)
     assert (info.state, events, [each.error for each in info.attempts]) == (
-        "cancelled", ["left", "left"], ["The attempt was cancelled"],
-    )  # fmt: skip
+        "cancelled",
+        ["left", "left"],
+        ["The attempt was cancelled"],
+    )
     assert ".<locals>.sync\n" in info.attempts[0].traceback
     assert [record.message for record in caplog.records if record.levelname != "INFO"] == []
 

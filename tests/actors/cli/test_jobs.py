@@ -197,10 +197,13 @@ async def test_application_text_breaks_neither_the_listing_nor_the_json(jobs, ur
     assert found["arguments"] == {
         "text": text,
         "order": {
-            "id": str(order.id), "day": "2020-01-02", "at": order.at.isoformat(), "scan": {"base64": "/wA="},
+            "id": str(order.id),
+            "day": "2020-01-02",
+            "at": order.at.isoformat(),
+            "scan": {"base64": "/wA="},
             "weight": "nan",
         },
-    }  # fmt: skip
+    }
 
 
 async def check_retry_and_discard(jobs):

@@ -223,8 +223,13 @@ class Terminal:
         size = {"TERM": "xterm", "COLUMNS": "120", "LINES": "20"}
         self.process = subprocess.Popen(
             [sys.executable, "-m", "actors.cli", "top", *arguments],
-            stdin=other, stdout=other, stderr=other, cwd=ROOT, env={**os.environ, **size}, start_new_session=True,
-        )  # fmt: skip
+            stdin=other,
+            stdout=other,
+            stderr=other,
+            cwd=ROOT,
+            env={**os.environ, **size},
+            start_new_session=True,
+        )
         os.close(other)
         self.shown = ""
 

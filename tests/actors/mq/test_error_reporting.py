@@ -26,11 +26,15 @@ async def test_failing_calls_raise(a: Process) -> None:
     calls: dict[type[ChannelError], list[Callable[[], Any]]] = {
         ClientClosed: [lambda: a.kv.open_producer("frames"), lambda: a.kv.open_consumer("frames")],
         ChannelClosed: [
-            lambda: producer.put(b"1"), lambda: producer.put_many([b"1"]), lambda: producer.set_weight(2),
-            frames.get, lambda: frames.get_many(2), frames.get_nowait,
+            lambda: producer.put(b"1"),
+            lambda: producer.put_many([b"1"]),
+            lambda: producer.set_weight(2),
+            frames.get,
+            lambda: frames.get_many(2),
+            frames.get_nowait,
         ],
         DeliveryOver: [message.ack, message.nack, message.extend, message.put_back],
-    }  # fmt: skip
+    }
     for error, those in calls.items():
         for call in those:
             with pytest.raises(error):

@@ -41,15 +41,32 @@ async def test_api_returns_the_tree_as_json() -> None:
             "omitted": 0,
             "actors": [
                 {
-                    "path": "/bank", "level": 0, "body": "Supervisor", "state": "idle", "restarts": 0, "queued": 0,
-                    "capacity": 1000, "handled": 1, "message": None, "age": None, "error": None,
+                    "path": "/bank",
+                    "level": 0,
+                    "body": "Supervisor",
+                    "state": "idle",
+                    "restarts": 0,
+                    "queued": 0,
+                    "capacity": 1000,
+                    "handled": 1,
+                    "message": None,
+                    "age": None,
+                    "error": None,
                 },
                 {
-                    "path": "/bank/till", "level": 1, "body": "Recorder", "state": "running", "restarts": 1,
-                    "queued": 1, "capacity": 1000, "handled": 0, "message": "Hold", "error": "Crash: 0",
+                    "path": "/bank/till",
+                    "level": 1,
+                    "body": "Recorder",
+                    "state": "running",
+                    "restarts": 1,
+                    "queued": 1,
+                    "capacity": 1000,
+                    "handled": 0,
+                    "message": "Hold",
+                    "error": "Crash: 0",
                 },
             ],
-        }  # fmt: skip
+        }
         free.set()
 
 

@@ -103,9 +103,11 @@ async def test_hook_that_waits_for_its_crashed_ancestor_does_not_delay_the_resta
     other, parent = await system.spawn(Doer), await supervised(system, Doer, mailbox=Mailbox(1))
     ask = partial(parent.ask, NOW)
     calls = {
-        "ask": ask, "ask with a timeout": partial(ask, timeout=20), "send": send,
+        "ask": ask,
+        "ask with a timeout": partial(ask, timeout=20),
+        "send": send,
         "ask through another": ask_through_another,
-    }  # fmt: skip
+    }
     parent.tell(Do(crash))
     await trio.sleep(2)
     assert (parent.generation, outcomes, system.crashes) == (2, [AskCycle], 1)

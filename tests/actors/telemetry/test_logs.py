@@ -42,11 +42,16 @@ async def test_event_has_path_and_generation(seen: list[dict[str, Any]]) -> None
         await doer.ask(says("second"))
     assert [event for event in seen if "files" in event] == [
         {
-            "event": event, "files": 3, "component": "/", "path": "/family/doer", "generation": generation,
-            "trace_id": None, "level": "info",
+            "event": event,
+            "files": 3,
+            "component": "/",
+            "path": "/family/doer",
+            "generation": generation,
+            "trace_id": None,
+            "level": "info",
         }
         for event, generation in (("first", 1), ("second", 2))
-    ]  # fmt: skip
+    ]
 
 
 @pytest.mark.parametrize("caught", ["asked", "told"])

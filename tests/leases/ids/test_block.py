@@ -183,7 +183,10 @@ def test_cached_block_is_reclaimed_once_if_large_enough() -> None:
     for blocks in readers:
         blocks.merge_cached(rest)
     assert [take(blocks, store, count) for blocks, count in zip(readers, (4, 2, 2), strict=True)] == [
-        (5, 6, 7, 8), (2, 3), (9, 10)]  # fmt: skip
+        (5, 6, 7, 8),
+        (2, 3),
+        (9, 10),
+    ]
     assert [len(blocks.spent()) for blocks in readers] == [0, 1, 1]
     assert [blocks.rewind for blocks in readers] == [None] * 3
 

@@ -72,8 +72,12 @@ def test_success_failure_and_loss_one_by_one() -> None:
     assert renewal.entries == (two,)
     leases.gone(two, 31.0, 32.0)
     assert lost == [(two, "gone")]
-    for late in (lambda: leases.succeeded(two, 31.0, 90.0, 33.0), lambda: leases.failed(two, down(), 33.0),
-                 lambda: leases.unanswered(two, 33.0), lambda: leases.gone(two, 31.0, 33.0)):  # fmt: skip
+    for late in (
+        lambda: leases.succeeded(two, 31.0, 90.0, 33.0),
+        lambda: leases.failed(two, down(), 33.0),
+        lambda: leases.unanswered(two, 33.0),
+        lambda: leases.gone(two, 31.0, 33.0),
+    ):
         late()
     assert leases.due(40.0) == []
     leases.expire(111.0)

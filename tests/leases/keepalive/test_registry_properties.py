@@ -238,9 +238,12 @@ steps = st.one_of(
     holds,
 )
 weathers = st.builds(
-    FaultProfile, st.sampled_from([0.0, 0.2, 0.9]), st.sampled_from([0.0, 0.1]), st.sampled_from([0.0, 0.3]),
+    FaultProfile,
+    st.sampled_from([0.0, 0.2, 0.9]),
+    st.sampled_from([0.0, 0.1]),
+    st.sampled_from([0.0, 0.3]),
     st.sampled_from([0.0, 0.5, 5.0]),
-)  # fmt: skip
+)
 
 
 @given(

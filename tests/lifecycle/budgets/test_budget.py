@@ -45,8 +45,12 @@ def test_permit_is_charged_and_released_at_every_level() -> None:
     with levels[-1].reserve(300, count=2) as permit:
         assert [held(level) for level in levels] == [(2, 300)] * 7
         assert (permit.path, permit.count, permit.bytes, permit.control, permit.held) == (
-            levels[-1].path, 2, 300, False, True,
-        )  # fmt: skip
+            levels[-1].path,
+            2,
+            300,
+            False,
+            True,
+        )
     assert [held(level) for level in levels] == [(0, 0)] * 7
     assert [(s.admitted_count, s.released_count) for s in (level.snapshot() for level in levels)] == [(2, 2)] * 7
     assert (permit.count, permit.bytes, permit.held) == (0, 0, False)

@@ -13,10 +13,16 @@ from transport.link._frames import Frames, masked
 
 SIZES = st.sampled_from((0, 1, 125, 126, 127, 600, 65535, 65536, 70000))
 MESSAGES = SIZES.map(lambda size: BytesMessage(data=bytes(index % 251 for index in range(size))))
-EVENTS = MESSAGES | st.sampled_from((
-    Ping(payload=b"ping"), Pong(payload=b""), TextMessage(data="text"), BytesMessage(data=b"a", message_finished=False),
-    BytesMessage(data=b"z"), CloseConnection(code=1000, reason="end"),
-))  # fmt: skip
+EVENTS = MESSAGES | st.sampled_from(
+    (
+        Ping(payload=b"ping"),
+        Pong(payload=b""),
+        TextMessage(data="text"),
+        BytesMessage(data=b"a", message_finished=False),
+        BytesMessage(data=b"z"),
+        CloseConnection(code=1000, reason="end"),
+    )
+)
 
 
 def pair(kind: ConnectionType, ours: WSConnection) -> WSConnection:

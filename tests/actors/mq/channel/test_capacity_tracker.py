@@ -26,9 +26,17 @@ if TYPE_CHECKING:
 
 KEYS = ChannelKeys.of("main", 7)
 PLAIN = Meta(
-    kind="mpmc", name=None, ttl=90, capacity=None, capacity_bytes=None, scope="channel", max_deliveries=10,
-    shared_lease=9, payload_lease=2, payload_store="memory",
-)  # fmt: skip
+    kind="mpmc",
+    name=None,
+    ttl=90,
+    capacity=None,
+    capacity_bytes=None,
+    scope="channel",
+    max_deliveries=10,
+    shared_lease=9,
+    payload_lease=2,
+    payload_store="memory",
+)
 
 
 def tracker_of(**settings: Any) -> CapacityTracker:

@@ -123,12 +123,15 @@ def test_invalid_field_value_raises_record_damaged(kind: type[Any], value: list[
 
 WITH_ADDED_FIELDS = {
     "meta": msgspec.structs.replace(
-        RECORDS["meta-full"], retention=3600, payload_aliases=("redis://b:6379/0",), retired_lease=6,
+        RECORDS["meta-full"],
+        retention=3600,
+        payload_aliases=("redis://b:6379/0",),
+        retired_lease=6,
         migration=Migration(7200, 8, 9, "redis://h:6379/0"),
     ),
     "batch": Batch(1, 1.75e9, 1, [b"x"], stream="00000000000000aa", origins=[Origin("1/aa/3", 1.74e9, 2, 1, True)]),
     "offsets": msgspec.structs.replace(RECORDS["offsets"], due={26: 1.76e9}, returns={28: 3}),
-}  # fmt: skip
+}
 
 
 @pytest.mark.parametrize("name", WITH_ADDED_FIELDS)

@@ -129,9 +129,15 @@ async def test_failed_put_leaves_no_gap(shared: SharedStores, a: Process) -> Non
 @pytest.mark.row("channels:A11")
 async def test_flat_mapping_round_trips(a: Process) -> None:
     sent = {
-        "flag": True, "count": -(2**63), "size": 2**64 - 1, "share": 0.1, "name": "Zoë", "raw": b"\x00\xff",
-        "large": bytes(range(256)) * 100, "array": memoryview(bytes(range(48))).cast("d", [2, 3]),
-    }  # fmt: skip
+        "flag": True,
+        "count": -(2**63),
+        "size": 2**64 - 1,
+        "share": 0.1,
+        "name": "Zoë",
+        "raw": b"\x00\xff",
+        "large": bytes(range(256)) * 100,
+        "array": memoryview(bytes(range(48))).cast("d", [2, 3]),
+    }
     async with a.kv.producer("frames") as producer, a.kv.consumer("frames") as frames:
         await producer.put(sent, headers={"nr": 1, "of": "all"})
         (message,) = await take(frames, 1)

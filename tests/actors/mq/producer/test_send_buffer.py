@@ -26,9 +26,17 @@ LEASE = 9
 
 
 PLAIN = Meta(
-    kind="mpmc", name=None, ttl=90, capacity=None, capacity_bytes=None, scope="channel", max_deliveries=10,
-    shared_lease=LEASE, payload_lease=2, payload_store="memory",
-)  # fmt: skip
+    kind="mpmc",
+    name=None,
+    ttl=90,
+    capacity=None,
+    capacity_bytes=None,
+    scope="channel",
+    max_deliveries=10,
+    shared_lease=LEASE,
+    payload_lease=2,
+    payload_store="memory",
+)
 
 
 @attrs.define

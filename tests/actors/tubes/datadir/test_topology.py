@@ -59,8 +59,12 @@ def test_processes_of_any_locale_agree_on_every_name() -> None:
         run = subprocess.run(
             [sys.executable, *options, "-c", PROGRAM, str(count)],
             env={**os.environ, "PYTHONHASHSEED": seed, "LC_ALL": locale},
-            cwd=ROOT, capture_output=True, text=True, timeout=60, check=True,
-        )  # fmt: skip
+            cwd=ROOT,
+            capture_output=True,
+            text=True,
+            timeout=60,
+            check=True,
+        )
         found.add(run.stdout)
     topology = new_topology(4)
     assert found == {"".join(str(topology.slot_of(name)) for name in names(count))}

@@ -160,8 +160,11 @@ def meetings(clients: int, *, timed: bool = False) -> st.SearchStrategy[list[Ste
     timeouts = [b"reserve\r\n", *(b"reserve-with-timeout %b\r\n" % timeout for timeout in times.timeout)]
     waits = st.builds(
         lambda client, before, wait, behind: Say(client, (*before, wait, *behind)),
-        speaker, st.just(()) | several, st.sampled_from(timeouts), st.just(()) | _harmless,
-    )  # fmt: skip
+        speaker,
+        st.just(()) | several,
+        st.sampled_from(timeouts),
+        st.just(()) | _harmless,
+    )
     ends = st.one_of(
         st.builds(Finish, speaker, streams),
         st.builds(Leave, speaker, st.sampled_from([b"", b"", b"use", b"put 0 0 900 5\r\nab", b"put 0 0 900 0\r\n\r"])),

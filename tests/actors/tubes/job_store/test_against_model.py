@@ -271,8 +271,11 @@ class Machine(RuleBasedStateMachine):
             kept = self.harness.store.jobs[job.id]
             assert (job.priority, job.delay, job.ttr, job.body) == (kept.priority, kept.delay, kept.ttr, kept.body)
             assert (job.buries, job.releases, job.kicks, job.created) == (
-                kept.buries, kept.releases, kept.kicks, kept.created,
-            )  # fmt: skip
+                kept.buries,
+                kept.releases,
+                kept.kicks,
+                kept.created,
+            )
             # These counters are logged only with the next change.
             assert job.reserves >= kept.reserves
             assert job.timeouts >= kept.timeouts

@@ -34,11 +34,17 @@ def make_jobs(number: int) -> dict[int, SavedJob]:
     for job in range(1, number + 1):
         state = dice.choice(("ready", "ready", "delayed", "buried"))
         jobs[job] = SavedJob(
-            job, b"tube-%d" % dice.randrange(20), dice.randrange(2**32), dice.randrange(100), dice.randrange(1, 99),
-            dice.randbytes(dice.randrange(300)), 1.7e9 + job, state,
+            job,
+            b"tube-%d" % dice.randrange(20),
+            dice.randrange(2**32),
+            dice.randrange(100),
+            dice.randrange(1, 99),
+            dice.randbytes(dice.randrange(300)),
+            1.7e9 + job,
+            state,
             {"ready": 0.0, "delayed": 1.8e9 + job, "buried": float(number - job)}[state],
             *(dice.randrange(3) for _ in range(5)),
-        )  # fmt: skip
+        )
     return jobs
 
 
@@ -46,11 +52,23 @@ def without_file(jobs: dict[int, SavedJob]) -> dict[int, tuple[Any, ...]]:
     """Clear segment numbers, which comparisons ignore."""
     return {
         number: (
-            job.id, job.tube, job.priority, job.delay, job.ttr, job.body, job.created, job.state, job.due,
-            job.reserves, job.timeouts, job.releases, job.buries, job.kicks,
+            job.id,
+            job.tube,
+            job.priority,
+            job.delay,
+            job.ttr,
+            job.body,
+            job.created,
+            job.state,
+            job.due,
+            job.reserves,
+            job.timeouts,
+            job.releases,
+            job.buries,
+            job.kicks,
         )
         for number, job in jobs.items()
-    }  # fmt: skip
+    }
 
 
 def found_in(path: Path) -> dict[int, SavedJob]:

@@ -189,9 +189,11 @@ async def test_job_lookup_waits_for_a_restarting_owner(served: Served) -> None:
     for _ in range(4):
         await producer.put(b"")
     calls: dict[int, Callable[[TubeClient], Any]] = {
-        1: lambda client: client.delete(1), 2: lambda client: client.peek(2), 3: lambda client: client.reserve_job(3),
+        1: lambda client: client.delete(1),
+        2: lambda client: client.peek(2),
+        3: lambda client: client.reserve_job(3),
         4: lambda client: client.stats_job(4),
-    }  # fmt: skip
+    }
     for call in calls.values():
         stranger = await served.connect()
         await crash_owner(served, home_of(served, one), away=5)

@@ -50,8 +50,12 @@ def test_fivebeans(fivebeans: Path) -> None:
     with server("--slots", "4"):
         done = subprocess.run(
             ["node", fivebeans / "node_modules/mocha/bin/_mocha", "-t", "8000", "-R", "json", "test/"],
-            cwd=suite, capture_output=True, text=True, check=False, timeout=100,
-        )  # fmt: skip
+            cwd=suite,
+            capture_output=True,
+            text=True,
+            check=False,
+            timeout=100,
+        )
     result = json.loads(done.stdout[done.stdout.index("{\n") :])
     # It compares the number of an error with its name, and fails with every server.
     known = "FiveBeansWorker starting & stopping emits the error event on failure"

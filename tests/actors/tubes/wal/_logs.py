@@ -34,9 +34,19 @@ def kept(job: SavedJob) -> Kept:
     """Return a job's persistent fields. Reserve and timeout counts are not logged individually."""
     due = round(job.due, 3) if job.state != "ready" else 0.0
     return (
-        job.id, job.tube, job.priority, job.delay, job.ttr, job.body, round(job.created, 3), job.state, due,
-        job.releases, job.buries, job.kicks,
-    )  # fmt: skip
+        job.id,
+        job.tube,
+        job.priority,
+        job.delay,
+        job.ttr,
+        job.body,
+        round(job.created, 3),
+        job.state,
+        due,
+        job.releases,
+        job.buries,
+        job.kicks,
+    )
 
 
 def all_kept(jobs: Iterable[SavedJob]) -> frozenset[Kept]:

@@ -147,9 +147,7 @@ async def test_foreign_segment_is_refused(tmp_path: Path) -> None:
 
     header(lambda old: LogHeader(LogLabel(b"other" * 5, 3), old.number, old.seed).pack())
     error = refused(tmp_path, LogForeign)
-    assert (error.what, error.found, error.expected) == (
-        "the topology", (b"other" * 5).hex(), LABEL.fingerprint.hex()
-    )  # fmt: skip
+    assert (error.what, error.found, error.expected) == ("the topology", (b"other" * 5).hex(), LABEL.fingerprint.hex())
     header(lambda old: LogHeader(LogLabel(LABEL.fingerprint, 4), old.number, old.seed).pack())
     error = refused(tmp_path, LogForeign)
     assert (error.what, error.found, error.expected) == ("slot", 4, 3)
