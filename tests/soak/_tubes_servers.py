@@ -66,7 +66,7 @@ class SoakServer(Protocol):
     def life(self) -> int: ...
 
     async def connect(self) -> TubeClient:
-        """Connect to the server. Raises OSError if it is down."""
+        """Connect to the server. Raises `OSError` if it is down."""
         ...
 
     def excuses(self, life: int) -> bool:
@@ -82,7 +82,7 @@ class SoakServer(Protocol):
         ...
 
 
-# ---------------------------------------------------------------- real server
+# -- real server
 
 
 @contextmanager
@@ -259,7 +259,7 @@ async def real_server(policy: Policy, ledger: Ledger, dice: Random) -> AsyncGene
                     ledger.violation(f"the server logged a failure: {place.said()}")
 
 
-# ---------------------------------------------------------------- simulated server
+# -- simulated server
 
 
 class SimulatedDisk:
@@ -344,9 +344,15 @@ class SimulatedServer:
     async def launch(self) -> None:
         sync = {"always": "always", "seconds": 0.05, "never": "never"}[self.policy.sync]
         server = serving(
-            self._system, self.policy.slots, directory=self.directory, sync=sync, file_size=FILE_SIZE,
-            owners=self.owners, frontends=self.frontends, sessions=self.sessions,
-        )  # fmt: skip
+            self._system,
+            self.policy.slots,
+            directory=self.directory,
+            sync=sync,
+            file_size=FILE_SIZE,
+            owners=self.owners,
+            frontends=self.frontends,
+            sessions=self.sessions,
+        )
         self._served = await self._block.enter_async_context(server)
         self._starts += 1
 
@@ -418,9 +424,11 @@ async def simulated_server(policy: Policy, ledger: Ledger, dice: Random) -> Asyn
         async with open_test_system(seed=seed, unread_failures=True) as system:
             place = SimulatedServer(Path(path), policy, system, seed)
             for module, name, played in (
-                (_owner, "DrainingLane", lane), (_slots, "DrainingLane", lane),
-                (_fence, "LocalFiles", lambda: place.disk), (_slot, "wall_time", lambda: 1e9 + trio.current_time()),
-            ):  # fmt: skip
+                (_owner, "DrainingLane", lane),
+                (_slots, "DrainingLane", lane),
+                (_fence, "LocalFiles", lambda: place.disk),
+                (_slot, "wall_time", lambda: 1e9 + trio.current_time()),
+            ):
                 stack.enter_context(patch.object(module, name, played))
             await place.launch()
             yield place

@@ -189,7 +189,7 @@ class BatchReader:
                 self._cache.add(item)
             self._backlog.arrived(*record, self._context.clock.now())
 
-    # ---------------------------------------------------------------- pages
+    # -- pages
 
     def _page_wanted(self, nursery: trio.Nursery, page: BacklogPage) -> None:
         records = page.cached or self._read_now(page)
@@ -344,7 +344,7 @@ class LogHistory:
         return True
 
     async def matches(self, store: CoordinationStore, prefix: str, revision: int) -> bool:
-        """Return whether the store had this log at `revision`. Raises Compacted and other store errors."""
+        """Return whether the store had this log at `revision`. Raises `Compacted` and other store errors."""
         page = await store.range(prefix, limit=1, keys_only=True, revision=revision)
         if page.count != sum(count for count, _ in self._producers.values()):
             return False

@@ -48,7 +48,7 @@ class Outgoing:
     priority: int = 0
 
     def traits(self, now: float) -> DeliveryOptions | None:
-        """Return its delivery options as of `now`, or None if all are defaults. Raises SettingRefused."""
+        """Return its delivery options as of `now`, or None if all are defaults. Raises `SettingRefused`."""
         return delivery_options(self.ttl, self.delay, self.priority, now)
 
 
@@ -117,7 +117,7 @@ class ProducerEngine(EndpointEngine):
         self.weight = weight
         await sender.set_weight(weight)
 
-    # ---------------------------------------------------------------- putting
+    # -- putting
 
     async def put(self, outgoing: Iterable[Outgoing | Payload], *, persist: bool = False) -> None:
         """Put messages in order; see `Producer.put`.
@@ -191,7 +191,7 @@ class ProducerEngine(EndpointEngine):
                 await retry.wait(error)
 
     async def _current_sender(self) -> MessageSender:
-        """Return the sender of the running session, waiting for a rejoin if needed. Raises ChannelClosed."""
+        """Return the sender of the running session, waiting for a rejoin if needed. Raises `ChannelClosed`."""
         while self.closed is None:
             if self._sender is not None and self._sender.closed is None:
                 return self._sender
@@ -250,7 +250,7 @@ class ProducerEngine(EndpointEngine):
                 retry = retry or membership.retry("store payloads")
                 await retry.wait(error)
 
-    # ---------------------------------------------------------------- sessions
+    # -- sessions
 
     async def _serve(self) -> None:
         membership, context = self.membership, self._context

@@ -102,10 +102,10 @@ class MessageSender:
         """Whether no target is known to have capacity for another message."""
         return self._buffer.has_target and self._buffer.is_full
 
-    # ---------------------------------------------------------------- callers
+    # -- callers
 
     async def send(self, pending: Sequence[PendingMessage]) -> None:
-        """Queue messages and wait until the last is stored. Raises ChannelClosed.
+        """Queue messages and wait until the last is stored. Raises `ChannelClosed`.
 
         Cancellation withdraws the unsent ones, and its `__cause__` reports the outcome.
         """
@@ -156,7 +156,7 @@ class MessageSender:
         self._work.unpark_all()
         return "not put" if all(message.is_unsent for message in pending) else "unknown"
 
-    # ---------------------------------------------------------------- the loop
+    # -- the loop
 
     def _wake_loop(self) -> None:
         self._work.unpark_all()
@@ -303,12 +303,12 @@ class MessageSender:
         )
 
     async def set_weight(self, weight: int) -> None:
-        """Rewrite the producer's record with a new weight. Raises ChannelClosed and store errors."""
+        """Rewrite the producer's record with a new weight. Raises `ChannelClosed` and store errors."""
         if self.closed is not None:
             raise self.closed
         await self._tracker.set_weight(weight)
 
-    # ---------------------------------------------------------------- closing
+    # -- closing
 
     async def finish(self) -> None:
         """Resolve the transaction that was in flight when the loop stopped."""

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 LOG_FORMAT: Final = 1
 """The format of the files that this version writes, and the newest that it reads."""
 
-# ---------------------------------------------------------------- records
+# -- records
 
 JOB: Final = 1
 """A full job record, written by a put or by compaction."""
@@ -80,9 +80,22 @@ def job_record(job: Job, seed: int, offset: float) -> bytes:
     state = STATE_NUMBERS[job.state]
     due = job.due + offset if state == 1 else job.due if state == 2 else 0.0
     data = pack_job(
-        JOB_SIZE + len(name) + len(body), JOB, job.id, job.priority, job.delay, state, due,
-        job.reserves, job.timeouts, job.releases, job.buries, job.kicks, job.ttr, job.created + offset, len(name),
-    )  # fmt: skip
+        JOB_SIZE + len(name) + len(body),
+        JOB,
+        job.id,
+        job.priority,
+        job.delay,
+        state,
+        due,
+        job.reserves,
+        job.timeouts,
+        job.releases,
+        job.buries,
+        job.kicks,
+        job.ttr,
+        job.created + offset,
+        len(name),
+    )
     return _sealed(data + name + body, seed)
 
 
@@ -116,7 +129,7 @@ def _sealed(data: bytes, seed: int) -> bytes:
     return data + pack_sum(xxh3_64_intdigest(data, seed))
 
 
-# ---------------------------------------------------------------- the header
+# -- the header
 
 _MAGIC: Final = b"tubeslog"
 _HEADER = Struct("<8sIIQQB64s23x")

@@ -62,7 +62,7 @@ class _Sentinel:
         return self._next_query
 
     async def run(self) -> None:
-        """Serve requests until canceled."""
+        """Serve requests until cancelled."""
         try:
             while True:
                 await self._wanted.wait()
@@ -134,7 +134,7 @@ class PrimaryLocator:
         self._log = RateLimitedLog("tenure.leases.payload", store=url.uid)
 
     async def run(self) -> None:
-        """Look up the primary periodically and on demand, until canceled or closed."""
+        """Look up the primary periodically and on demand, until cancelled or closed."""
         try:
             with self._scope:
                 async with trio.open_nursery() as nursery:
@@ -154,7 +154,7 @@ class PrimaryLocator:
     async def refresh(self) -> Endpoint:
         """Return the primary according to queries that start after this call.
 
-        While no Sentinel replies, this is the last known primary. Raises RedisConnectFailed if there is none.
+        While no Sentinel replies, this is the last known primary. Raises `RedisConnectFailed` if there is none.
         """
         await self._look_up()
         if self.primary is None:
@@ -165,7 +165,7 @@ class PrimaryLocator:
         """Refresh `primary` until no Sentinel is promoting a replica. The caller sets the timeout.
 
         If `epoch` is then unchanged, any later promotion starts after the writes that preceded this call. Only one
-        Sentinel may know of a failover, so unlike `refresh`, this waits for slow ones. Raises StoreClosed.
+        Sentinel may know of a failover, so unlike `refresh`, this waits for slow ones. Raises `StoreClosed`.
         """
         while True:
             for _, done in self._request():
@@ -185,8 +185,10 @@ class PrimaryLocator:
             self._log.warning(
                 "unlisted",
                 "The URL lists %d of the %d Sentinels of %r. List them all: a failover led by another can lose writes.",
-                len(self._sentinels), known, self._service,
-            )  # fmt: skip
+                len(self._sentinels),
+                known,
+                self._service,
+            )
 
     def _request(self) -> list[tuple[_Sentinel, trio.Event]]:
         """Query all Sentinels, and return those that are worth waiting for."""

@@ -38,7 +38,7 @@ def page() -> Iterator[FakeDashboard]:
         yield page
 
 
-# ---------------------------------------------------------------- tree
+# -- tree
 
 
 @pytest.mark.parametrize("arguments", [["tree"], ["tree", "/door"], ["top", "--every", "0.1"]], ids=" ".join)
@@ -188,7 +188,7 @@ def test_invalid_or_unreachable_url_error(
     assert "hunter2" not in errors
 
 
-# ---------------------------------------------------------------- top
+# -- top
 
 
 def test_piped_top_prints_once_with_rates(page: FakeDashboard, capsys: pytest.CaptureFixture[str]) -> None:
@@ -223,8 +223,13 @@ class Terminal:
         size = {"TERM": "xterm", "COLUMNS": "120", "LINES": "20"}
         self.process = subprocess.Popen(
             [sys.executable, "-m", "actors.cli", "top", *arguments],
-            stdin=other, stdout=other, stderr=other, cwd=ROOT, env={**os.environ, **size}, start_new_session=True,
-        )  # fmt: skip
+            stdin=other,
+            stdout=other,
+            stderr=other,
+            cwd=ROOT,
+            env={**os.environ, **size},
+            start_new_session=True,
+        )
         os.close(other)
         self.shown = ""
 

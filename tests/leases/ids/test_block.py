@@ -28,7 +28,7 @@ def stored(value: bytes, lease: int = 0) -> KeyValue:
     return KeyValue(PLACE.key, value, 3, 5, 2, lease)
 
 
-# ---------------------------------------------------------------- the format of the counter
+# -- the format of the counter
 
 
 def test_counters_of_format_1_can_be_read() -> None:
@@ -82,7 +82,7 @@ def test_names_are_text_without_empty_parts() -> None:
             counter_key(name)
 
 
-# ---------------------------------------------------------------- sequential allocation
+# -- sequential allocation
 
 
 class Store:
@@ -183,7 +183,10 @@ def test_cached_block_is_reclaimed_once_if_large_enough() -> None:
     for blocks in readers:
         blocks.merge_cached(rest)
     assert [take(blocks, store, count) for blocks, count in zip(readers, (4, 2, 2), strict=True)] == [
-        (5, 6, 7, 8), (2, 3), (9, 10)]  # fmt: skip
+        (5, 6, 7, 8),
+        (2, 3),
+        (9, 10),
+    ]
     assert [len(blocks.spent()) for blocks in readers] == [0, 1, 1]
     assert [blocks.rewind for blocks in readers] == [None] * 3
 
@@ -237,7 +240,7 @@ def test_corrupt_counter_is_preserved_and_reread() -> None:
     assert take(blocks, store) == (21,)
 
 
-# ---------------------------------------------------------------- random faults
+# -- random faults
 
 ALLOCATORS = 4
 

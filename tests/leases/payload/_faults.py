@@ -49,7 +49,7 @@ class FaultyPayloads:
         self.calls: list[PayloadCall] = []
         self._faults: dict[tuple[CallName, int], _Fault] = {}
 
-    # ---------------------------------------------------------------- fault configuration
+    # -- fault configuration
 
     def fail(self, name: CallName, nth: int = 0, error: Exception | None = None, *, after: bool = False) -> None:
         """Raise this error, or StoreUnavailable."""
@@ -61,7 +61,7 @@ class FaultyPayloads:
         self._faults[name, nth or self.count(name) + 1] = _Fault(after, delay=seconds)
 
     def hang(self, name: CallName, nth: int = 0, *, after: bool = False) -> None:
-        """Block a call until it is canceled."""
+        """Block a call until it is cancelled."""
         self.delay(name, nth, seconds=float("inf"), after=after)
 
     def count(self, name: CallName) -> int:
@@ -90,7 +90,7 @@ class FaultyPayloads:
         if fault.error is not None:
             raise fault.error
 
-    # ---------------------------------------------------------------- the store
+    # -- the store
 
     @property
     def uid(self) -> str:

@@ -47,7 +47,7 @@ class ControlledProcess:
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {self.name}, {len(self.events)} events, ended: {self.has_ended}>"
 
-    # ---------------------------------------------------------------- commands
+    # -- commands
 
     def order(self, name: str, /, **arguments: Any) -> int:
         """Send a command without waiting for the reply."""
@@ -71,7 +71,7 @@ class ControlledProcess:
         self._news.unpark_all()
 
     async def answer(self, number: int) -> Any:
-        """Wait for a command's result. Raises CommandFailed or ProcessExited."""
+        """Wait for a command's result. Raises `CommandFailed` or `ProcessExited`."""
         while number not in self._answers:
             if self.has_ended:
                 raise ProcessExited(f"{self}\n{self.failure}")
@@ -82,7 +82,7 @@ class ControlledProcess:
         return answer.value
 
     async def do(self, name: str, /, within: float = START, **arguments: Any) -> Any:
-        """Run a command and return its result. Raises CommandFailed or ProcessExited."""
+        """Run a command and return its result. Raises `CommandFailed` or `ProcessExited`."""
         with trio.fail_after(within):
             return await self.answer(self.order(name, **arguments))
 
@@ -95,7 +95,7 @@ class ControlledProcess:
         """Return the events of one kind so far."""
         return [event for event in self.events if event.what == what]
 
-    # ---------------------------------------------------------------- exit, kill and pause
+    # -- exit, kill and pause
 
     @property
     def has_ended(self) -> bool:

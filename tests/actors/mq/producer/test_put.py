@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from .._clients import Process, SharedStores
 
 
-# ---------------------------------------------------------------- commits
+# -- commits
 
 
 @all_payload_modes
@@ -104,7 +104,7 @@ async def test_slow_payload_write_completes(shared: SharedStores, a: Process) ->
         assert await shared.payload_names(producer) == []
 
 
-# ---------------------------------------------------------------- invalid messages
+# -- invalid messages
 
 
 @pytest.mark.parametrize("shared", ["fetched"], indirect=True)
@@ -129,9 +129,15 @@ async def test_failed_put_leaves_no_gap(shared: SharedStores, a: Process) -> Non
 @pytest.mark.row("channels:A11")
 async def test_flat_mapping_round_trips(a: Process) -> None:
     sent = {
-        "flag": True, "count": -(2**63), "size": 2**64 - 1, "share": 0.1, "name": "Zoë", "raw": b"\x00\xff",
-        "large": bytes(range(256)) * 100, "array": memoryview(bytes(range(48))).cast("d", [2, 3]),
-    }  # fmt: skip
+        "flag": True,
+        "count": -(2**63),
+        "size": 2**64 - 1,
+        "share": 0.1,
+        "name": "Zoë",
+        "raw": b"\x00\xff",
+        "large": bytes(range(256)) * 100,
+        "array": memoryview(bytes(range(48))).cast("d", [2, 3]),
+    }
     async with a.kv.producer("frames") as producer, a.kv.consumer("frames") as frames:
         await producer.put(sent, headers={"nr": 1, "of": "all"})
         (message,) = await take(frames, 1)
@@ -144,7 +150,7 @@ async def test_flat_mapping_round_trips(a: Process) -> None:
         assert caught.value.part == "bad"
 
 
-# ---------------------------------------------------------------- full stores
+# -- full stores
 
 
 @pytest.mark.row("channels:A17")
@@ -188,7 +194,7 @@ async def test_a_put_waits_while_the_coordination_store_is_full(shared: SharedSt
         assert await is_empty(frames)
 
 
-# ---------------------------------------------------------------- timeouts and closing
+# -- timeouts and closing
 
 
 @all_payload_modes
@@ -256,7 +262,7 @@ async def test_close_wakes_a_put_blocked_on_capacity(a: Process) -> None:
         assert await is_empty(frames)
 
 
-# ---------------------------------------------------------------- lost leases
+# -- lost leases
 
 
 @pytest.mark.row("channels:A69")

@@ -50,7 +50,7 @@ def home_of(served: Served, tube: str) -> int:
     return served.state.slot_of(tube.encode())
 
 
-# ---------------------------------------------------------------- an owner crashes
+# -- an owner crashes
 
 
 @pytest.mark.row("tubes:H11")
@@ -177,7 +177,7 @@ async def test_owner_crash_closes_a_job_holder_waiting_on_another_owner(
     assert await other.reserve_job(1) == TubeJob(1, b"")
 
 
-# ---------------------------------------------------------------- an owner is down or slow
+# -- an owner is down or slow
 
 
 @pytest.mark.row("tubes:H2")
@@ -189,9 +189,11 @@ async def test_job_lookup_waits_for_a_restarting_owner(served: Served) -> None:
     for _ in range(4):
         await producer.put(b"")
     calls: dict[int, Callable[[TubeClient], Any]] = {
-        1: lambda client: client.delete(1), 2: lambda client: client.peek(2), 3: lambda client: client.reserve_job(3),
+        1: lambda client: client.delete(1),
+        2: lambda client: client.peek(2),
+        3: lambda client: client.reserve_job(3),
         4: lambda client: client.stats_job(4),
-    }  # fmt: skip
+    }
     for call in calls.values():
         stranger = await served.connect()
         await crash_owner(served, home_of(served, one), away=5)
@@ -217,7 +219,7 @@ async def test_slow_owners_still_give_correct_replies(system: System, slots: int
             assert await outcome(stranger.delete(job)) is TubeNotFound
 
 
-# ---------------------------------------------------------------- a frontend crashes
+# -- a frontend crashes
 
 
 @pytest.mark.row("tubes:A7")
@@ -314,7 +316,7 @@ async def test_use_acquires_the_new_tube_before_releasing_the_old(system: System
         assert two not in served.references()
 
 
-# ---------------------------------------------------------------- random crashes
+# -- random crashes
 
 WORKLOAD_SECONDS = scaled(3, 10)
 
