@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import math
+import time
 from datetime import UTC, datetime, timedelta
 
 import pytest
 import trio
+from trio.testing import wait_all_tasks_blocked
 
 from lifecycle import Cron, FixedDelay, FixedRate, Schedule
 
@@ -41,7 +43,6 @@ async def hours_of_warnings(caplog, trigger, durations, **options):
     ("trigger", "durations", "options", "hour"),
     [
         (FixedRate(1800), [math.inf], {}, 1),
-        (FixedDelay(1800), [math.inf], {}, 1),
         (FixedRate(24 * HOUR), [math.inf], {}, 24),
         (Cron("30 */6 * * *"), [math.inf], {}, 6.5),
         (FixedRate(HOUR), [0.9 * HOUR, math.inf], {}, 2.8),
@@ -50,6 +51,30 @@ async def hours_of_warnings(caplog, trigger, durations, **options):
 )
 async def test_a_hung_run_is_logged_once(autojump_clock, caplog, trigger, durations, options, hour):
     assert await hours_of_warnings(caplog, trigger, durations, **options) == [pytest.approx(hour, abs=0.02)]
+
+
+@pytest.mark.parametrize(("delay", "hour"), [(1800, 1), (24 * HOUR, 24)])
+async def test_a_hung_run_of_a_fixed_delay_is_logged_once(mock_clock, nursery, caplog, delay, hour):
+    schedule = Schedule("prices", trio.sleep_forever, FixedDelay(delay))
+    nursery.start_soon(schedule.run)
+    counts = []
+    for seconds in 0, hour * HOUR - 1, 2, 96 * HOUR:
+        mock_clock.jump(seconds)
+        await wait_all_tasks_blocked()
+        counts.append(caplog.text.count("schedule prices starts no runs"))
+    assert counts == [0, 0, 1, 1]
+
+
+async def test_the_warning_does_not_move_a_virtual_clock(autojump_clock, caplog):
+    async def job():
+        await trio.to_thread.run_sync(time.sleep, 0.02)
+        ends.append(trio.current_time())
+        if len(ends) == 3:
+            schedule.stop()
+
+    ends, schedule = [], Schedule("backup", job, FixedDelay(60))
+    await schedule.run()
+    assert (ends, caplog.messages) == ([0, 60, 120], [])
 
 
 @pytest.mark.parametrize(
