@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import atexit
 import os
+import random
 import threading
 import time
 from dataclasses import dataclass, field
@@ -11,6 +12,7 @@ from pathlib import Path
 from typing import Any, Generic, TypeVar
 
 import attrs
+import numpy as np
 import pydantic
 import requests
 
@@ -85,6 +87,42 @@ class Owner:
 
     def __del__(self) -> None:
         pass
+
+
+@dataclass
+class Sampler:
+    """Each process needs a generator of its own."""
+
+    points: int
+    generator: np.random.Generator = field(init=False, default_factory=np.random.default_rng)
+
+
+@dataclass
+class RepeatableSampler(Sampler):
+    def __getstate__(self) -> dict[str, Any]:
+        return vars(self)
+
+
+@attrs.define
+class SlottedSampler:
+    generator: Any = attrs.field(init=False, factory=random.Random)
+
+
+@dataclass(slots=True)
+class Output:
+    path: str
+    content: Any = field(init=False, default=None)
+
+    def __post_init__(self) -> None:
+        self.content = np.memmap(self.path, mode="r+")
+
+
+@dataclass
+class Model:
+    learned: Any = field(init=False)
+
+    def __post_init__(self) -> None:
+        self.learned = "nothing"
 
 
 @dataclass
@@ -165,6 +203,15 @@ class Receiver(Actor[Call["Receiver"] | Deposit | Batch[Account] | list]):
     @method
     def take_visit(self, visit: Visit) -> Any:
         return Plain(visit)
+
+    @method
+    def sample(self, sampler) -> float:
+        return sampler.generator.random()
+
+    @method
+    def fill(self, output: Output) -> None:
+        output.content[:] = 1
+        output.content.flush()
 
     @method
     def give_loose(self, holder):

@@ -33,10 +33,15 @@ from tests.actors.node._exact_actors import (
     Deposit,
     Done,
     Failure,
+    Model,
     Order,
+    Output,
     Owner,
     Receiver,
+    RepeatableSampler,
+    Sampler,
     Slotted,
+    SlottedSampler,
     Tally,
     Topic,
     Visit,
@@ -307,6 +312,22 @@ async def test_record_whose_copy_would_do_harm_or_fail_to_load_is_initialized_ag
     assert (await receiver.ask(Receiver.give_loose(Plain(owner))))._pid == os.getpid()
 
 
+async def test_record_whose_initializer_makes_a_resource_is_initialized_again(receiver, tmp_path):
+    for sampler, distinct in (Sampler(1), 3), (SlottedSampler(), 3), (RepeatableSampler(1), 1):
+        assert len({await receiver.ask(Receiver.sample(sampler)) for _ in range(3)}) == distinct, sampler
+
+    (path := tmp_path / "output").write_bytes(bytes(2))
+    await receiver.ask(Receiver.fill(Output(str(path))))
+    assert path.read_bytes() == b"\1\1"
+
+
+async def test_data_that_replaces_what_the_initializer_made_is_kept(receiver):
+    for data in np.arange(3), [Fraction(1, 2)], None, Fraction(1, 3), date(2020, 1, 1), account(250), b"raw":
+        model = Model()
+        model.learned = data
+        assert repr(await receiver.ask(Receiver.give_loose(Plain(model)))) == repr(model)
+
+
 async def test_ref_in_a_pickled_dataclass_takes_its_messages(system, receiver):
     async def collect(inbox):
         async for message in inbox:
@@ -325,5 +346,5 @@ async def test_exception_that_wraps_another_keeps_its_text_and_can_be_sent_on(re
         port = not_listening.getsockname()[1]
         with pytest.raises(requests.ConnectionError, match=f"host='127.0.0.1', port={port}") as raised:
             await receiver.ask(Receiver.fetch(f"http://127.0.0.1:{port}/"))
-    assert type(pickled(raised.value)) is requests.ConnectionError
+    assert type(raised.value) is type(pickled(raised.value)) is requests.ConnectionError
     assert type((await receiver.ask(Receiver.take_loose(raised.value))).content[0]) is requests.ConnectionError
