@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 import trio
 
-from actors import open_system
+from actors import Child, one_for_one, open_system
 from actors.node import in_process
 from tests._subprocess import collect, start
 from tests.actors.node._exact_actors import Uploader
@@ -32,6 +32,15 @@ async def test_process_with_an_endless_thread_is_killed_with_a_warning(tmp_path,
     assert system.report.is_healthy()  # Five seconds would exceed the short deadline.
     (warning,) = caplog.messages
     assert "Killed the process of actor /uploader" in warning
+
+
+async def test_the_waits_for_supervised_children_with_endless_threads_do_not_add_up(tmp_path, caplog):
+    async with open_system(shutdown_within=LONG) as system:
+        children = [Child(in_process(Uploader), name=name) for name in ("last", "first")]
+        for uploader in (await system.supervise(one_for_one(), *children)).children():
+            await uploader.ask(Uploader.upload(tmp_path, 3600))
+    first, last = (record.args[1] for record in caplog.records)
+    assert last < 5 <= first
 
 
 async def test_shutdown_that_begins_during_the_exit_shortens_the_wait(tmp_path):
