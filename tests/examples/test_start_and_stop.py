@@ -56,7 +56,7 @@ def print_and_interrupt(*values, **options):
     plain_print(*values, **options)
     if {text!r} in " ".join(map(str, values)):
         builtins.print = plain_print
-        os.killpg(0, signal.SIGINT)
+        os.killpg(0, signal.{signal})
 
 if {text!r} and os.getpid() == os.getsid(0):
     plain_print, builtins.print = print, print_and_interrupt
@@ -83,13 +83,15 @@ def checkout(tmp_path: Path) -> Path:
 
 
 @contextmanager
-def in_own_session(command: list[str], checkout: Path, interrupt_at: str = "") -> Generator[Child]:
+def in_own_session(
+    command: list[str], checkout: Path, interrupt_at: str = "", signal_name: str = "SIGINT"
+) -> Generator[Child]:
     """Start an example as from a terminal, after a `pip install` that is not editable and so omits `examples`."""
     site = checkout.with_name("site")
     site.mkdir()
     for package in ("_tenure", "actors", "leases", "lifecycle", "transport"):
         (site / package).symlink_to(ROOT / package)
-    (site / "sitecustomize.py").write_text(SITECUSTOMIZE.format(root=str(ROOT), text=interrupt_at))
+    (site / "sitecustomize.py").write_text(SITECUSTOMIZE.format(root=str(ROOT), text=interrupt_at, signal=signal_name))
     variables = environment() | {"PYTHONPATH": str(site)}
     with Child(*command, cwd=checkout, env=variables, start_new_session=True) as child:
         try:
@@ -133,6 +135,17 @@ def test_example_starts_and_stops_quietly_at_ctrl_c(name: str, command: list[str
     with in_own_session(command, checkout, text) as child:
         assert_stops_quietly(child, status)
     assert text in "".join(child.lines)
+
+
+@pytest.mark.parametrize("name", ["cluster", "leader", "remote"])
+def test_closing_the_terminal_leaves_no_child_with_a_process_group_of_its_own(name: str, checkout: Path) -> None:
+    if name != "remote":
+        require_etcd("alternate")
+    if name == "cluster":
+        require_redis()
+    command = ["-m", f"examples.{name}", *(["--frames", "3"] if name == "cluster" else [])]
+    with in_own_session(command, checkout, INTERRUPTIONS[name][0], "SIGHUP") as child:
+        assert_stops_quietly(child, 128 + signal.SIGTERM)
 
 
 @pytest.mark.parametrize(("name", "command"), commands(FIXED_PORTS))
