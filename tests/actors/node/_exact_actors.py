@@ -108,6 +108,20 @@ class SlottedSampler:
     generator: Any = attrs.field(init=False, factory=random.Random)
 
 
+@pydantic.dataclasses.dataclass(config={"arbitrary_types_allowed": True})
+class PydanticSampler:
+    generator: Any = pydantic.Field(init=False, default_factory=random.Random)
+
+
+@dataclass
+class Samplers:
+    generators: list[random.Random] = field(init=False, default_factory=lambda: [random.Random()])
+
+    @property
+    def generator(self) -> random.Random:
+        return self.generators[0]
+
+
 @dataclass(slots=True)
 class Output:
     path: str
@@ -120,6 +134,7 @@ class Output:
 @dataclass
 class Model:
     learned: Any = field(init=False)
+    history: list[Plain] = field(init=False, default_factory=list)
 
     def __post_init__(self) -> None:
         self.learned = "nothing"
@@ -238,6 +253,10 @@ class Receiver(Actor[Call["Receiver"] | Deposit | Batch[Account] | list]):
         with requests.Session() as session:
             session.trust_env = False
             session.get(url, timeout=60)
+
+    @method(raises=RuntimeError)
+    def wrap(self) -> None:
+        raise RuntimeError(ValueError("bad order", Plain(7)))
 
     @handles(Deposit)
     def deposit(self, msg: Deposit) -> Account:

@@ -37,9 +37,11 @@ from tests.actors.node._exact_actors import (
     Order,
     Output,
     Owner,
+    PydanticSampler,
     Receiver,
     RepeatableSampler,
     Sampler,
+    Samplers,
     Slotted,
     SlottedSampler,
     Tally,
@@ -313,8 +315,12 @@ async def test_record_whose_copy_would_do_harm_or_fail_to_load_is_initialized_ag
 
 
 async def test_record_whose_initializer_makes_a_resource_is_initialized_again(receiver, tmp_path):
-    for sampler, distinct in (Sampler(1), 3), (SlottedSampler(), 3), (RepeatableSampler(1), 1):
-        assert len({await receiver.ask(Receiver.sample(sampler)) for _ in range(3)}) == distinct, sampler
+    async def count_distinct(sampler):
+        return len({await receiver.ask(Receiver.sample(sampler)) for _ in range(3)})
+
+    for sampler in Sampler(1), SlottedSampler(), PydanticSampler(), Samplers():
+        assert await count_distinct(sampler) == 3, sampler
+    assert await count_distinct(RepeatableSampler(1)) == 1
 
     (path := tmp_path / "output").write_bytes(bytes(2))
     await receiver.ask(Receiver.fill(Output(str(path))))
@@ -322,10 +328,12 @@ async def test_record_whose_initializer_makes_a_resource_is_initialized_again(re
 
 
 async def test_data_that_replaces_what_the_initializer_made_is_kept(receiver):
-    for data in np.arange(3), [Fraction(1, 2)], None, Fraction(1, 3), date(2020, 1, 1), account(250), b"raw":
+    for data in np.arange(3), [Fraction(1, 2)], None, Fraction(1, 3), date(2020, 1, 1), account(250), bytearray(1):
         model = Model()
         model.learned = data
-        assert repr(await receiver.ask(Receiver.give_loose(Plain(model)))) == repr(model)
+        model.history.append(Plain(1))
+        arrived = await receiver.ask(Receiver.give_loose(Plain(model)))
+        assert (repr(arrived.learned), arrived.history[0].content) == (repr(data), 1)
 
 
 async def test_ref_in_a_pickled_dataclass_takes_its_messages(system, receiver):
@@ -348,3 +356,10 @@ async def test_exception_that_wraps_another_keeps_its_text_and_can_be_sent_on(re
             await receiver.ask(Receiver.fetch(f"http://127.0.0.1:{port}/"))
     assert type(raised.value) is type(pickled(raised.value)) is requests.ConnectionError
     assert type((await receiver.ask(Receiver.take_loose(raised.value))).content[0]) is requests.ConnectionError
+
+
+async def test_wrapped_exception_keeps_its_arguments_although_their_text_differs(receiver):
+    with pytest.raises(RuntimeError) as raised:
+        await receiver.ask(Receiver.wrap())
+    text, order = raised.value.args[0].args
+    assert (text, order.content) == ("bad order", 7)
