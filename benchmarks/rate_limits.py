@@ -79,8 +79,9 @@ def _measure(url: str, window: float) -> dict[str, dict[str, float]]:
                 app.enqueue_many_sync([jobs[case].prepare(seconds) for _ in range(count)])
             began[case] = time.monotonic() + WARM_UP
             time.sleep(WARM_UP + window)
-            if case in CASES:
-                jobs[case].pause_sync()
+            # The backlog must run out. Pausing it would add a claim to each poll during the next measurement.
+            while case in CASES and jobs[case].list_sync("waiting", limit=1):
+                time.sleep(0.5)
         reports = [json.loads(worker.communicate()[0]) for worker in workers]
 
     def count_in(kind: str, case: str) -> int:
