@@ -26,6 +26,7 @@ RELEASES = (
     "980f4408",
     "441f5559",
     "47c0d468",
+    "3f7ee464",
 )
 """The commit of every release, oldest first."""
 
