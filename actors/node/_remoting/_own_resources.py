@@ -2,7 +2,7 @@
 
 `pickle` accepts many such objects, but their copies misbehave in silence: a random generator repeats its numbers, a
 logger has no handlers, and a memory map no longer writes to its file. Nothing marks them, so the rule lists what is
-data instead. Any other object in a field with `init=False` is made anew, as it is in a message to another node.
+data instead. Any other object in a field with `init=False` is created again, as in a message to another node.
 """
 
 from __future__ import annotations
