@@ -11,7 +11,7 @@ from functools import partial
 import msgspec
 
 from actors.app import App, EnqueueFailed, current_job
-from actors.mq import open_kv_client
+from actors.mq import open_channels
 from tests.acceptance._database import Database
 from tests.acceptance._entity_service import Account, EntityService
 from tests.acceptance._events import (
@@ -132,7 +132,7 @@ class AppService(EntityService):
         """Count the unfinished jobs and record the failed ones, as an operator's script would."""
         # Under another name, these connections do not count as those of the process.
         url = re.sub("application_name=.*", "application_name=operator", self._addresses.entities)
-        async with open_kv_client(url, cluster=NAME) as kv:
+        async with open_channels(url, cluster=NAME) as kv:
             queues = await kv.channels()
             letters = [letter for each in queues for letter in await kv.dead_letters(each.name, limit=1000)]
         failed = {msgspec.msgpack.decode(each.payload["job"], type=Job).checked_work().id: each for each in letters}

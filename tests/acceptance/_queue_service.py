@@ -10,7 +10,7 @@ import attrs
 import msgspec
 
 from actors import Child, one_for_one
-from actors.mq import ChannelWorker, open_kv_client
+from actors.mq import ChannelWorker, open_channels
 from actors.tubes import TubeClient, TubeJob, TubeNotFound, TubeServer, TubeSettings, TubeWorker
 from tests.acceptance._events import CHANNELS, CONCURRENCY, TUBE, DeadLetter, Work
 
@@ -71,7 +71,7 @@ class QueueService:
             server = Child(partial(TubeServer, TubeSettings(), listen=listen), name="tubes")
             self._application.needs.append((await self._system.supervise(one_for_one(), server)).ref)
         if "web" in roles or "worker" in roles:
-            client = open_kv_client(addresses.channels, payload=addresses.payloads, system=self._system)
+            client = open_channels(addresses.channels, payload=addresses.payloads, system=self._system)
             self._kv = await stack.enter_async_context(client)
             # A worker's producers state no settings, so that only the worker depends on what a deploy changes.
             settings = self._config.channel_settings if "web" in roles else {}

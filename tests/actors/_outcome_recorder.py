@@ -8,7 +8,7 @@ from typing import Any
 import attrs
 import trio
 
-from actors import Actor, ActorContext, Inbox, Later, Request, StashFull, handles
+from actors import Actor, ActorContext, DeferredReply, Inbox, Request, StashFull, handles
 
 from ._systems import Crash
 
@@ -142,7 +142,7 @@ def stash_message(context: ActorContext[Any], world: RunRecord, msg: Message) ->
 class Target(Actor[Protocol]):
     def __init__(self, world: RunRecord) -> None:
         self.world = world
-        self.promises: list[tuple[Message, Later[int]]] = []
+        self.promises: list[tuple[Message, DeferredReply[int]]] = []
 
     @handles(Plain)
     def plain(self, msg: Plain) -> int:
@@ -185,7 +185,7 @@ class Target(Actor[Protocol]):
         return self.world.complete(msg)
 
     @handles(Promise)
-    def promise(self, msg: Promise) -> Later[int]:
+    def promise(self, msg: Promise) -> DeferredReply[int]:
         self.world.start(msg)
         later = self.context.later(msg)
         if later.abandoned:
@@ -205,7 +205,7 @@ class Target(Actor[Protocol]):
 
 async def function_target(inbox: Inbox[Protocol], world: RunRecord) -> None:
     """Behave like the class actor, as a function actor."""
-    promises: list[tuple[Message, Later[int]]] = []
+    promises: list[tuple[Message, DeferredReply[int]]] = []
     async for msg in inbox:
         if isinstance(msg, StashOnce) and world.take(msg) and stash_message(inbox.context, world, msg):
             continue

@@ -15,8 +15,8 @@ from prometheus_client import CollectorRegistry, Counter
 from actors import ActorCrashed, ActorMetrics, Child, Request, handles, one_for_one, open_system
 from actors.cli import main
 from actors.entities import Entity, open_entities
-from actors.mq import ChannelWorker, SettingRefused, open_kv_client
-from actors.node import Node, NodeKeeper, NodeSettings, NotPortable
+from actors.mq import ChannelWorker, SettingRefused, open_channels
+from actors.node import Node, NodeActor, NodeSettings, NotSerializable
 from actors.testing import eventually
 from actors.tubes import GetAddresses, TubeClient, TubeRefused, TubeServer, TubeSettings
 from leases import MemberInfo, open_leases
@@ -119,7 +119,7 @@ async def test_channel_commands_show_any_error_header_and_instance(tmp_path, cap
         raise ValueError(LONG)
 
     url, name = f"sqlite:{tmp_path}/store.db", SHORT.replace("\ud83d", "")
-    async with open_system() as system, open_kv_client(url, system=system) as kv, kv.producer(name) as producer:
+    async with open_system() as system, open_channels(url, system=system) as kv, kv.producer(name) as producer:
         with pytest.raises(SettingRefused, match="lone surrogate"):
             await kv.open_producer(SHORT)
         await system.supervise(one_for_one(), Child(ChannelWorker(kv, name, fail, max_deliveries=1)))
@@ -196,8 +196,8 @@ async def test_lookup_of_a_name_with_a_surrogate_is_refused():
     token = b"at least sixteen bytes"
     async with open_system() as first, open_system() as second:
         bank = Node(NodeSettings("bank", listen=["tcp://127.0.0.1:0"], token=token))
-        await first.spawn(NodeKeeper, bank)
+        await first.spawn(NodeActor, bank)
         shop = Node(NodeSettings("shop", seeds=bank.addresses, token=token))
-        await second.spawn(NodeKeeper, shop)
-        with pytest.raises(NotPortable, match="surrogate"):
+        await second.spawn(NodeActor, shop)
+        with pytest.raises(NotSerializable, match="surrogate"):
             await shop.find("a\ud83d", Doer, at="bank")

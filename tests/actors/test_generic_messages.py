@@ -15,8 +15,8 @@ from typing_extensions import TypeAliasType
 
 from actors import Actor, Child, HandlerMissing, Inbox, InvalidSetting, MessageRefused, Request, handles, one_for_one
 from actors.entities import Entity, open_entities
-from actors.mq import ChannelWorker, PayloadDamaged, PayloadRefused, SettingRefused, open_kv_client
-from actors.node import NotPortable, in_process
+from actors.mq import ChannelWorker, PayloadDamaged, PayloadRefused, SettingRefused, open_channels
+from actors.node import NotSerializable, in_process
 from actors.testing import open_probe, open_test_system
 from tests.actors.node._pair import open_pair
 
@@ -140,7 +140,7 @@ async def test_actors_of_one_node_use_different_type_arguments(autojump_clock):
         for ref, (body, items) in zip(refs, cases, strict=True):
             assert (await ref.ask(Batch(items)), await ref.ask(Batch([]))) == (items, [])
             assert body is echo_ids or await ref.ask(Box(items[0])) == items[0]
-        with pytest.raises(NotPortable, match="field 'items'"):
+        with pytest.raises(NotSerializable, match="field 'items'"):
             await refs[0].ask(Batch([object()]))
 
 
@@ -172,12 +172,12 @@ async def test_missing_type_argument_is_explained(autojump_clock):
 
     async with open_pair() as pair:
         pair.b.export(await pair.there.spawn(Echo), "echo")
-        with pytest.raises(NotPortable, match=r"type variable T.*Batch\[int\]"):
+        with pytest.raises(NotSerializable, match=r"type variable T.*Batch\[int\]"):
             await (await pair.find("echo", Echo)).ask(Batch([1]))
         with pytest.raises(InvalidSetting, match=r"type variable T.*Batch\[int\]"):
             async with open_entities(pair.here, Bare, store="embedded:"):
                 pass
-        async with open_kv_client("embedded:") as kv:
+        async with open_channels("embedded:") as kv:
             with pytest.raises(SettingRefused, match=r"type variable T.*Batch\[int\]"):
                 ChannelWorker(kv, "jobs", print, message_type=Batch)
 
@@ -234,7 +234,7 @@ async def test_channel_infers_the_type_arguments_of_a_message(autojump_clock):
         (Page[int], Page(item=1)),
         (IntBatch, IntBatch([1])),
     ]
-    async with open_kv_client("embedded:") as kv, kv.producer("jobs") as producer, kv.consumer("jobs") as consumer:
+    async with open_channels("embedded:") as kv, kv.producer("jobs") as producer, kv.consumer("jobs") as consumer:
         for declared, value in cases:
             await producer.put(value)
             message = await consumer.get()
@@ -249,7 +249,7 @@ async def test_channel_infers_the_type_arguments_of_a_message(autojump_clock):
 
 async def test_worker_takes_a_generic_message_type(autojump_clock):
     send, receive = trio.open_memory_channel(1)
-    async with open_test_system() as system, open_kv_client("embedded:", system=system) as kv:
+    async with open_test_system() as system, open_channels("embedded:", system=system) as kv:
         await system.supervise(one_for_one(), Child(ChannelWorker(kv, "jobs", send.send, message_type=Batch[UUID])))
         async with kv.producer("jobs") as producer:
             await producer.put(Batch([ID]))

@@ -13,7 +13,7 @@ import trio
 from actors import ActorError, Request, handles, open_system
 from actors.app import App
 from actors.entities import Entity
-from actors.mq import ChannelWorker, open_kv_client
+from actors.mq import ChannelWorker, open_channels
 from actors.tubes import TubeDisconnected
 from tests._scale import scaled
 
@@ -86,7 +86,7 @@ async def test_channel_client(autojump_clock):
         await trio.sleep(0.1)
 
     done = []
-    async with trio.open_nursery() as clients, open_system() as system, open_kv_client(system=system) as kv:
+    async with trio.open_nursery() as clients, open_system() as system, open_channels(system=system) as kv:
         await system.spawn(ChannelWorker(kv, "jobs", work, concurrency=2, capacity=5))
         async with kv.producer("jobs") as producer, kv.consumer("idle") as consumer:
             clients.start_soon(repeat, lambda: producer.put(b"job"), done)

@@ -182,7 +182,7 @@ async def cluster_group(harness):
                         harness.print(await greeter.ask(program.Greeter.greet()))
 
     await harness.start(main)
-    await harness.disrupt("LeaseKeepalive", "WatchFollower", "NodeKeeper", "ClusterKeeper", "Greeter")
+    await harness.disrupt("LeaseKeepalive", "WatchFollower", "NodeActor", "ClusterActor", "Greeter")
     for name in ("east", "west"):
         await harness.prints_again(f"hello from {name}")
 

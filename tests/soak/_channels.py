@@ -18,7 +18,7 @@ import attrs
 import trio
 from trio.testing import MockClock
 
-from actors.mq import open_kv_client
+from actors.mq import open_channels
 from actors.mq._channel._keys import ids_name
 from actors.testing import eventually, run_virtual
 from leases import MemoryPayloads, MemoryStore
@@ -56,7 +56,7 @@ class SimulatedProcess(ControlledProcess):
     async def run(self, task_status: trio.TaskStatus[None]) -> None:
         with self._life:
             async with (
-                open_kv_client(self._store, payload=self._payloads, instance=self.name) as kv,
+                open_channels(self._store, payload=self._payloads, instance=self.name) as kv,
                 trio.open_nursery() as nursery,
             ):
                 worker = Worker(self.name, kv, self.on_report, nursery)
@@ -116,7 +116,7 @@ class SimulatedGroup(ProcessGroup):
     @asynccontextmanager
     async def kept(self) -> AsyncGenerator[None, None]:
         """Keep the channel alive during the block, and check for leaks afterward."""
-        async with open_kv_client(self.store, payload=self.memory) as kv, kv.producer("jobs", ttl=TTL):
+        async with open_channels(self.store, payload=self.memory) as kv, kv.producer("jobs", ttl=TTL):
             yield
         await eventually(lambda: not self.store.state().leases, within=3 * TTL)
         assert [item.key for item in (await self.store.range("")).items] == [f"ids/{ids_name('default')}"]

@@ -7,7 +7,7 @@ from typing import assert_type
 import attrs
 
 from actors import Actor, Child, Inbox, Ref, Request, System, handles, one_for_one
-from actors.node import Node, NodeKeeper, NodeSettings
+from actors.node import Node, NodeActor, NodeSettings
 
 
 @attrs.frozen
@@ -44,7 +44,7 @@ async def main(system: System) -> None:
     account = await system.spawn(Account, 100)
     node.export(account, "alice", takes=[Deposit])
     node.allow(Account)
-    await system.supervise(one_for_one(), Child(NodeKeeper, node, name="node"))
+    await system.supervise(one_for_one(), Child(NodeActor, node, name="node"))
 
     found = await node.find("alice", Account, at="shop")
     assert_type(found, Ref[Deposit | Close])

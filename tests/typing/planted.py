@@ -6,7 +6,20 @@ from typing import TYPE_CHECKING
 
 import attrs
 
-from actors import Actor, Child, Group, Inbox, Later, Mailbox, Ref, Request, Topic, handles, one_for_one, open_system
+from actors import (
+    Actor,
+    Child,
+    DeferredReply,
+    Group,
+    Inbox,
+    Mailbox,
+    Ref,
+    Request,
+    Topic,
+    handles,
+    one_for_one,
+    open_system,
+)
 from actors.testing import FaultPlan, open_probe
 from tests.typing.surface import (
     Account,
@@ -132,16 +145,16 @@ class Handlers(Actor[Deposit | Close | Take | Note]):
     @handles(Deposit)  # BAD
     def deposit_none(self, msg: Deposit) -> None: ...
 
-    @handles(Take)  # BAD: a Later of another type
-    def take(self, msg: Take) -> Later[int]:
+    @handles(Take)  # BAD: a DeferredReply of another type
+    def take(self, msg: Take) -> DeferredReply[int]:
         raise NotImplementedError
 
     @handles(Take)  # BAD
-    async def take_async(self, msg: Take) -> Later[int]:
+    async def take_async(self, msg: Take) -> DeferredReply[int]:
         raise NotImplementedError
 
     @handles(Take)
-    def take_later(self, msg: Take) -> Later[int]:  # BAD
+    def take_later(self, msg: Take) -> DeferredReply[int]:  # BAD
         raise NotImplementedError
 
     @handles(Close)  # BAD: another message
@@ -172,7 +185,7 @@ class Handlers(Actor[Deposit | Close | Take | Note]):
 
     @handles(Note)
     def note(self, msg: Note) -> None:
-        self.context.later(msg).set("x")  # BAD: a Later[None]
+        self.context.later(msg).set("x")  # BAD: a DeferredReply[None]
         self.context.later(Close())  # BAD: has no reply
         self.context.become(Shelf())  # BAD: takes other messages
 

@@ -20,11 +20,11 @@ from actors import (
     Backoff,
     Child,
     DeadLetter,
+    DeferredReply,
     Exit,
     Group,
     Inbox,
     Lagged,
-    Later,
     Mailbox,
     Pool,
     Ref,
@@ -132,10 +132,10 @@ class Savings(Account):
 class Shelf(Actor[Take | Note]):
     """An actor with immediate, deferred and mixed replies, in sync and async handlers."""
 
-    waiting: Later[bytes]
+    waiting: DeferredReply[bytes]
 
     @handles(Take)
-    def take(self, msg: Take) -> Later[bytes]:
+    def take(self, msg: Take) -> DeferredReply[bytes]:
         self.waiting = self.context.later(msg)
         return self.waiting
 
@@ -147,11 +147,11 @@ class Shelf(Actor[Take | Note]):
 
 class Mixed(Actor[Take | Deposit]):
     @handles(Take)
-    def take(self, msg: Take) -> bytes | Later[bytes]:
+    def take(self, msg: Take) -> bytes | DeferredReply[bytes]:
         return b"" if msg.control else self.context.later(msg)
 
     @handles(Deposit)
-    async def deposit(self, msg: Deposit) -> int | Later[int]:
+    async def deposit(self, msg: Deposit) -> int | DeferredReply[int]:
         return msg.amount if msg.amount else self.context.later(msg)
 
 
@@ -228,7 +228,7 @@ async def desk(inbox: Inbox[Deposit | Note | Close | Terminated], *names: str) -
         match msg:
             case Deposit(amount):
                 later = inbox.later(msg)
-                assert_type(later, Later[int])
+                assert_type(later, DeferredReply[int])
                 later.set(amount)
             case Note(text):
                 if text in names:

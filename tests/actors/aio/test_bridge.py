@@ -22,7 +22,7 @@ from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 
 from actors import Actor, ActorCrashed, ActorStopped, Child, NoReply, Request, aio, handles, one_for_one, open_system
-from actors.mq import open_kv_client
+from actors.mq import open_channels
 from actors.tracing import OpenTelemetryTracer
 from leases import ClaimLost, open_leases, open_store
 from lifecycle import open_runtime
@@ -243,7 +243,7 @@ async def test_invalid_arguments_are_explained():
 
 @on_asyncio
 async def test_trio_entry_points_name_the_asyncio_alternative():
-    for manager in (open_system(), open_runtime(), open_kv_client(), open_leases("embedded:"), open_store("embedded:")):
+    for manager in (open_system(), open_runtime(), open_channels(), open_leases("embedded:"), open_store("embedded:")):
         with pytest.raises(RuntimeError, match=r"must run on Trio.*aio\.enter"):
             async with manager:
                 pass
@@ -261,7 +261,7 @@ async def test_lifespan_drains_actors_before_closing_their_resources():
 
     @contextlib.asynccontextmanager
     async def setup(system):
-        async with open_kv_client(system=system) as kv, kv.producer("jobs") as jobs:
+        async with open_channels(system=system) as kv, kv.producer("jobs") as jobs:
             yield await system.spawn(Runner), jobs
         await trio.sleep(0.01)
         events.append("closed")

@@ -9,7 +9,7 @@ from pathlib import Path
 import trio
 
 from actors import Request
-from actors.mq import open_kv_client
+from actors.mq import open_channels
 from leases import LeasesError
 from lifecycle import RuntimeConfig, open_runtime
 from tests import _subprocess
@@ -42,7 +42,7 @@ async def start(simulation, name, app, body=None, **options):
 
 
 async def failed_jobs(url, job, app="shop"):
-    async with open_kv_client(url, cluster=app) as kv:
+    async with open_channels(url, cluster=app) as kv:
         return await kv.dead_letters(job)
 
 

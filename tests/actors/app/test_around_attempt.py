@@ -12,7 +12,7 @@ import trio
 
 from actors import Backoff, DoNotRetry, InvalidSetting
 from actors.app import App, Retry, current_job
-from actors.mq import open_kv_client
+from actors.mq import open_channels
 
 from ._support import SIMULATED, failed_jobs, until
 
@@ -47,7 +47,7 @@ def place():
 
 
 async def errors_of_failed(store):
-    async with open_kv_client(store, cluster="shop") as kv:
+    async with open_channels(store, cluster="shop") as kv:
         with trio.fail_after(60):
             while not (letters := await kv.dead_letters("work")):  # noqa: ASYNC110
                 await trio.sleep(0.02)
@@ -176,7 +176,7 @@ async def test_a_hook_cannot_turn_the_cancellation_of_a_shutdown_into_a_result(s
             await until(lambda: attempts)
             scope.cancel()
             await trio.sleep_forever()
-    async with open_kv_client(store, cluster="shop") as kv:
+    async with open_channels(store, cluster="shop") as kv:
         assert (await kv.channel("work")).messages == 1
     async with app.open():
         await until(lambda: len(attempts) == 2)

@@ -15,7 +15,7 @@ import trio
 from actors import DoNotRetry, handles
 from actors.app import App, current_job
 from actors.entities import Entity
-from actors.mq import open_kv_client
+from actors.mq import open_channels
 from tools.conformance import ROOT
 
 from ._support import Order, until
@@ -79,7 +79,7 @@ async def test_version_2_of_an_outbox_job_keeps_its_lock_key(tmp_path):
 
 async def test_version_1_opens_whole(tmp_path):
     url, runs = f"sqlite:{shutil.copy(ROOT / 'tests/formats/app-1/shop.db', tmp_path)}", []
-    async with shop(url, runs, 10)[0].open(), open_kv_client(url, cluster="shop") as kv:
+    async with shop(url, runs, 10)[0].open(), open_channels(url, cluster="shop") as kv:
         await until(lambda: len(runs) == 3)
         assert await kv.redrive("ship") == 1
         await until(lambda: len(runs) == 4)

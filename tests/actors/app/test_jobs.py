@@ -14,7 +14,7 @@ import trio
 
 from actors import Backoff, DoNotRetry
 from actors.app import App, EnqueueFailed, current_job
-from actors.mq import channels, open_kv_client
+from actors.mq import channels, open_channels
 from tests._scale import scaled
 
 from ._support import SIMULATED, Order, failed_jobs, start, until
@@ -79,7 +79,7 @@ async def test_five_retries_are_six_attempts_and_the_id_survives_them_and_a_redr
         raise ValueError("no such customer")
 
     await start(simulation, "worker", app)
-    async with app.open(jobs="none"), open_kv_client(store, cluster="shop") as kv:
+    async with app.open(jobs="none"), open_channels(store, cluster="shop") as kv:
         job_id = await charge.enqueue()
         await trio.sleep(100)
         assert [each.attempt for each in attempts] == [1, 2, 3, 4, 5, 6]
@@ -252,7 +252,7 @@ async def test_dropping_an_old_failed_job_logs_an_error(tmp_path, caplog):
     def drops():
         return [each for each in caplog.records if "Dropped 1 of the failed jobs" in each.getMessage()]
 
-    async with app.open(jobs="none"), open_kv_client(url, cluster="shop") as kv:
+    async with app.open(jobs="none"), open_channels(url, cluster="shop") as kv:
         await kv.configure("work", max_dead_letters=1)
     async with app.open():
         await work.enqueue()

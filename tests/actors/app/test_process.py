@@ -14,7 +14,7 @@ import trio
 from actors import InvalidSetting
 from actors.app import App
 from actors.app._children import _handler, _pool
-from actors.mq import open_kv_client
+from actors.mq import open_channels
 from tests._subprocess import TIMEOUT
 from tests.leases._etcd import EtcdServer
 
@@ -48,7 +48,7 @@ async def failures(job, count=1, url=URL, app="shop"):
 
 @pytest.mark.system
 async def test_a_child_is_killed_when_its_worker_loses_the_job():
-    async with app.open(store=URL), open_kv_client(URL, cluster="shop") as kv:
+    async with app.open(store=URL), open_channels(URL, cluster="shop") as kv:
         await jobs.wait.enqueue("gil")
         await until(notes)
         await kv.purge("wait")

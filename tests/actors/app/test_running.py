@@ -13,7 +13,7 @@ from actors import Actor, ActorCrashed, InvalidSetting, Request, StartFailed, ha
 from actors.app import App, current_job
 from actors.entities import Entity
 from actors.mq import channels
-from actors.node import ClusterKeeper, GetMembers
+from actors.node import ClusterActor, GetMembers
 
 from ._support import SIMULATED, Get, Order, failed_jobs, start, until
 
@@ -428,7 +428,7 @@ async def test_processes_with_an_address_and_a_token_form_a_cluster(simulation):
         await start(simulation, name, app, address=name)
     async with app.open(address="test:7000", jobs="none"):
         await trio.sleep(30)
-        members = await app.system.find("/shop cluster/cluster", ClusterKeeper).ask(GetMembers())
+        members = await app.system.find("/shop cluster/cluster", ClusterActor).ask(GetMembers())
         assert [each.is_linked for each in members] == [True] * 3
         ids = {await app.ref(cart, f"cart-{number}").ask(Checkout("now")) for number in range(10)}
         await until(lambda: {each[0] for each in shipped} == ids, within=5)

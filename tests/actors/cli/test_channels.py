@@ -15,7 +15,7 @@ import trio
 
 from actors.cli import main
 from actors.cli._format import duration, printable, size
-from actors.mq import MPSC, open_kv_client
+from actors.mq import MPSC, open_channels
 from actors.mq._channel._keys import ChannelKeys
 from leases import NO_LEASE, open_store
 from tests.examples.programs import python
@@ -24,7 +24,7 @@ from tests.leases._etcd import EtcdServer
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator
 
-    from actors.mq import KvClient
+    from actors.mq import ChannelClient
 
 
 @pytest.fixture(scope="module")
@@ -34,9 +34,9 @@ def etcd() -> Iterator[EtcdServer]:
 
 
 @pytest.fixture
-async def kv(etcd: EtcdServer, request: pytest.FixtureRequest) -> AsyncIterator[KvClient]:
+async def kv(etcd: EtcdServer, request: pytest.FixtureRequest) -> AsyncIterator[ChannelClient]:
     """Open a client under a key prefix unique to the test."""
-    async with open_kv_client(etcd.url(request.node.name), instance="ship-1") as client:
+    async with open_channels(etcd.url(request.node.name), instance="ship-1") as client:
         yield client
 
 
@@ -62,7 +62,7 @@ async def tenure_channels(capsys: pytest.CaptureFixture[str], *arguments: str) -
 
 
 async def test_list_and_detail_output(
-    kv: KvClient, etcd: EtcdServer, request: pytest.FixtureRequest, capsys: pytest.CaptureFixture[str]
+    kv: ChannelClient, etcd: EtcdServer, request: pytest.FixtureRequest, capsys: pytest.CaptureFixture[str]
 ) -> None:
     url = etcd.url(request.node.name)
     assert (await tenure_channels(capsys, url)).output == "No channels found.\n"
@@ -104,7 +104,7 @@ async def test_list_and_detail_output(
 
 
 async def test_unreadable_record_is_listed_and_exits_1(
-    kv: KvClient, etcd: EtcdServer, request: pytest.FixtureRequest, capsys: pytest.CaptureFixture[str]
+    kv: ChannelClient, etcd: EtcdServer, request: pytest.FixtureRequest, capsys: pytest.CaptureFixture[str]
 ) -> None:
     async with kv.producer("orders") as orders, kv.producer("others"):
         key = ChannelKeys.of("default", orders.channel).consumer("nobody")
@@ -119,7 +119,7 @@ def test_listing_does_not_write_to_etcd(etcd: EtcdServer) -> None:
     url = etcd.url("program")
 
     async def put() -> None:
-        async with open_kv_client(url) as kv, kv.producer("orders") as orders:
+        async with open_channels(url) as kv, kv.producer("orders") as orders:
             await orders.put(b"x")
 
     async def revision() -> int:

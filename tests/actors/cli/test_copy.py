@@ -17,7 +17,7 @@ import trio
 from actors import Child, one_for_one, open_system
 from actors.app import App, current_job
 from actors.cli import main
-from actors.mq import ChannelWorker, channels, open_kv_client
+from actors.mq import ChannelWorker, channels, open_channels
 from leases import open_store
 from tests.actors.app._support import failed_jobs, until
 from tests.actors.mq.processes import _released_member
@@ -27,10 +27,10 @@ from tests.leases.payload._redis import RedisServer
 
 KILLED_APPLICATION = """
 import math, os, sys, trio
-from actors.mq import open_kv_client
+from actors.mq import open_channels
 
 async def main():
-    async with open_kv_client(sys.argv[1]) as kv, kv.producer("jobs", retention=math.inf) as producer:
+    async with open_channels(sys.argv[1]) as kv, kv.producer("jobs", retention=math.inf) as producer:
         await producer.put_many([b"a" * 5000, b"b"])
         async with kv.consumer("jobs") as consumer:
             await consumer.get()
@@ -88,7 +88,7 @@ async def work(url, payload, count):
         if len(found) == count:
             done.set()
 
-    async with open_system() as system, open_kv_client(url, payload=payload, system=system) as kv:
+    async with open_system() as system, open_channels(url, payload=payload, system=system) as kv:
         await system.supervise(one_for_one(), Child(ChannelWorker(kv, "jobs", handle, concurrency=1)))
         await done.wait()
     assert [one.messages for one in await channels(url, "jobs")] == [0]
@@ -105,7 +105,7 @@ async def test_a_channel_travels_through_every_kind_of_store(tenure, etcd, redis
         (f"sqlite:{tmp_path}/b.db", redis.url),
         (etcd.url("last"), redis.url),
     ]
-    async with open_kv_client(stores[0][0], payload=redis.url) as kv:
+    async with open_channels(stores[0][0], payload=redis.url) as kv:
         async with kv.producer("jobs", retention=math.inf, max_deliveries=1) as producer:
             await producer.put_many(map(body, range(400)))
         async with kv.consumer("jobs") as consumer:
@@ -124,7 +124,7 @@ async def test_a_channel_travels_through_every_kind_of_store(tenure, etcd, redis
         assert (row["name"], row["messages"], row["dead_letters"]) == ("jobs", 299, 1)
     for url, payload in stores:
         assert await work(url, payload, 299) == [body(number) for number in range(101, 400)]
-        async with open_kv_client(url, payload=payload) as kv:
+        async with open_channels(url, payload=payload) as kv:
             (letter,) = await kv.dead_letters("jobs")
         assert (letter.payload, letter.fate.error) == (body(0), "KeyError: 'poison'")
 
@@ -132,7 +132,7 @@ async def test_a_channel_travels_through_every_kind_of_store(tenure, etcd, redis
 @pytest.mark.system
 async def test_errors_name_the_payload_option_that_is_missing(tenure, etcd, redis, tmp_path):
     url, to = f"sqlite:{tmp_path}/a.db", etcd.url("small")
-    async with open_kv_client(url, payload=redis.url) as kv, kv.producer("jobs", retention=3600) as producer:
+    async with open_channels(url, payload=redis.url) as kv, kv.producer("jobs", retention=3600) as producer:
         await producer.put(bytes(2_000_000))
     assert "give that store as --payload" in await tenure(url, "--copy-to", to, status=1)
     assert "--copy-payload-to" in await tenure(url, "--copy-to", to, "--payload", redis.url, status=1)
@@ -243,7 +243,7 @@ async def test_jobs_move_from_etcd_and_are_refused_on_the_way_back(tenure, etcd,
 
 async def test_a_running_application_on_sqlite_is_refused_and_no_target_is_created(tenure, tmp_path):
     url, to = f"sqlite:{tmp_path}/a.db", f"sqlite:{tmp_path}/b.db"
-    async with open_kv_client(url) as kv, kv.producer("jobs"):
+    async with open_channels(url) as kv, kv.producer("jobs"):
         assert "'jobs' is in use" in await tenure(url, "--copy-to", to, status=1)
     assert not (tmp_path / "b.db").exists()
     assert "the source itself" in await tenure(url, "--copy-to", url, status=1)

@@ -17,7 +17,7 @@ from actors import Request, handles, open_system
 from actors.app import App, EnqueueFailed
 from actors.cli import main
 from actors.entities import Entity, EntitySettings, open_entities
-from actors.mq import channels, open_kv_client
+from actors.mq import channels, open_channels
 from actors.testing import eventually
 from leases import MemberInfo, PermissionRefused, open_leases
 from tests._ports import free_ports
@@ -77,7 +77,7 @@ async def run_job(url):
 async def use(url):
     """Run a job, a channel with a large message, and an entity."""
     await run_job(url)
-    async with open_kv_client(url) as kv, kv.producer("jobs") as producer, kv.consumer("jobs") as consumer:
+    async with open_channels(url) as kv, kv.producer("jobs") as producer, kv.consumer("jobs") as consumer:
         await producer.put(bytes(10_000))
         message = await consumer.get()
         assert message.payload == bytes(10_000)
@@ -152,7 +152,7 @@ async def test_commands_that_read_create_no_tables(tenure, postgres_url):
 @pytest.mark.system
 async def test_channels_and_nodes(tenure, postgres_schema):
     url = postgres_schema
-    async with open_kv_client(url) as kv, kv.producer("jobs", retention=60, max_deliveries=1) as producer:
+    async with open_channels(url) as kv, kv.producer("jobs", retention=60, max_deliveries=1) as producer:
         await producer.put_many([b"poison" * 1000, b"bad", b"good"])
         async with kv.consumer("jobs") as consumer:
             for _ in range(2):

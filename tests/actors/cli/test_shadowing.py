@@ -16,7 +16,7 @@ SCRIPT = "import sys; from _tenure.script import main; sys.exit(main())"
         ("lifecycle.py", "import transport"),
         ("lifecycle/__init__.py", "import leases"),
         ("leases.py", "import actors.keepalive"),
-        ("leases.py", "from actors.mq import open_kv_client"),
+        ("leases.py", "from actors.mq import open_channels"),
         ("transport.py", "from actors.tubes import TubeClient"),
         ("actors.py", SCRIPT),
     ],

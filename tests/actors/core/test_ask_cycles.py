@@ -9,7 +9,7 @@ import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from actors import ActorCrashed, AskCycle, Inbox, Later, System, open_system
+from actors import ActorCrashed, AskCycle, DeferredReply, Inbox, System, open_system
 from tests.actors._systems import Ask, Do, Doer, DoNow, Hold, Recorder, busy, outcome_of, supervised
 
 if TYPE_CHECKING:
@@ -89,9 +89,9 @@ async def test_concurrent_ask_can_close_a_cycle(system: System) -> None:
 
 async def test_deferred_reply_closes_no_cycle(system: System) -> None:
     a, b = [await system.spawn(Doer, name=name) for name in "ab"]
-    laters: list[Later[Any]] = []
+    laters: list[DeferredReply[Any]] = []
 
-    def defer(actor: Doer) -> Later[Any]:
+    def defer(actor: Doer) -> DeferredReply[Any]:
         item = actor.context.cell_.current
         assert item is not None
         laters.append(actor.context.later(item[0]))  # type: ignore[arg-type]

@@ -17,7 +17,7 @@ from actors import (
     Inbox,
     Mailbox,
     NoReply,
-    NotInHand,
+    NotCurrentMessage,
     Request,
     System,
     handles,
@@ -121,10 +121,10 @@ async def test_reply_to_a_finished_message_raises_not_in_hand(system: System) ->
     def late(inbox: Inbox[Ask], msg: Ask) -> None:
         if kept:
             for call in (inbox.reply, inbox.fail):
-                with pytest.raises(NotInHand):
+                with pytest.raises(NotCurrentMessage):
                     call(kept[0], ValueError())
             for other in (inbox.refuse, inbox.later, inbox.context.later):
-                with pytest.raises(NotInHand) as caught:
+                with pytest.raises(NotCurrentMessage) as caught:
                     other(kept[0])
                 errors.append(caught.value.message_type)
         kept.append(msg)

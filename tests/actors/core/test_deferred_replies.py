@@ -1,4 +1,4 @@
-"""Deferred replies with `Later`."""
+"""Deferred replies with `DeferredReply`."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from actors import (
     AlreadyReplied,
     Backoff,
     Child,
-    Later,
+    DeferredReply,
     NoReply,
     System,
     WrongThread,
@@ -37,10 +37,10 @@ class DeferringActor(Actor[Ask | Note | DoNow]):
     """An actor that defers asks and answers the oldest with the number in each `Note`."""
 
     def __init__(self) -> None:
-        self.open: list[Later[int]] = []
+        self.open: list[DeferredReply[int]] = []
 
     @handles(Ask)
-    def ask(self, msg: Ask) -> Later[int]:
+    def ask(self, msg: Ask) -> DeferredReply[int]:
         later = self.context.later(msg)
         self.open.append(later)
         return later
@@ -91,7 +91,7 @@ async def test_later_can_be_set_from_a_background_task(system: System) -> None:
 
 async def test_later_can_be_set_only_once(system: System) -> None:
     target = await system.spawn(DeferringActor)
-    later: list[Later[int]] = []
+    later: list[DeferredReply[int]] = []
     async with trio.open_nursery() as nursery:
         nursery.start_soon(target.ask, Ask(1))
         await wait_all_tasks_blocked()

@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from actors import (
+    ActorTypeMismatch,
     Child,
     Inbox,
     NameInvalid,
@@ -14,7 +15,6 @@ from actors import (
     NoSuchActor,
     Supervisor,
     System,
-    WrongSpecimen,
     one_for_one,
 )
 from tests.actors._systems import Doer, Note, Recorder, cell_of
@@ -45,7 +45,7 @@ async def test_find_with_the_wrong_type_raises(actor_system: System) -> None:
     await actor_system.spawn(Doer, name="doer")
     find: Any = actor_system.find
     for specimen in (Recorder, Member, listener):
-        with pytest.raises(WrongSpecimen) as raised:
+        with pytest.raises(ActorTypeMismatch) as raised:
             find("/doer", specimen)
         assert raised.value.path == "/doer"
 

@@ -16,7 +16,7 @@ from actors import (
     Inbox,
     InvalidSetting,
     Mailbox,
-    NotInHand,
+    NotCurrentMessage,
     StashFull,
     System,
     handles,
@@ -100,7 +100,7 @@ async def test_only_the_current_message_can_be_stashed(system: System) -> None:
 
     def twice(actor: StashingActor) -> None:
         actor.context.stash()
-        with pytest.raises(NotInHand) as caught:
+        with pytest.raises(NotCurrentMessage) as caught:
             actor.context.stash()
         errors.append(caught.value)
 

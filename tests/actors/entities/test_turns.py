@@ -11,7 +11,7 @@ import trio
 
 from actors import ActorCrashed, ActorStopped, AskCycle, MessageRefused, handles, open_system
 from actors.entities import Entity, open_entities
-from actors.node import DeliveryUnknown, NotDelivered, NotPortable
+from actors.node import DeliveryUnknown, NotDelivered, NotSerializable
 from leases import NotAStore, OutcomeUnknown, PermissionRefused, StoreUnavailable
 
 from ._journal import Journal, Read, Script, Shielded, Write, in_order, read
@@ -271,8 +271,8 @@ async def test_handler_can_ask_other_entities_but_not_in_a_cycle(autojump_clock,
     ("message", "options", "error", "text"),
     [
         ("text", {}, MessageRefused, "does not accept str"),
-        (Write(5), {}, NotPortable, "line"),
-        (Write("x" * 1_000_000), {}, NotPortable, "1000000 bytes"),
+        (Write(5), {}, NotSerializable, "line"),
+        (Write("x" * 1_000_000), {}, NotSerializable, "1000000 bytes"),
         (Read(), {"request_id": ""}, ValueError, "empty"),
         (Read(), {"request_id": "x" * 257}, ValueError, "256 bytes"),
         (Read(), {"request_id": 5}, TypeError, "string"),

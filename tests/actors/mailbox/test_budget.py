@@ -11,9 +11,9 @@ from trio.testing import MockClock, wait_all_tasks_blocked
 from actors import (
     Actor,
     ActorStopped,
+    DeferredReply,
     Inbox,
     InvalidMailbox,
-    Later,
     Mailbox,
     MailboxFull,
     MessageDropped,
@@ -385,7 +385,7 @@ class DeferringActor(Actor[Note | Ask | Urgent]):
 
     def __init__(self, log: list[int]) -> None:
         self.log = log
-        self.later: list[Later[int]] = []
+        self.later: list[DeferredReply[int]] = []
         self.keeps = True
 
     @handles(Note)
@@ -396,7 +396,7 @@ class DeferringActor(Actor[Note | Ask | Urgent]):
             self.log.append(msg.n)
 
     @handles(Ask)
-    def ask(self, msg: Ask) -> Later[int]:
+    def ask(self, msg: Ask) -> DeferredReply[int]:
         later = self.context.later(msg)
         self.later.append(later)
         return later

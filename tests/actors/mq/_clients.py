@@ -9,7 +9,7 @@ from urllib.parse import unquote
 import pytest
 import trio
 
-from actors.mq import open_kv_client
+from actors.mq import open_channels
 from actors.mq._channel._keys import ChannelKeys
 from leases import MemoryPayloads, MemoryStore
 from tests._scale import scaled
@@ -18,7 +18,7 @@ from tests.leases.payload._faults import FaultyPayloads
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Iterable
 
-    from actors.mq import Consumer, KvClient, Message, Producer
+    from actors.mq import ChannelClient, Consumer, Message, Producer
     from leases import WatchStream
     from leases.memory import MemoryClient
 
@@ -69,20 +69,20 @@ class Process:
     def __init__(self, name: str, store: MemoryClient) -> None:
         self.name = name
         self.store = store
-        self._kv: KvClient | None = None
+        self._kv: ChannelClient | None = None
         self._life = trio.CancelScope()
         self._stop = trio.Event()
         self._ended = trio.Event()
 
     @property
-    def kv(self) -> KvClient:
+    def kv(self) -> ChannelClient:
         assert self._kv is not None
         return self._kv
 
     async def live(self, shared: SharedStores, task_status: trio.TaskStatus[None]) -> None:
         with self._life:
             store: Any = self.store if shared.payloads is shared.memory else Remote(self.store)
-            async with open_kv_client(
+            async with open_channels(
                 store, payload=shared.payloads, instance=self.name, inline=shared.inline
             ) as self._kv:
                 task_status.started()

@@ -7,7 +7,7 @@ from contextlib import suppress
 import pytest
 import trio
 
-from actors import Actor, ActorCrashed, Backoff, Child, Later, handles, one_for_one, open_system
+from actors import Actor, ActorCrashed, Backoff, Child, DeferredReply, handles, one_for_one, open_system
 from actors.mq import (
     ChannelWorker,
     ConsumerActor,
@@ -18,7 +18,7 @@ from actors.mq import (
     PutMessages,
     SettingRefused,
     channels,
-    open_kv_client,
+    open_channels,
 )
 from leases import MemoryStore
 
@@ -28,7 +28,7 @@ from ._clients import consume, is_empty, main_payload_modes, numbers, take
 class SyncProducer(ProducerActor):
     def put(self, msg):
         reply = super().put(msg)
-        assert isinstance(reply, Later)
+        assert isinstance(reply, DeferredReply)
         return reply
 
 
@@ -36,7 +36,7 @@ class SyncConsumer(ConsumerActor):
     @handles(GetMessage)
     def get(self, msg):
         reply = super().get(msg)
-        assert isinstance(reply, Later)
+        assert isinstance(reply, DeferredReply)
         return reply
 
 
@@ -128,7 +128,7 @@ async def test_abandoned_asks_are_cancelled(actor_classes, a):
 
 
 async def test_invalid_put_is_reported_without_a_restart(actor_classes, virtual_time, caplog):
-    async with open_system() as system, open_kv_client(system=system) as kv, kv.producer("jobs") as producer:
+    async with open_system() as system, open_channels(system=system) as kv, kv.producer("jobs") as producer:
         producer.ref.tell(PutMessages([Outgoing(object())]))
         with pytest.raises(PayloadRefused):
             await producer.ref.ask(PutMessages([Outgoing(object())]))
@@ -164,7 +164,7 @@ async def test_producer_that_crashes_at_a_shutdown_restarts_for_its_users(autoju
             await producer.put(b"0")
             stored.append(producer.ref.generation)
 
-    async with open_system(shutdown_within=10) as system, open_kv_client(store, system=system) as kv:
+    async with open_system(shutdown_within=10) as system, open_channels(store, system=system) as kv:
         forwarder = await system.spawn(forward, await kv.open_producer("jobs"))
         forwarder.tell(None)
         await trio.sleep(1)
@@ -213,7 +213,7 @@ async def test_running_handler_finishes_during_shutdown(virtual_time, style, mai
                 await handle(message)
                 await message.ack()
 
-    async with open_system() as system, open_kv_client(store, system=system) as kv, trio.open_nursery() as nursery:
+    async with open_system() as system, open_channels(store, system=system) as kv, trio.open_nursery() as nursery:
         jobs, results = await kv.open_producer("jobs"), await kv.open_producer("results")
         await jobs.put_many(numbers(3))
         if style == "task":
@@ -266,7 +266,7 @@ async def test_shutdown_returns_a_message_only_after_its_handler_has_ended(a, ho
         outside.start_soon(take_over)
         async with (
             open_system(shutdown_within=10) as system,
-            open_kv_client(a.kv.stores.control, payload=a.kv.stores.payloads, system=system) as client,
+            open_channels(a.kv.stores.control, payload=a.kv.stores.payloads, system=system) as client,
             trio.open_nursery() as nursery,
         ):
             if holder == "task":
@@ -297,7 +297,7 @@ async def test_ack_just_before_the_shutdown_deadline_is_stored(a):
         await jobs.put(b"job")
         async with (
             open_system() as system,
-            open_kv_client(a.kv.stores.control, payload=a.kv.stores.payloads, system=system) as client,
+            open_channels(a.kv.stores.control, payload=a.kv.stores.payloads, system=system) as client,
         ):
             await system.supervise(one_for_one(), Child(finish_late))
             await trio.sleep(1)
@@ -315,7 +315,7 @@ async def test_worker_retries_with_backoff_and_then_dead_letters(virtual_time, c
 
     async with (
         open_system() as system,
-        open_kv_client(system=system) as kv,
+        open_channels(system=system) as kv,
         kv.producer("jobs", max_deliveries=3) as jobs,
     ):
         worker = await system.spawn(ChannelWorker(kv, "jobs", handle, backoff=Backoff(10)))
@@ -333,7 +333,7 @@ async def test_worker_limits_concurrency_and_drains_when_its_client_closes(virtu
         await trio.sleep(1900)  # longer than a consumer's default ack_within
         finished.append(round(trio.current_time()))
 
-    async with open_system() as system, open_kv_client(store, system=system) as kv, kv.producer("jobs") as jobs:
+    async with open_system() as system, open_channels(store, system=system) as kv, kv.producer("jobs") as jobs:
         await jobs.put_many(numbers(10))
         await system.supervise(one_for_one(), Child(ChannelWorker(kv, "jobs", handle, concurrency=3)))
         await trio.sleep(1890)
@@ -349,7 +349,7 @@ async def test_worker_outlives_outages(virtual_time, retention):
     async def handle(message):
         handled.append(message.payload)
 
-    async with open_system() as system, open_kv_client(store, system=system) as kv:
+    async with open_system() as system, open_channels(store, system=system) as kv:
         store.partition()
         await system.spawn(ChannelWorker(kv, "jobs", handle, retention=retention))
         for payload in numbers(2):

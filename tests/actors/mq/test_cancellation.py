@@ -13,7 +13,7 @@ import pytest
 import trio
 import trio.testing
 
-from actors.mq import ChannelError, PutInterrupted, open_kv_client
+from actors.mq import ChannelError, PutInterrupted, open_channels
 from actors.testing import run_virtual
 from leases import LeasesError, MemoryPayloads, MemoryStore, StoreLimits
 from tests._scale import scaled
@@ -25,7 +25,7 @@ from ._steps import Steps, at_each_step
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator
 
-    from actors.mq import Consumer, KvClient, Message, Producer
+    from actors.mq import ChannelClient, Consumer, Message, Producer
     from leases.memory import FaultKind, MemoryClient
 
     Scenario = Callable[["World"], Awaitable[None]]
@@ -41,8 +41,8 @@ class World:
 
     def __init__(
         self,
-        a: KvClient,
-        b: KvClient,
+        a: ChannelClient,
+        b: ChannelClient,
         store: MemoryStore,
         client: MemoryClient,
         payloads: FaultyPayloads,
@@ -91,8 +91,8 @@ async def world(disturb: Callable[[World], None]) -> AsyncGenerator[World, None]
     client, payloads = store.client("a"), MemoryPayloads(seed=0)
     faulty = FaultyPayloads(payloads)
     async with (
-        open_kv_client(store.client("b"), payload=FaultyPayloads(payloads), instance="b") as b,
-        open_kv_client(client, payload=faulty, instance="a") as a,
+        open_channels(store.client("b"), payload=FaultyPayloads(payloads), instance="b") as b,
+        open_channels(client, payload=faulty, instance="a") as a,
     ):
         here = World(a, b, store, client, faulty, lambda: disturb(here))
         yield here

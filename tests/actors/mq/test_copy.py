@@ -9,7 +9,7 @@ from contextlib import AsyncExitStack, suppress
 import pytest
 import trio
 
-from actors.mq import ChannelNotFound, Outgoing, channels, open_kv_client
+from actors.mq import ChannelNotFound, Outgoing, channels, open_channels
 from actors.mq._copy._run import copy_channels, open_stores
 from actors.mq._copy._source import CopyFailed, Stores
 from leases import NO_LEASE, IdAllocator, StoreLimits, StoreUnavailable, open_payloads, open_store
@@ -69,7 +69,7 @@ async def copy(source, target, cluster=None, channel=None, *, before=nothing):
 
 
 async def fill(store, name="jobs", payloads=(b"a", b"b" * 5000), cluster="default", **settings):
-    async with open_kv_client(store, cluster=cluster) as kv:
+    async with open_channels(store, cluster=cluster) as kv:
         async with kv.producer(name, **{"retention": math.inf} | settings) as producer:
             await producer.put_many(payloads)
         return producer.channel
@@ -77,7 +77,7 @@ async def fill(store, name="jobs", payloads=(b"a", b"b" * 5000), cluster="defaul
 
 async def drain(store, name="jobs", cluster="default", within=5):
     found = []
-    async with open_kv_client(store, cluster=cluster) as kv, kv.consumer(name) as consumer:
+    async with open_channels(store, cluster=cluster) as kv, kv.consumer(name) as consumer:
         with trio.move_on_after(within):
             async for message in consumer:
                 found.append(message)
@@ -90,7 +90,7 @@ async def payloads_of(store, name="jobs", cluster="default"):
 
 
 async def test_copy_keeps_delivery_state_and_settings(source, target, autojump_clock):
-    async with open_kv_client(source) as kv:
+    async with open_channels(source) as kv:
         async with kv.producer("jobs", retention=86_400, capacity=8, max_deliveries=3) as producer:
             await producer.put_many([b"acked" * 1000, b"failed", b"acked", b"backoff", b"plain"])
             async with kv.consumer("jobs") as consumer:
@@ -107,7 +107,7 @@ async def test_copy_keeps_delivery_state_and_settings(source, target, autojump_c
     await copy(source, target)
     (old,), (new,) = await channels(source), await channels(target)
     assert (new.id, new.settings, new.messages, new.size) == (old.id, old.settings, 6, old.size)
-    async with open_kv_client(target) as kv, kv.producer("jobs", capacity=8) as producer:
+    async with open_channels(target) as kv, kv.producer("jobs", capacity=8) as producer:
         await producer.put_many([Outgoing(b"new", delay=250)] * 2)
         with trio.move_on_after(1) as waiting:
             await producer.put(b"over capacity")
@@ -118,14 +118,14 @@ async def test_copy_keeps_delivery_state_and_settings(source, target, autojump_c
 
 
 async def test_dead_letters_keep_their_order_and_fate(source, target, autojump_clock):
-    async with open_kv_client(source) as kv, kv.producer("jobs", retention=math.inf, max_deliveries=1) as producer:
+    async with open_channels(source) as kv, kv.producer("jobs", retention=math.inf, max_deliveries=1) as producer:
         for number in range(8):  # Each consumer writes under its own random id.
             await producer.put(b"%d" % number * 5000)
             async with kv.consumer("jobs") as consumer:
                 await (await consumer.get()).nack(error=ValueError(number))
         old = await kv.dead_letters("jobs")
     await copy(source, target)
-    async with open_kv_client(target) as kv:
+    async with open_channels(target) as kv:
         new = await kv.dead_letters("jobs")
         assert [(one.id, one.payload, one.fate) for one in new] == [(one.id, one.payload, one.fate) for one in old]
         assert await kv.redrive("jobs") == 8
@@ -135,7 +135,7 @@ async def test_dead_letters_keep_their_order_and_fate(source, target, autojump_c
 async def test_a_move_in_the_target_does_not_overwrite_a_copied_one(source, target, autojump_clock):
     async def postpone(store, count):
         """Nack with a delay. Beyond 256 such messages, they move to batches that are named after a revision."""
-        async with open_kv_client(store) as kv, kv.consumer("jobs") as consumer:
+        async with open_channels(store) as kv, kv.consumer("jobs") as consumer:
             for _ in range(count):
                 await (await consumer.get()).nack(delay=100)
 
@@ -191,7 +191,7 @@ async def test_a_channel_in_the_target_is_never_replaced(source, target, case, a
 
 
 async def test_a_running_application_is_refused(source, target, autojump_clock):
-    async with open_kv_client(source) as kv, kv.producer("jobs"):
+    async with open_channels(source) as kv, kv.producer("jobs"):
         with pytest.raises(CopyFailed, match="'jobs' is in use"):
             await copy(source, target)
     assert not await target.count("")
@@ -214,7 +214,7 @@ async def test_a_change_during_the_copy_publishes_nothing(source, target, change
     await fill(source, "first")
     await fill(source, retention=None)
     async with AsyncExitStack() as stack:
-        kv, pending = await stack.enter_async_context(open_kv_client(source)), [change]
+        kv, pending = await stack.enter_async_context(open_channels(source)), [change]
 
         async def before(name, arguments):
             if name == "put" and pending and pending.pop():
@@ -282,7 +282,7 @@ async def test_a_slow_copy_outlasts_the_lifetime_of_its_leases(source, target, a
 
 
 async def test_the_limits_of_the_target_apply(source, autojump_clock):
-    async with open_kv_client(source) as kv, kv.producer("jobs", ttl=2, retention=60) as producer:
+    async with open_channels(source) as kv, kv.producer("jobs", ttl=2, retention=60) as producer:
         for _ in range(13):
             await producer.put(b"a")
     async with open_store("embedded:", limits=StoreLimits(min_ttl=5, max_operations=12)) as target:

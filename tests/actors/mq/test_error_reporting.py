@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from actors.mq import ChannelClosed, ChannelError, ClientClosed, DeliveryOver
+from actors.mq import ChannelClosed, ChannelError, ClientClosed, DeliveryEnded
 
 from ._clients import take
 
@@ -33,7 +33,7 @@ async def test_failing_calls_raise(a: Process) -> None:
             lambda: frames.get_many(2),
             frames.get_nowait,
         ],
-        DeliveryOver: [message.ack, message.nack, message.extend, message.put_back],
+        DeliveryEnded: [message.ack, message.nack, message.extend, message.put_back],
     }
     for error, those in calls.items():
         for call in those:

@@ -52,7 +52,7 @@ async def join_missing_channel(a: Process) -> None:
 
 
 async def join_broken_channel(a: Process) -> None:
-    async with a.kv.producer("x"), actors.mq.open_kv_client(a.store, payload=MemoryPayloads()) as other:
+    async with a.kv.producer("x"), actors.mq.open_channels(a.store, payload=MemoryPayloads()) as other:
         await other.open_producer("x")
 
 
@@ -116,7 +116,7 @@ PROVOKED: dict[type[ChannelError], tuple[Provoke, str]] = {
     _errors.ChannelBroken: (join_broken_channel, "channel 1"),
     _errors.ConsumerPresent: (be_the_second_consumer, "a has it"),
     _errors.ChannelClosed: (use_closed_endpoint, "'x' (1)"),
-    _errors.DeliveryOver: (settle_twice, "Settle each message once"),
+    _errors.DeliveryEnded: (settle_twice, "Settle each message once"),
     _errors.PutInterrupted: (interrupt_a_put, "put it again"),
     _errors.ClientClosed: (use_a_closed_client, "client a"),
     _errors.CloseFailed: (fail_to_close, "ZeroDivisionError"),

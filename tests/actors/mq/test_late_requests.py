@@ -9,7 +9,7 @@ import outcome
 import pytest
 import trio
 
-from actors.mq import ChannelClosed, DeliveryOver, open_kv_client
+from actors.mq import ChannelClosed, DeliveryEnded, open_channels
 from leases import Delete, LeasesError, OutcomeUnknown, Put
 
 from ._clients import Remote, consume, is_empty, keys_of, numbers, own_lease, take
@@ -100,7 +100,7 @@ class SlowClient(Remote):
 @asynccontextmanager
 async def slow_client(shared, name):
     client = SlowClient(shared.store.client(name))
-    async with open_kv_client(client, payload=shared.payloads) as client.kv:
+    async with open_channels(client, payload=shared.payloads) as client.kv:
         yield client
 
 
@@ -150,7 +150,7 @@ async def test_late_ack_of_a_replaced_consumer_is_not_written(shared, slow, b):
             await trio.sleep(1)  # Its first `get` would write offsets, whose revision fences the ack too.
             assert (await b.kv.channel("jobs")).subs[0].owner == new.member
             await ack.arrive()
-            with pytest.raises(DeliveryOver):
+            with pytest.raises(DeliveryEnded):
                 await old.flush()
             assert not await is_empty(new), "the ack was reported as lost, but the message is gone"
 
@@ -236,7 +236,7 @@ async def test_ack_fails_after_a_takeover_that_the_consumer_has_not_seen(shared,
         slow.faults.rate("commit", "slow", 1.0, delay=(0.1, 0.1))  # Endless retries must not stop the clock.
         await shared.store.put(getattr(keys_of(consumer), changed)("1"), b"another", lease=own_lease(producer))
         await message.ack()
-        with pytest.raises(DeliveryOver), trio.fail_after(10):
+        with pytest.raises(DeliveryEnded), trio.fail_after(10):
             await consumer.flush()
 
 
@@ -502,7 +502,7 @@ async def test_raising_the_retention_fences_the_existing_members(slow, b):
         rebind = slow.hold(Put, "/log/")
         async with background(slow.kv.open_producer, "jobs", retention=600):
             await rebind.wait_sent()
-            with pytest.raises(DeliveryOver):
+            with pytest.raises(DeliveryEnded):
                 await message.ack()
                 await consumer.flush()
             await rebind.arrive()

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import pytest
 import trio
 
-from actors.mq import ChannelClosed, DeliveryOver, PutInterrupted
+from actors.mq import ChannelClosed, DeliveryEnded, PutInterrupted
 
 from ._clients import consume, is_empty, keys_of, lease_of_payloads, numbers, own_lease, take
 
@@ -78,7 +78,7 @@ async def test_outage_longer_than_the_ttl_closes_members(shared: SharedStores, a
     a.store.heal()
     await trio.sleep(TTL)
     for message in held:
-        with pytest.raises(DeliveryOver):
+        with pytest.raises(DeliveryEnded):
             await message.ack()
     with pytest.raises(ChannelClosed):
         await producer.put(b"later")

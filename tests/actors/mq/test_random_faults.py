@@ -9,14 +9,14 @@ from typing import TYPE_CHECKING
 import pytest
 import trio
 
-from actors.mq import ChannelClosed, ChannelError, DeliveryOver, open_kv_client
+from actors.mq import ChannelClosed, ChannelError, DeliveryEnded, open_channels
 from actors.testing import run_virtual
 from leases import LeasesError, MemoryPayloads, MemoryStore, StoreLimits
 from tests._scale import scaled
 from tests.leases.payload._faults import FaultyPayloads
 
 if TYPE_CHECKING:
-    from actors.mq import Consumer, KvClient, Producer
+    from actors.mq import ChannelClient, Consumer, Producer
     from leases import PayloadStore
     from leases.memory import MemoryClient
 
@@ -53,7 +53,7 @@ class FaultScenario:
             client = self.client(name)
             with trio.CancelScope() as life:
                 async with (
-                    open_kv_client(client, payload=self.payloads, instance=name) as kv,
+                    open_channels(client, payload=self.payloads, instance=name) as kv,
                     trio.open_nursery() as nursery,
                 ):
                     for _ in range(self.random.randrange(3)):
@@ -66,7 +66,7 @@ class FaultScenario:
                     nursery.cancel_scope.cancel()
             await trio.sleep(self.random.uniform(0, 3))
 
-    async def produce(self, kv: KvClient) -> None:
+    async def produce(self, kv: ChannelClient) -> None:
         while self.lasts:
             try:
                 async with kv.producer("frames", ttl=TTL) as producer:
@@ -84,7 +84,7 @@ class FaultScenario:
                 self.put.add(payload)
             await trio.sleep(self.random.choice([0, 0.01, 0.3]))
 
-    async def consume(self, kv: KvClient) -> None:
+    async def consume(self, kv: ChannelClient) -> None:
         while self.lasts:
             try:
                 async with kv.consumer("frames", ttl=TTL, stall_after=self.random.choice([5, 1800])) as consumer:
@@ -102,7 +102,7 @@ class FaultScenario:
                     self.done[message.payload] += 1
                 else:
                     message.put_back()
-            except DeliveryOver:
+            except DeliveryEnded:
                 pass
 
 
@@ -110,7 +110,7 @@ class FaultScenario:
 def test_random_faults_lose_no_message(seed: int) -> None:
     async def main() -> None:
         all_ = FaultScenario(seed)
-        async with open_kv_client(all_.store.client("keeper"), payload=all_.memory) as kv:
+        async with open_channels(all_.store.client("keeper"), payload=all_.memory) as kv:
             keeper = await kv.open_producer("frames", ttl=TTL, max_deliveries=1000)
             with trio.fail_after(LASTS + 100):
                 async with trio.open_nursery() as nursery:

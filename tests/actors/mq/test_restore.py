@@ -10,7 +10,7 @@ import pytest
 import trio
 
 from actors import Child, one_for_one
-from actors.mq import ChannelClosed, ChannelWorker, open_kv_client
+from actors.mq import ChannelClosed, ChannelWorker, open_channels
 from actors.testing import open_test_system
 from leases import NO_LEASE, open_store
 from tests.leases._etcd import EtcdServer
@@ -149,7 +149,7 @@ async def work_through_restore(store, back_up, restore):
 
     async with (
         open_test_system() as system,
-        open_kv_client(store, system=system) as kv,
+        open_channels(store, system=system) as kv,
         kv.producer("jobs", retention=math.inf) as producer,
     ):
         with trio.fail_after(60):
@@ -168,7 +168,7 @@ async def work_through_restore(store, back_up, restore):
 
 
 async def put_from_another_client(store):
-    async with open_kv_client(store) as kv, kv.producer("jobs") as producer:
+    async with open_channels(store) as kv, kv.producer("jobs") as producer:
         await producer.put("after")
 
 
@@ -187,7 +187,7 @@ async def test_worker_goes_on(shared, aftermath):
         client.heal()
 
     await work_through_restore(client, back_up, restore)
-    async with open_kv_client(shared.store.client("admin")) as kv:
+    async with open_channels(shared.store.client("admin")) as kv:
         await kv.delete("jobs")
 
 

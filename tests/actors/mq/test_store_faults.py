@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 import trio
 
-from actors.mq import DeliveryOver, open_kv_client
+from actors.mq import DeliveryEnded, open_channels
 from actors.testing import simulated
 from leases import MemoryStore, PermissionRefused, ServerError, StoreFull, StoreLimits
 
@@ -59,7 +59,7 @@ async def test_flush_raises_in_each_task_whose_ack_was_lost(a):
     async def settle(message, delay):
         await message.ack()
         await trio.sleep(delay)
-        with pytest.raises(DeliveryOver):
+        with pytest.raises(DeliveryEnded):
             await consumer.flush()
 
     async with a.kv.producer("jobs", retention=1000) as producer, a.kv.consumer("jobs") as consumer:
@@ -95,7 +95,7 @@ async def test_embedded_put_waits_when_another_producer_has_filled_the_channel(a
 
 async def test_transactions_fit_a_small_store(virtual_time, caplog):
     store = MemoryStore(limits=StoreLimits(max_operations=16, max_transaction=30_000, max_value=20_000))
-    async with open_kv_client(Remote(store.client("a"))) as kv, kv.producer("jobs", max_deliveries=1) as producer:
+    async with open_channels(Remote(store.client("a"))) as kv, kv.producer("jobs", max_deliveries=1) as producer:
         await producer.put_many([b"x" * 3000] * 100)
         async with kv.consumer("jobs") as consumer:
             for message in await take(consumer, 100):
@@ -113,8 +113,8 @@ def test_simulation_with_an_outage_repeats_for_one_seed():
     async def scenario(system):
         store = MemoryStore(seed=7)
         async with (
-            open_kv_client(store.client("a"), system=system) as one,
-            open_kv_client(store.client("b"), system=system) as two,
+            open_channels(store.client("a"), system=system) as one,
+            open_channels(store.client("b"), system=system) as two,
             one.producer("jobs") as producer,
             two.consumer("jobs") as consumer,
         ):

@@ -14,7 +14,7 @@ import trio
 
 import actors
 from actors import Actor, ActorError, Child, Request, handles, one_for_one, open_system
-from actors.node import Node, NodeKeeper, NodeSettings
+from actors.node import Node, NodeActor, NodeSettings
 
 TOKEN = b"the token of this test"
 ROOMS, GUESTS = 91, 110
@@ -45,7 +45,7 @@ class Host(Actor[Greet]):
 async def serve(system):
     node = Node(NodeSettings("server", listen=["tcp://127.0.0.1:0"], token=TOKEN))
     node.export(await system.spawn(Host, node), "host")
-    await system.supervise(one_for_one(), Child(NodeKeeper, node))
+    await system.supervise(one_for_one(), Child(NodeActor, node))
     print(json.dumps({"source": actors.__file__, "address": str(node.addresses[0])}), flush=True)
     await trio.lowlevel.wait_readable(sys.stdin)
 
@@ -58,7 +58,7 @@ async def call(system, address):
     report = {"source": actors.__file__, "joined": 0, "error": None}
 
     node = Node(NodeSettings("client", seeds=[address], token=TOKEN))
-    keeper = await system.supervise(one_for_one(), Child(NodeKeeper, node))
+    keeper = await system.supervise(one_for_one(), Child(NodeActor, node))
     host = await node.find("host", Host, at="server")
     try:
         for room in range(ROOMS):
@@ -77,7 +77,7 @@ async def call(system, address):
         group = node.group(f"room {room}", Guest)
         for guest in guests:
             group.join(guest)
-    await system.supervise(one_for_one(), Child(NodeKeeper, node))
+    await system.supervise(one_for_one(), Child(NodeActor, node))
     await node.find("host", Host, at="server")
     report["logged"] = [record.getMessage() for record in errors.buffer]
     print(json.dumps(report))

@@ -12,7 +12,7 @@ import trio
 import trio.testing
 
 from actors import Actor, Child, Request, System, Terminated, handles, one_for_one
-from actors.node import Node, NodeKeeper, NodeSettings
+from actors.node import Node, NodeActor, NodeSettings
 from actors.testing import open_test_system
 from transport.link import HandshakeFailed, LinkSettings
 
@@ -109,7 +109,7 @@ async def open_pair(
     ):
         cable = ControlledConnection(nursery, a, b, sockets=sockets)
         for system, each in ((here, a), (there, b)):
-            await system.supervise(one_for_one(), Child(NodeKeeper, each, name="node"), name="net")
+            await system.supervise(one_for_one(), Child(NodeActor, each, name="node"), name="net")
         if plugged:
             cable.plug()
             await a.wait_for("b")

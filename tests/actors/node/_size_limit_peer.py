@@ -13,7 +13,7 @@ import trio
 
 import actors
 from actors import Actor, ActorError, Child, Request, handles, one_for_one, open_system
-from actors.node import Node, NodeKeeper, NodeSettings
+from actors.node import Node, NodeActor, NodeSettings
 from transport.link import LinkSettings
 
 TOKEN = b"the token of this test"
@@ -34,7 +34,7 @@ class Files(Actor[Exchange]):
 
 async def start(system, name, links, **settings):
     node = Node(NodeSettings(name, token=TOKEN, links=links, patience=30, **settings))
-    await system.supervise(one_for_one(), Child(NodeKeeper, node), name=name)
+    await system.supervise(one_for_one(), Child(NodeActor, node), name=name)
     return node
 
 

@@ -15,7 +15,7 @@ from opentelemetry.sdk.trace import TracerProvider
 
 import actors
 from actors import Actor, ActorError, Child, Request, handles, one_for_one, open_system
-from actors.node import Node, NodeKeeper, NodeSettings
+from actors.node import Node, NodeActor, NodeSettings
 from actors.tracing import OpenTelemetryTracer
 from actors.tubes import GetAddresses
 
@@ -86,7 +86,7 @@ async def serve(system):
     node = Node(NodeSettings("server", listen=["tcp://127.0.0.1:0"], token=TOKEN, grants={"*": ["spawn"]}))
     node.export(await system.spawn(Ledger, Credit(0)), "ledger")
     node.allow(Ledger)
-    await system.supervise(one_for_one(), Child(NodeKeeper, node))
+    await system.supervise(one_for_one(), Child(NodeActor, node))
     print(json.dumps({"source": actors.__file__, "address": str(node.addresses[0])}), flush=True)
     await trio.lowlevel.wait_readable(sys.stdin)
 
@@ -94,7 +94,7 @@ async def serve(system):
 async def call(system, address):
     node = Node(NodeSettings("client", seeds=[address], token=TOKEN))
     node.messages.add(Journal)
-    await system.supervise(one_for_one(), Child(NodeKeeper, node))
+    await system.supervise(one_for_one(), Child(NodeActor, node))
     context.attach(baggage.set_baggage("tenant", "a"))
     ledger = await node.find("ledger", Ledger, at="server")
     ledger.tell(Echo([Refund(1)], bytes(100_000)))

@@ -7,8 +7,8 @@ import trio
 from actors import open_system
 from actors.entities import open_entities
 from actors.metadata_io import MetadataIo
-from actors.mq import open_kv_client
-from actors.node import Node, NodeKeeper, NodeSettings
+from actors.mq import open_channels
+from actors.node import Node, NodeActor, NodeSettings
 from actors.page._metrics import start_metrics
 from actors.scheduled import ScheduledTask
 from actors.tubes import GetAddresses, TubeServer
@@ -31,7 +31,7 @@ async def test_writer_node_and_tube_server_are_discovered(tmp_path):
         writer = MetadataWriter.of(system.service, "state")
         await system.spawn(MetadataIo, writer)
         await writer.submit_next("state", tmp_path / "state", b"1").durable()
-        await system.spawn(NodeKeeper, Node(NodeSettings("a")))
+        await system.spawn(NodeActor, Node(NodeSettings("a")))
 
         class Server(TubeServer):
             def __init__(self):
@@ -79,7 +79,7 @@ async def test_counters_are_exact_across_restarts_and_equal_names(actor_system):
 async def test_channel_clients_that_close_between_scrapes_are_counted(actor_system):
     page = start_metrics(actor_system, ServiceLifecycle())
     for _ in range(2):
-        async with open_kv_client(system=actor_system) as client, client.producer("jobs") as producer:
+        async with open_channels(system=actor_system) as client, client.producer("jobs") as producer:
             await producer.put(b"job")
     assert scrape(page)['tenure_channels_messages_total{channel="jobs",event="put"}'] == 2
 

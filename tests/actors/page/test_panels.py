@@ -12,7 +12,7 @@ import trio
 from actors import ActorCrashed, Child, DoNotRetry, System, one_for_one, open_system
 from actors.entities import open_entities
 from actors.keepalive import LeaseKeepalive
-from actors.mq import ChannelWorker, open_kv_client
+from actors.mq import ChannelWorker, open_channels
 from actors.page import PageSources
 from actors.scheduled import ScheduledTask
 from actors.tubes import GetAddresses, TubeClient, TubeServer
@@ -151,9 +151,9 @@ async def test_the_schedules_of_registries_are_discovered(actor_system: System) 
 async def test_channel_clients_are_discovered_while_they_are_open(actor_system: System) -> None:
     screen, store = Screen(actor_system), MemoryStore()
     async with (
-        open_kv_client(store, system=actor_system) as kv,
-        open_kv_client(store, system=actor_system),
-        open_kv_client(store, system=actor_system, cluster="other"),
+        open_channels(store, system=actor_system) as kv,
+        open_channels(store, system=actor_system),
+        open_channels(store, system=actor_system, cluster="other"),
         kv.producer("mail") as mail,
     ):
         await mail.put("letter")
@@ -171,7 +171,7 @@ async def test_a_worker_is_listed_with_its_error_and_infrastructure_starts_colla
         raise DoNotRetry("no such customer")
 
     async with (
-        open_kv_client(system=actor_system, instance="a") as kv,
+        open_channels(system=actor_system, instance="a") as kv,
         open_entities(actor_system, partial(Journal, ["line"]), store="embedded:") as entities,
     ):
         worker = Child(ChannelWorker(kv, "mail", handle, retention=math.inf), name="mail")

@@ -10,6 +10,7 @@ import trio
 from actors import (
     ActorCrashed,
     ActorStopped,
+    ActorTypeMismatch,
     Backoff,
     Child,
     Exit,
@@ -20,7 +21,6 @@ from actors import (
     Supervision,
     Supervisor,
     System,
-    WrongSpecimen,
     one_for_all,
     one_for_one,
     rest_for_one,
@@ -395,7 +395,7 @@ async def test_a_supervision_looks_up_its_children(actor_system: System) -> None
     supervision = await three(actor_system, one_for_one(), [])
     a = supervision.child("a", Member)
     assert supervision.children()[0] is a
-    with pytest.raises(WrongSpecimen):
+    with pytest.raises(ActorTypeMismatch):
         supervision.child("a", Recorder)
     with pytest.raises(NoSuchActor) as raised:
         supervision.child("z", Member)

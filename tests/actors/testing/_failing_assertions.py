@@ -8,7 +8,7 @@ import trio
 
 from actors import Actor, Child, Inbox, Request, handles, one_for_one
 from actors.entities import Entity, open_entities
-from actors.mq import ChannelWorker, open_kv_client
+from actors.mq import ChannelWorker, open_channels
 from lifecycle import FixedRate, Schedule
 
 
@@ -94,7 +94,7 @@ async def cancelled_in_cleanup(system):
 
 
 async def channel_worker(system):
-    async with open_kv_client(system=system) as kv, kv.producer("jobs") as producer:
+    async with open_channels(system=system) as kv, kv.producer("jobs") as producer:
         worker = await system.spawn(ChannelWorker(kv, "jobs", fail))
         await producer.put(b"job")
         await trio.sleep(0.5)

@@ -15,9 +15,9 @@ from actors import (
     ActorCrashed,
     ActorError,
     Child,
+    DeferredReply,
     Inbox,
     InvalidSetting,
-    Later,
     Mailbox,
     MessageDropped,
     NotABody,
@@ -292,10 +292,10 @@ async def test_wrapped_function_actors_still_reject_unsupported_messages(actor_s
 class Watching(Actor[Add | Terminated]):
     def __init__(self, ended: list[str]) -> None:
         self.ended = ended
-        self.waiting: list[Later[int]] = []
+        self.waiting: list[DeferredReply[int]] = []
 
     @handles(Add)
-    def add(self, msg: Add) -> Later[int]:
+    def add(self, msg: Add) -> DeferredReply[int]:
         later = self.context.later(msg)
         self.waiting.append(later)
         if len(self.waiting) == 2:

@@ -12,7 +12,7 @@ import trio
 from actors import Call, method, open_system
 from actors.app import App
 from actors.entities import Entity, open_entities
-from actors.mq import open_kv_client
+from actors.mq import open_channels
 from transport.wire import register_type
 
 if "register" in sys.argv:
@@ -55,7 +55,7 @@ async def convert(file: Path, files: Files) -> None:
 async def main(command: str) -> None:
     async with open_system() as system, open_entities(system, Folder, store="sqlite:entities.db") as entities:
         print("entity", await entities.ref(Folder, "a").ask(Folder.swap(FILES)) == FILES)
-    async with open_kv_client("sqlite:channels.db") as kv:
+    async with open_channels("sqlite:channels.db") as kv:
         if command == "store":
             async with kv.producer("files", retention=3600) as producer, app.open(jobs=[]):
                 await producer.put(Batch([FILE, FILES.either[1]]))

@@ -31,7 +31,7 @@ from starlette.datastructures import FormData
 
 from actors import InvalidSetting
 from actors.app import App
-from actors.mq import PayloadRefused, open_kv_client
+from actors.mq import PayloadRefused, open_channels
 from actors.testing import eventually
 from transport.wire import register_type
 from transport.wire._values import ValueCodec
@@ -377,6 +377,6 @@ async def test_unsupported_type_is_refused_at_the_decorator(deliver, kind, text)
 
 
 async def test_untyped_payload_loses_no_value_of_a_form(autojump_clock):
-    async with open_kv_client("embedded:") as kv, kv.producer("forms") as producer:
+    async with open_channels("embedded:") as kv, kv.producer("forms") as producer:
         with pytest.raises(PayloadRefused, match="'a' in the payload: the key has several values"):
             await producer.put(MultiValueDict({"a": ["1", "2"]}))

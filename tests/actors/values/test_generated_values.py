@@ -14,7 +14,7 @@ import pytest
 from actors import Request, handles
 from actors.app import App
 from actors.entities import Entity, InvalidState
-from actors.mq import PayloadRefused, open_kv_client
+from actors.mq import PayloadRefused, open_channels
 from actors.testing import eventually
 from tests._scale import scaled
 
@@ -87,7 +87,7 @@ async def test_job_arguments(autojump_clock, seed):
 async def test_typed_channel_messages(autojump_clock, seed):
     kinds, drawn = samples(seed + 100, generate_class)
     accepted, loaded = [], []
-    async with open_kv_client("embedded:") as kv, kv.producer("c") as producer, kv.consumer("c") as consumer:
+    async with open_channels("embedded:") as kv, kv.producer("c") as producer, kv.consumer("c") as consumer:
         for at, sample in drawn:
             try:
                 await producer.put(sample.value)

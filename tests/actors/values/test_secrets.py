@@ -22,7 +22,7 @@ from actors import Request, handles
 from actors.app import App
 from actors.cli import main
 from actors.entities import Entity
-from actors.mq import open_kv_client
+from actors.mq import open_channels
 from tests._polling import until
 from tests.actors.app._support import failed_jobs
 from transport.wire import register_type
@@ -237,7 +237,7 @@ async def test_argument_that_became_secret_is_masked(app, tmp_path, capsys):
 @pytest.mark.parametrize("payload", [LOGIN, HOOK, Unusual()], ids=["dataclass", "model", "unusual"])
 async def test_dead_letter_shows_no_secret(tmp_path, capsys, payload):
     url = f"sqlite:{tmp_path}/kv.db"
-    async with open_kv_client(url) as kv, kv.producer("c", max_deliveries=1) as producer, kv.consumer("c") as consumer:
+    async with open_channels(url) as kv, kv.producer("c", max_deliveries=1) as producer, kv.consumer("c") as consumer:
         await producer.put(payload)
         message = await consumer.get()
         assert message.decode(type(payload)) == payload

@@ -10,7 +10,7 @@ import sys
 import trio
 
 from actors import Child, one_for_one, open_system
-from actors.mq import ChannelWorker, open_kv_client
+from actors.mq import ChannelWorker, open_channels
 
 
 async def handle(message):
@@ -24,7 +24,7 @@ async def handle(message):
 
 
 async def main(url, command):
-    async with open_system() as system, open_kv_client(url, system=system) as kv:
+    async with open_system() as system, open_channels(url, system=system) as kv:
         if command == "dead letters":
             async with kv.consumer("jobs", dead_letters=True) as dead:
                 for _ in range((await kv.channel("jobs")).dead_letters.messages):

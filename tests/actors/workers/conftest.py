@@ -11,7 +11,7 @@ import trio
 
 from actors import Child, one_for_one, open_system
 from actors._core._current import current_cell
-from actors.mq import ChannelWorker, open_kv_client
+from actors.mq import ChannelWorker, open_channels
 from actors.tubes import TubeClient, TubeJob, TubeNotFound, TubeWorker
 from leases.memory import MemoryStore
 from tests.actors.mq.conftest import never_suspended, virtual_time
@@ -71,7 +71,7 @@ class Channel(Queue):
         async def disconnect():
             store.partition()
 
-        async with open_kv_client(store, system=process.system) as kv:
+        async with open_channels(store, system=process.system) as kv:
             process.worker, process.disconnect = partial(ChannelWorker, kv, retention=math.inf, ttl=10), disconnect
             yield
 
@@ -129,7 +129,7 @@ class Tube(Queue):
 async def queue(request, virtual_time, monkeypatch):
     if request.param == "channel":
         queue = Channel()
-        async with open_kv_client(queue.store.client("test")) as queue.kv, trio.open_nursery() as queue.nursery:
+        async with open_channels(queue.store.client("test")) as queue.kv, trio.open_nursery() as queue.nursery:
             yield queue
             queue.nursery.cancel_scope.cancel()
     else:

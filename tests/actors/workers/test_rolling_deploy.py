@@ -8,7 +8,7 @@ import sys
 import pytest
 import trio
 
-from actors.mq import open_kv_client
+from actors.mq import open_channels
 from tests._subprocess import ROOT, environment
 from tests.actors.mq.processes.test_dead_consumers import release
 
@@ -29,7 +29,7 @@ async def test_old_and_new_workers_give_up_only_the_bad_jobs(release, tmp_path, 
         done = await trio.run_process(arguments, cwd=code, env=env, capture_stdout=True, check=False)
         return done.stdout.decode().split()
 
-    async with open_kv_client(url) as kv:
+    async with open_channels(url) as kv:
         async with kv.producer("jobs", retention=math.inf, ttl=2, max_deliveries=1) as jobs:
             await jobs.put_many(["bad", "first", "poison", "last"])
         started = [job for version in versions.split() for job in await run(version)]

@@ -8,7 +8,7 @@ import pytest
 import trio
 
 from actors.cli import main
-from actors.mq import open_kv_client
+from actors.mq import open_channels
 from leases import KeyValue, Removed, open_payloads, open_store
 from tests._postgres import sql
 
@@ -48,7 +48,7 @@ async def test_copied_channel_is_recognized_and_usable(url, tmp_path, capsys):
     source.write_bytes((FORMATS / "sqlite-1/state.db").read_bytes())
     assert await trio.to_thread.run_sync(main, ["channels", f"sqlite:{source}", "--copy-to", url]) == 0
     assert "already" in capsys.readouterr().out
-    async with open_kv_client(url) as kv, kv.producer("jobs") as producer, kv.consumer("jobs") as consumer:
+    async with open_channels(url) as kv, kv.producer("jobs") as producer, kv.consumer("jobs") as consumer:
         with trio.fail_after(30):
             assert [bytes((await consumer.get()).payload) for _ in range(2)] == [b"inline", b"payload" * 1000]
             await producer.put(b"new")

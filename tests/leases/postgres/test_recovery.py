@@ -14,7 +14,7 @@ import pytest
 import trio
 
 from actors import Child, one_for_one, open_system
-from actors.mq import ChannelWorker, open_kv_client
+from actors.mq import ChannelWorker, open_channels
 from actors.node import Cluster, Node, NodeSettings
 from actors.testing import open_test_system
 from leases import (
@@ -109,7 +109,7 @@ async def open_application(url):
     async with (
         open_leases(url) as leases,
         open_test_system() as system,
-        open_kv_client(url, system=system) as kv,
+        open_channels(url, system=system) as kv,
         trio.open_nursery() as nursery,
     ):
         application = Application(system, kv, leases, nursery)
@@ -228,7 +228,7 @@ async def test_a_failover_to_a_synchronous_standby_loses_nothing_that_was_acknow
         async with (
             open_leases(url) as leases,
             open_leases(f"{url}&application_name=claimant") as claimant,
-            open_kv_client(url) as kv,
+            open_channels(url) as kv,
             kv.producer("jobs", retention=600) as producer,
             leases.store.watch("unconfirmed", after=await put(leases.store, "confirmed")) as stream,
             trio.open_nursery() as nursery,
@@ -279,7 +279,7 @@ async def test_a_write_that_timed_out_waiting_for_the_standby_cannot_be_read(moc
 
 async def test_writes_across_a_restore_have_a_known_outcome(postgres, postgres_url, no_checks):
     database = postgres_url.partition("?")[0].rpartition("/")[2]
-    async with open_store(f"{postgres_url}&application_name=idle") as idle, open_kv_client(postgres_url) as kv:
+    async with open_store(f"{postgres_url}&application_name=idle") as idle, open_channels(postgres_url) as kv:
         await put(idle, "prepared")
         dump(postgres, database)
         async with kv.producer("jobs") as producer, trio.open_nursery() as nursery:

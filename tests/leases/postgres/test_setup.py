@@ -11,7 +11,7 @@ import trio
 
 from actors import Request, handles
 from actors.entities import Entity, open_entities
-from actors.mq import open_kv_client
+from actors.mq import open_channels
 from actors.testing import open_test_system
 from leases import (
     CertificateRefused,
@@ -69,8 +69,8 @@ async def use_everything(url):
                     await view.until(lambda view: len(view.items) == 2)
             await one.store.compact(token)
         async with (
-            open_kv_client(url) as one,
-            open_kv_client(other) as two,
+            open_channels(url) as one,
+            open_channels(other) as two,
             one.producer("jobs") as producer,
             two.consumer("jobs") as consumer,
         ):
@@ -121,7 +121,7 @@ async def test_all_stores_of_a_process_share_five_connections(postgres_url):
     async with (
         open_leases(postgres_url) as leases,
         open_test_system() as system,
-        open_kv_client(postgres_url, system=system) as kv,
+        open_channels(postgres_url, system=system) as kv,
         open_payloads(postgres_url) as payloads,
         open_entities(system, Counter, store=postgres_url) as entities,
         kv.producer("jobs") as producer,

@@ -36,7 +36,7 @@ async def increment(url):
 
 
 async def produce(url, name):
-    from actors.mq import open_kv_client
+    from actors.mq import open_channels
 
     async def put_forever():
         for number in numbers:
@@ -44,7 +44,7 @@ async def produce(url, name):
             report(f"{name}{number}")
 
     numbers = itertools.count()
-    async with open_kv_client(url) as kv, kv.producer("jobs", retention=math.inf) as jobs, trio.open_nursery() as tasks:
+    async with open_channels(url) as kv, kv.producer("jobs", retention=math.inf) as jobs, trio.open_nursery() as tasks:
         for _ in range(4):
             tasks.start_soon(put_forever)
 

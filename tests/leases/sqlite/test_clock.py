@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 import trio
 
-from actors.mq import open_kv_client
+from actors.mq import open_channels
 from leases import NO_LEASE, open_payloads, open_store
 from leases.sqlite import _clock
 
@@ -54,10 +54,10 @@ async def test_lease_resumes_after_a_reboot(url, machine, boot, uptime):
 
 async def test_jobs_survive_a_shutdown_longer_than_their_retention(url, machine):
     jobs = [b"small", bytes(range(256)) * 20_000]
-    async with open_kv_client(url) as kv, kv.producer("jobs", retention=3600) as producer:
+    async with open_channels(url) as kv, kv.producer("jobs", retention=3600) as producer:
         await producer.put_many(jobs)
     machine.boot, machine.uptime = "second", YEAR
-    async with open_kv_client(url) as kv, kv.consumer("jobs") as consumer:
+    async with open_channels(url) as kv, kv.consumer("jobs") as consumer:
         with trio.fail_after(30):
             assert [bytes((await consumer.get()).payload) for _ in jobs] == jobs
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from actors.mq import open_kv_client
+from actors.mq import open_channels
 from leases import KeyValue, Removed, open_payloads, open_store
 
 from ._helpers import restore_from_dump, sql
@@ -38,7 +38,7 @@ async def test_keys_history_leases_and_payloads(url):
 
 
 async def test_channel_is_usable_at_another_path(url):
-    async with open_kv_client(url) as kv, kv.producer("jobs") as producer, kv.consumer("jobs") as consumer:
+    async with open_channels(url) as kv, kv.producer("jobs") as producer, kv.consumer("jobs") as consumer:
         with trio.fail_after(30):
             assert [bytes((await consumer.get()).payload) for _ in range(2)] == [b"inline", b"payload" * 1000]
             await producer.put(b"new")

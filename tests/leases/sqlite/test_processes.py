@@ -10,7 +10,7 @@ import subprocess
 import pytest
 import trio
 
-from actors.mq import open_kv_client
+from actors.mq import open_channels
 from leases import NO_LEASE, Removed, StoreUnavailable, open_store
 from tests._clocks import real_time
 
@@ -51,7 +51,7 @@ async def test_accepted_messages_survive_killed_producers(url):
         for name, lines in (("a", 50), ("b", 80)):
             nursery.start_soon(kill_after, lines, accepted, "produce", url, name)
     missing = set(accepted)
-    async with open_kv_client(url) as kv, kv.consumer("jobs") as jobs:
+    async with open_channels(url) as kv, kv.consumer("jobs") as jobs:
         with trio.move_on_after(30):
             while missing:
                 message = await jobs.get()

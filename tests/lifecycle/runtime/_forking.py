@@ -21,12 +21,12 @@ import sniffio
 import trio
 
 from actors import Actor, Child, Request, System, aio, handles, one_for_one, open_system
-from actors.mq import ChannelWorker, open_kv_client
-from actors.node import Node, NodeKeeper, NodeSettings, in_process
+from actors.mq import ChannelWorker, open_channels
+from actors.node import Node, NodeActor, NodeSettings, in_process
 from actors.tubes import TubeServer
 from leases import open_leases
 from lifecycle import LanePolicy, LocalFiles, Runtime, lock_directory
-from transport import HttpSettings, HttpSurface
+from transport import HttpServer, HttpSettings
 
 warnings.filterwarnings("ignore", "This process .* is multi-threaded", DeprecationWarning)
 signal.signal(signal.SIGHUP, signal.SIG_DFL)  # nohup ignores it
@@ -127,7 +127,7 @@ async def in_worker(system, function):
     def handle(message):
         trio.from_thread.run_sync(send.send_nowait, function())
 
-    async with open_kv_client(system=system) as kv, kv.producer("jobs") as jobs:
+    async with open_channels(system=system) as kv, kv.producer("jobs") as jobs:
         supervision = await system.supervise(one_for_one(), Child(ChannelWorker(kv, "jobs", handle)))
         await jobs.put(b"")
         result = await receive.receive()
@@ -208,9 +208,9 @@ async def leave_child(context):
     """Open one of each resource, and fork a child that lives until stdin closes."""
     async with open_system(context) as system:
         node = Node(NodeSettings("a", listen=["tcp://127.0.0.1:0"], token=b"at least sixteen bytes"))
-        await system.spawn(NodeKeeper, node)
+        await system.spawn(NodeActor, node)
         await system.spawn(lambda: TubeServer(listen=[("unix:tubes", 0)]))
-        surface = HttpSurface(HttpSettings(port=0))
+        surface = HttpServer(HttpSettings(port=0))
         await surface.bind()
         actor_pid, exit_code = await (await system.spawn(in_process(Converter))).ask(Terminate())
         lane_pid = await context.lanes.processes("work", LanePolicy(max_concurrency=1)).run(os.getpid)

@@ -7,14 +7,14 @@ from prometheus_client import CollectorRegistry, Gauge, generate_latest
 
 from lifecycle import DiagnosticsSampler, RuntimeMetrics, ServiceLifecycle, metrics_page, open_runtime
 from tests.transport.http._client import ask
-from transport import HttpSurface
+from transport import HttpServer
 
 
 async def test_metrics_and_diagnostics_are_read_over_http() -> None:
     async with open_runtime() as context:
         sampler = DiagnosticsSampler(context)
         pages = {"/metrics": RuntimeMetrics(sampler.sample).page, "/diagnostics": sampler.page}
-        surface = HttpSurface(pages=pages)
+        surface = HttpServer(pages=pages)
         service = ServiceLifecycle()
         await service.start(context, surface)
         metrics = await ask(surface, "GET", "/metrics")
@@ -34,7 +34,7 @@ async def test_other_tasks_run_during_a_scrape(nursery):
 
     registry = CollectorRegistry()
     turns = Gauge("turns", "Scheduler turns.", registry=registry)
-    surface = HttpSurface(pages={"/metrics": metrics_page(*[registry] * 5)})
+    surface = HttpServer(pages={"/metrics": metrics_page(*[registry] * 5)})
     await surface.bind()
     nursery.start_soon(surface.serve)
     nursery.start_soon(count_turns)

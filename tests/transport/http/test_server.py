@@ -19,7 +19,7 @@ from lifecycle import ContractViolation
 from lifecycle._util._accept import AcceptPolicy
 from tests._scale import scaled
 from tests.transport.http._client import Reply, ask, connect, read_all, request, talk
-from transport import AcceptFailed, HttpRequest, HttpSettings, HttpSettingsInvalid, HttpSurface, NotBound
+from transport import AcceptFailed, HttpRequest, HttpServer, HttpSettings, HttpSettingsInvalid, NotBound
 from transport._http._request import HttpExchange, HttpGone, HttpRefused
 
 PAGES = {"/ok": lambda: (200, "text/plain", b"fine")}
@@ -32,9 +32,9 @@ async def http_server(
     connections: int = 64,
     read_timeout: float = 2.0,
     write_timeout: float = 2.0,
-) -> AsyncGenerator[HttpSurface, None]:
+) -> AsyncGenerator[HttpServer, None]:
     options = HttpSettings(connections=connections, read_timeout=read_timeout, write_timeout=write_timeout)
-    server = HttpSurface(options, pages={**PAGES, **(pages or {})})
+    server = HttpServer(options, pages={**PAGES, **(pages or {})})
     async with trio.open_nursery() as nursery:
         await server.bind()
         nursery.start_soon(server.serve)  # noqa: ASYNC113 (it listens already)
@@ -119,7 +119,7 @@ async def test_a_request_that_is_cut_off_is_answered_400_and_none_at_all_is_not_
 async def test_a_slow_client_is_answered_408_two_seconds_after_it_came(
     autojump_clock: trio.testing.MockClock, sent: bytes
 ) -> None:
-    server = HttpSurface(pages=PAGES)
+    server = HttpServer(pages=PAGES)
     client, other = trio.testing.memory_stream_pair()
     async with trio.open_nursery() as nursery:
         nursery.start_soon(server.handle, other)
@@ -131,7 +131,7 @@ async def test_a_slow_client_is_answered_408_two_seconds_after_it_came(
 
 @pytest.mark.row("runtime:R127")
 async def test_slow_input_does_not_extend_read_timeout(autojump_clock: trio.testing.MockClock) -> None:
-    server = HttpSurface(pages=PAGES)
+    server = HttpServer(pages=PAGES)
     client, other = trio.testing.memory_stream_pair()
     async with trio.open_nursery() as nursery:
         nursery.start_soon(server.handle, other)
@@ -360,7 +360,7 @@ class BadListener:
 async def test_fatal_accept_error_fails_server(
     autojump_clock: trio.testing.MockClock, errors: list[int], seconds: float, failures: int
 ) -> None:
-    server = HttpSurface(name="probe")
+    server = HttpServer(name="probe")
     server._bound = True
     server._listener = BadListener(errors, [])  # type: ignore[assignment]
     server._listener.socket = trio.socket.socket()  # type: ignore[union-attr]
@@ -374,7 +374,7 @@ async def test_fatal_accept_error_fails_server(
 async def test_after_errors_of_accept_connections_are_served(
     autojump_clock: trio.testing.MockClock, caplog: pytest.LogCaptureFixture
 ) -> None:
-    server = HttpSurface(HttpSettings(connections=1), pages=PAGES)
+    server = HttpServer(HttpSettings(connections=1), pages=PAGES)
     client, other = trio.testing.memory_stream_pair()
     server._bound = True
     server._listener = BadListener([errno.EMFILE] * 3 + [errno.ECONNABORTED] * 5, [other])  # type: ignore[assignment, list-item]
@@ -393,7 +393,7 @@ async def test_after_errors_of_accept_connections_are_served(
 
 
 async def test_a_server_serves_after_its_bind_and_can_be_bound_again() -> None:
-    server = HttpSurface(pages=PAGES)
+    server = HttpServer(pages=PAGES)
     with pytest.raises(NotBound):
         await server.serve()
     for _ in range(2):
@@ -432,7 +432,7 @@ def test_descriptor_exhaustion_never_ends_a_listener():
 
 
 async def test_second_run_is_refused_and_the_first_keeps_serving(nursery):
-    server = HttpSurface(pages=PAGES)
+    server = HttpServer(pages=PAGES)
     nursery.start_soon(server.run)
     await eventually(lambda: server.address)
     with pytest.raises(ContractViolation, match="already running"):

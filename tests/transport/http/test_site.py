@@ -13,7 +13,7 @@ from wsproto.events import CloseConnection, Ping, Pong
 from actors.testing import eventually
 from tests.transport.http._client import Reply, talk
 from tests.transport.http._websocket import UPGRADE, Closed, Websocket, websocket
-from transport import HttpAnswer, HttpFile, HttpRequest, HttpSettings, HttpSite, HttpSocket, HttpSurface, SocketClosed
+from transport import HttpFile, HttpRequest, HttpResponse, HttpServer, HttpSettings, HttpSite, HttpSocket, SocketClosed
 
 TOKEN = "a-token-that-is-long-enough"
 JSON = ("Content-Type: application/json", f"Authorization: Bearer {TOKEN}")
@@ -25,10 +25,10 @@ class App:
     def __init__(self) -> None:
         self.closed: list[SocketClosed] = []
 
-    async def echo(self, request: HttpRequest) -> HttpAnswer:
-        return HttpAnswer(200, "text/plain", f"{request.path}?{request.query} {request.body.decode()}".encode())
+    async def echo(self, request: HttpRequest) -> HttpResponse:
+        return HttpResponse(200, "text/plain", f"{request.path}?{request.query} {request.body.decode()}".encode())
 
-    async def fails(self, request: HttpRequest) -> HttpAnswer:
+    async def fails(self, request: HttpRequest) -> HttpResponse:
         raise ValueError(request.path)
 
     async def repeat(self, socket: HttpSocket) -> None:
@@ -46,7 +46,7 @@ class App:
 @asynccontextmanager
 async def serving(
     app: App, *, hosts: Collection[str] = (), token: Path | None = None, write_timeout: float = 2.0
-) -> AsyncGenerator[HttpSurface]:
+) -> AsyncGenerator[HttpServer]:
     site = HttpSite(
         files={"/": HttpFile("text/html", b"<p>hello")},
         views={"/echo": app.echo, "/fails": app.fails},
@@ -57,7 +57,7 @@ async def serving(
     )
     settings = HttpSettings(write_timeout=write_timeout)
     pages = {"/livez": lambda: (200, "text/plain", b"live")}
-    server = HttpSurface(settings, pages=pages, site=site, admin_token_file=token)
+    server = HttpServer(settings, pages=pages, site=site, admin_token_file=token)
     async with trio.open_nursery() as nursery:
         await server.bind()
         nursery.start_soon(server.serve)  # noqa: ASYNC113 (it listens already)
@@ -66,7 +66,7 @@ async def serving(
 
 
 async def ask(
-    server: HttpSurface, path: str, *lines: str, method: str = "GET", host: str = "localhost", body: bytes = b""
+    server: HttpServer, path: str, *lines: str, method: str = "GET", host: str = "localhost", body: bytes = b""
 ) -> Reply:
     length = (f"Content-Length: {len(body)}",) if body else ()
     head = "\r\n".join([f"{method} {path} HTTP/1.1", f"Host: {host}", *lines, *length, "", ""])

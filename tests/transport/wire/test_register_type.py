@@ -14,8 +14,8 @@ import pytest
 
 from actors import Actor, Request, handles
 from actors.entities import Entity, InvalidState, MemoryEntityStore, open_entities
-from actors.mq import PayloadRefused, open_kv_client
-from actors.node import NotPortable, in_process
+from actors.mq import PayloadRefused, open_channels
+from actors.node import NotSerializable, in_process
 from actors.testing import open_test_system, run_simulation
 from tests.actors.node._pair import open_pair
 from tests.actors.test_generic_messages import Batch, Cat, Dog
@@ -224,7 +224,7 @@ async def test_late_registration_is_explained_and_applies_to_the_next_lookup(aut
         ref = await pair.find("till", Till)
         assert await ref.ask(Pay(Money(1))) == Money(1)
         register_type(ipaddress.IPv4Address, str)
-        with pytest.raises(NotPortable, match="before the actor is exported or found"):
+        with pytest.raises(NotSerializable, match="before the actor is exported or found"):
             await ref.ask(Open(HOST))
         pair.b.export(till, "again")
         assert await (await pair.find("again", Till)).ask(Open(HOST)) == HOST
@@ -237,7 +237,7 @@ async def test_child_process_has_the_registrations_of_its_modules():
 
 
 async def test_channel(autojump_clock):
-    async with open_kv_client("embedded:") as kv, kv.producer("jobs") as producer, kv.consumer("jobs") as consumer:
+    async with open_channels("embedded:") as kv, kv.producer("jobs") as producer, kv.consumer("jobs") as consumer:
         with pytest.raises(PayloadRefused, match="register_type"):
             await producer.put(holder(ipaddress.IPv4Address)(HOST))
         cases = (Pay, Pay(Money(1))), (Batch[Path], Batch([FILE])), (Batch[Path | str], Batch([FILE]))

@@ -25,7 +25,7 @@ from opentelemetry.sdk.trace import TracerProvider
 
 import actors
 from actors.cli import main
-from actors.mq import open_kv_client
+from actors.mq import open_channels
 from actors.tracing import OpenTelemetryTracer
 from tests.actors.app._accounts import eventually
 from tests.actors.app._support import until
@@ -91,7 +91,7 @@ class Steps:
 
     async def fail_message(self):
         async with (
-            open_kv_client(self.url) as kv,
+            open_channels(self.url) as kv,
             kv.producer("profiles", max_deliveries=1, retention=inf) as producer,
             kv.consumer("profiles") as consumer,
         ):

@@ -11,7 +11,7 @@ import pytest
 import trio
 from msgspec.structs import replace
 
-from actors.mq import open_kv_client
+from actors.mq import open_channels
 from actors.mq._channel._capacity import CapacityReservation, CapacityTracker
 from actors.mq._channel._keys import DEAD, ChannelKeys
 from actors.mq._channel._limits import TransactionLimits
@@ -179,7 +179,7 @@ def test_listing_of_a_restored_store_replaces_counters_from_lost_revisions() -> 
 @pytest.mark.parametrize("scope", ["channel", "sub-channel"])
 async def test_deleted_counter_restarts_from_zero(scope: Any, autojump_clock: trio.testing.MockClock) -> None:
     store = MemoryStore()
-    async with open_kv_client(store) as kv, kv.producer("jobs", capacity=10, scope=scope) as jobs:
+    async with open_channels(store) as kv, kv.producer("jobs", capacity=10, scope=scope) as jobs:
         await jobs.put(b"1")
         taken = ChannelKeys.of("default", jobs.channel).taken("all" if scope == "channel" else "1")
         assert await store.delete(taken)

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 import pytest
 import trio
 
-from actors.mq import ChannelClosed, open_kv_client
+from actors.mq import ChannelClosed, open_channels
 from tests._subprocess import collect
 from tests.leases._recording import StoreLog
 
@@ -38,7 +38,7 @@ async def open_(process: Process, role: str) -> Producer | Consumer:
 @pytest.mark.row("channels:A96")
 async def test_concurrent_endpoint_closes_run_once(shared: SharedStores, role: str) -> None:
     log = StoreLog(shared.store)
-    async with open_kv_client(log.store(shared.store.client("a"), "a"), payload=shared.payloads) as kv:
+    async with open_channels(log.store(shared.store.client("a"), "a"), payload=shared.payloads) as kv:
         endpoint = await (kv.open_producer("frames") if role == "producer" else kv.open_consumer("frames"))
         async with trio.open_nursery() as nursery:
             for _ in range(10):
@@ -150,7 +150,7 @@ async def test_close_during_outage_warns_once_and_lets_the_lease_expire(
 async def test_garbage_collected_handle_lets_its_lease_expire(shared: SharedStores, b: Process) -> None:
     log = StoreLog(shared.store)
     store = log.store(shared.store.client("a"), "a")
-    async with open_kv_client(store, payload=shared.payloads, inline=shared.inline) as kv, b.kv.producer("frames"):
+    async with open_channels(store, payload=shared.payloads, inline=shared.inline) as kv, b.kv.producer("frames"):
         producer, frames = await kv.open_producer("frames"), await kv.open_consumer("frames")
         await producer.put_many(numbers(3))
         held = await take(frames, 1)
@@ -176,7 +176,7 @@ async def test_garbage_collected_handle_lets_its_lease_expire(shared: SharedStor
 PROGRAM = """
 import trio
 import trio.testing
-from actors.mq import open_kv_client
+from actors.mq import open_channels
 from leases import MemoryStore
 from tests.leases._recording import StoreLog
 
@@ -189,7 +189,7 @@ async def tell():
 async def main():
     store = MemoryStore()
     log.append(StoreLog(store))
-    async with open_kv_client(log[0].store(store, "kv")) as kv, kv.consumer("frames") as frames:
+    async with open_channels(log[0].store(store, "kv")) as kv, kv.consumer("frames") as frames:
         trio.lowlevel.spawn_system_task(tell)
         await frames.get()
 

@@ -13,7 +13,7 @@ import trio
 import trio.testing
 
 from actors import open_system
-from actors.mq import ChannelClosed, ClientClosed, CloseFailed, open_kv_client
+from actors.mq import ChannelClosed, ClientClosed, CloseFailed, open_channels
 from actors.mq._channel._endpoint import EndpointRegistry
 from actors.testing import run_virtual
 from leases import MemoryPayloads, MemoryStore, StoreClosed
@@ -26,7 +26,7 @@ from .._steps import Steps, at_each_step
 if TYPE_CHECKING:
     from collections.abc import Generator
 
-    from actors.mq import Consumer, KvClient, Producer
+    from actors.mq import ChannelClient, Consumer, Producer
 
     from .._clients import Process, SharedStores
 
@@ -124,7 +124,7 @@ async def test_failed_open_does_not_block_close() -> None:
 # -- producers and consumers
 
 
-async def open_all(kv: KvClient) -> list[Producer | Consumer]:
+async def open_all(kv: ChannelClient) -> list[Producer | Consumer]:
     return [
         await kv.open_producer("frames"),
         await kv.open_consumer("frames"),
@@ -178,7 +178,7 @@ async def test_dropped_endpoint_is_freed_without_the_cycle_collector(shared: Sha
 async def test_closing_state_is_distinct_from_closed(shared: SharedStores, role: str) -> None:
     """During a close, new work is refused and other callers of `aclose` wait for it."""
     log, client = StoreLog(shared.store), shared.store.client("a")
-    async with open_kv_client(log.store(client, "a"), payload=shared.payloads) as kv:
+    async with open_channels(log.store(client, "a"), payload=shared.payloads) as kv:
         endpoint = await (kv.open_producer("frames") if role == "producer" else kv.open_consumer("frames"))
         client.faults.next("revoke", "slow", delay=0.5)
         ended: list[float] = []
@@ -212,7 +212,7 @@ async def test_closing_state_is_distinct_from_closed(shared: SharedStores, role:
 async def test_endpoints_close_before_leases_and_stores() -> None:
     """The order is endpoints, lease keepalive, stores."""
     log: list[str] = []
-    async with open_kv_client() as kv:
+    async with open_channels() as kv:
         endpoints = await open_all(kv)
 
         class Last:
@@ -260,7 +260,7 @@ async def test_exception_in_client_block_leaks_nothing(shared: SharedStores, a: 
     kept: list[Producer | Consumer] = []
     async with a.kv.producer("frames"), open_system() as system:
         with trio.CancelScope() as scope, pytest.raises(ZeroDivisionError) if how == "fails" else nullcontext():
-            async with open_kv_client(shared.store.client("c"), payload=shared.payloads, system=system) as kv:
+            async with open_channels(shared.store.client("c"), payload=shared.payloads, system=system) as kv:
                 kept += await open_all(kv)
                 if how == "fails":
                     raise ZeroDivisionError
@@ -278,7 +278,7 @@ async def test_exception_in_client_block_leaks_nothing(shared: SharedStores, a: 
 @pytest.mark.row("channels:B11")
 async def test_closing_client_refuses_opens_without_store_calls(shared: SharedStores) -> None:
     log = StoreLog(shared.store)
-    async with open_kv_client(log.store(shared.store.client("a"), "a"), payload=shared.payloads) as kv:
+    async with open_channels(log.store(shared.store.client("a"), "a"), payload=shared.payloads) as kv:
         await kv.aclose()
         calls = len(log.calls)
         for open_ in (kv.open_producer, kv.open_consumer):
@@ -290,7 +290,7 @@ async def test_closing_client_refuses_opens_without_store_calls(shared: SharedSt
 @pytest.mark.row("channels:B11")
 async def test_concurrent_client_closes_run_once(shared: SharedStores) -> None:
     log, client = StoreLog(shared.store), shared.store.client("a")
-    async with open_kv_client(log.store(client, "a"), payload=shared.payloads) as kv:
+    async with open_channels(log.store(client, "a"), payload=shared.payloads) as kv:
         endpoints = await open_all(kv)
         client.faults.next("revoke", "slow", delay=0.5)
         ended: list[bool] = []
@@ -338,11 +338,11 @@ def test_endpoint_closes_once_in_any_close_order(seed: int) -> None:
     async def main() -> None:
         store = MemoryStore(seed=seed)
         log, client = StoreLog(store), store.client("a")
-        async with open_kv_client(log.store(client, "a"), payload=MemoryPayloads()) as kv:
+        async with open_channels(log.store(client, "a"), payload=MemoryPayloads()) as kv:
             endpoints = await open_all(kv)
             client.faults.rate("revoke", "slow", 0.5, delay=(0.0, 0.02))
 
-            async def close(what: Producer | Consumer | KvClient) -> None:
+            async def close(what: Producer | Consumer | ChannelClient) -> None:
                 await trio.sleep(random.choice([0.0, 0.001, 0.01]))
                 with trio.move_on_after(random.choice([0.0, 0.005, 1.0])):
                     await what.aclose()
@@ -373,8 +373,8 @@ def test_client_close_at_every_step_of_an_open(how: Literal["made", "joined"], r
         store, payloads = MemoryStore(seed=0), MemoryPayloads(seed=0)
         client = store.client("a")
         async with (
-            open_kv_client(store.client("b"), payload=payloads) as other,
-            open_kv_client(client, payload=payloads, close_within=5) as kv,
+            open_channels(store.client("b"), payload=payloads) as other,
+            open_channels(client, payload=payloads, close_within=5) as kv,
             trio.open_nursery() as nursery,
         ):
             if how == "joined":

@@ -18,7 +18,7 @@ from actors.mq import (
     ChannelSettings,
     ConsumerPresent,
     SettingRefused,
-    open_kv_client,
+    open_channels,
 )
 from leases import MemoryPayloads, MemoryStore, StoreClosed, StoreError, StoreLimits
 
@@ -161,7 +161,7 @@ async def test_invalid_setting_error_names_the_setting(
     store = MemoryStore(limits=StoreLimits(min_ttl=5))
     given: Any = {"ttl": 60, setting: value}
     copy = dict(given)
-    async with open_kv_client(store) as kv:
+    async with open_channels(store) as kv:
         before = store.state()
         for open_ in (kv.open_producer, kv.open_consumer):
             with pytest.raises(SettingRefused) as caught:
@@ -222,10 +222,10 @@ async def test_unusable_store_is_refused(shared: SharedStores, a: Process) -> No
     async with a.kv.producer("frames") as producer:
         closed = shared.store.client("closed")
         await closed.aclose()
-        async with open_kv_client(closed, payload=shared.payloads) as kv:
+        async with open_channels(closed, payload=shared.payloads) as kv:
             with pytest.raises(StoreClosed):
                 await kv.open_producer("frames")
-        async with open_kv_client(shared.store.client("b"), payload=MemoryPayloads()) as kv:
+        async with open_channels(shared.store.client("b"), payload=MemoryPayloads()) as kv:
             with pytest.raises(ChannelBroken) as caught:  # the wrong payload store
                 await kv.open_consumer("frames")
             assert producer._engine.membership.meta.payload_store in caught.value.problem

@@ -9,7 +9,7 @@ import attrs
 import pytest
 import trio
 
-from actors.mq import CHANNEL_KEYS, MPMC, MPSC, Consumer, KvClient, Producer, open_kv_client
+from actors.mq import CHANNEL_KEYS, MPMC, MPSC, ChannelClient, Consumer, Producer, open_channels
 from actors.mq._channel._keys import MEMBER, READY, SHARED
 from leases import LEASE_KEYS
 from tests.leases._recording import Deleted, StoreLog, Written
@@ -41,10 +41,10 @@ class Recorded:
         self._shared = shared
         self._stack = stack
 
-    async def client(self, name: str, role: str) -> KvClient:
-        store = self.log.store(self._shared.store.client(name), name, role, "KvClient")
+    async def client(self, name: str, role: str) -> ChannelClient:
+        store = self.log.store(self._shared.store.client(name), name, role, "ChannelClient")
         return await self._stack.enter_async_context(
-            open_kv_client(store, payload=self._shared.payloads, instance=name, inline=self._shared.inline)
+            open_channels(store, payload=self._shared.payloads, instance=name, inline=self._shared.inline)
         )
 
     def know(self, endpoint: Producer | Consumer) -> None:
@@ -206,7 +206,7 @@ async def test_all_channel_kinds_close_with_the_same_store_calls(shared: SharedS
 
 
 @pytest.mark.row("channels:B4")
-@pytest.mark.parametrize("kind", [Producer, Consumer, KvClient])
+@pytest.mark.parametrize("kind", [Producer, Consumer, ChannelClient])
 def test_endpoints_share_one_close_implementation(kind: type) -> None:
     verbs = ("close", "stop", "shut", "leave", "detach", "release", "abandon")
     named = {name for name in dir(kind) if not name.startswith("_") and any(verb in name for verb in verbs)}

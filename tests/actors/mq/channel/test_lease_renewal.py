@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 import trio
 
-from actors.mq import MPSC, ChannelBroken, ChannelClosed, ChannelNotFound, open_kv_client
+from actors.mq import MPSC, ChannelBroken, ChannelClosed, ChannelNotFound, open_channels
 from leases import MemoryPayloads, StoreUnavailable
 from tests._scale import scaled
 from tests.leases._recording import Deleted, StoreLog, Written
@@ -191,7 +191,7 @@ async def test_expiry_during_join_raises_a_channel_error(
 async def test_join_with_the_wrong_payload_store_raises(shared: SharedStores, a: Process) -> None:
     async with a.kv.producer("frames") as maker:
         before = shared.store.state()
-        async with open_kv_client(shared.store.client("b"), payload=MemoryPayloads()) as other:
+        async with open_channels(shared.store.client("b"), payload=MemoryPayloads()) as other:
             with pytest.raises(ChannelBroken) as broken:
                 await other.open_consumer("frames")
             assert maker._engine.membership.meta.payload_store in broken.value.problem
@@ -229,7 +229,7 @@ async def test_leases_are_not_recreated_under_a_live_member(shared: SharedStores
     log = StoreLog(shared.store)
     a = await shared.process("a")
     maker = await a.kv.open_producer("frames")
-    async with open_kv_client(log.store(shared.store.client("b"), "b"), payload=shared.payloads) as kv:
+    async with open_channels(log.store(shared.store.client("b"), "b"), payload=shared.payloads) as kv:
         member = (
             await kv.open_producer("frames")
             if role == "producer"

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Literal
 import pytest
 import trio
 
-from actors.mq import ChannelBroken, open_kv_client
+from actors.mq import ChannelBroken, open_channels
 from actors.mq._channel._keys import name_key
 from leases import NO_LEASE, StoreUnavailable
 from tests.leases._recording import Deleted, StoreLog, Written
@@ -65,7 +65,7 @@ async def test_loser_of_a_creation_race_leaks_nothing(shared: SharedStores, a: P
     """Creation is one transaction, so the loser only has to revoke its unused leases."""
     log = StoreLog(shared.store)
     client = shared.store.client("b")
-    async with open_kv_client(log.store(client, "b"), payload=shared.payloads, instance="b") as kv:
+    async with open_channels(log.store(client, "b"), payload=shared.payloads, instance="b") as kv:
         client.faults.next("commit", "slow", delay=2)
 
         async def make() -> None:
@@ -134,7 +134,7 @@ async def test_joining_writes_only_the_member_record(shared: SharedStores, a: Pr
     """Only the new member's record and claim are written."""
     await a.kv.open_producer("frames")
     log = StoreLog(shared.store)
-    async with open_kv_client(log.store(shared.store.client("b"), "b"), payload=shared.payloads) as kv:
+    async with open_channels(log.store(shared.store.client("b"), "b"), payload=shared.payloads) as kv:
         producer = await kv.open_producer("frames")
         assert [write.key for write in log.writes] == [producer._engine.membership.key]
         reads = {"get", "range", "count", "status", "watch", "keep_alive"}
@@ -185,7 +185,7 @@ async def test_name_expires_with_its_channel(shared: SharedStores, a: Process, b
     log = StoreLog(shared.store)
     producer = await a.kv.open_producer("frames")
     await producer.put(b"0")
-    async with open_kv_client(log.store(shared.store.client("c"), "c"), payload=shared.payloads) as kv:
+    async with open_channels(log.store(shared.store.client("c"), "c"), payload=shared.payloads) as kv:
         for _ in range(5):
             await trio.sleep(1000)
             async with kv.producer("frames") as another:
@@ -239,7 +239,7 @@ async def test_any_name_opens_a_distinct_channel(shared: SharedStores, a: Proces
 async def test_clusters_are_isolated(shared: SharedStores, a: Process) -> None:
     for cluster in ("test", "default/names", "names"):
         async with (
-            open_kv_client(shared.store.client("b"), payload=shared.payloads, cluster=cluster) as other,
+            open_channels(shared.store.client("b"), payload=shared.payloads, cluster=cluster) as other,
             a.kv.producer("frames") as ours,
             other.producer("frames") as theirs,
         ):

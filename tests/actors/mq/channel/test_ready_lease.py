@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 import trio
 
-from actors.mq import open_kv_client
+from actors.mq import open_channels
 from leases import MemoryStore, StoreLimits
 from tests.leases._recording import StoreLog
 
@@ -131,7 +131,7 @@ async def test_only_consumer_gets_messages_in_order_while_its_readiness_changes(
 @on_server
 async def test_ready_keys_share_one_lease_and_outlast_the_first_consumer(shared):
     log = StoreLog(shared.store)
-    async with open_kv_client(log.store(shared.store.client("a"), "a"), payload=shared.payloads) as kv:
+    async with open_channels(log.store(shared.store.client("a"), "a"), payload=shared.payloads) as kv:
         first, *others = [await kv.open_consumer(f"jobs {number}") for number in range(10)]
         await first.aclose()
         await trio.sleep(1)
@@ -162,12 +162,12 @@ async def test_consumer_is_ready_again_after_its_key_or_lease_is_removed(shared,
 
 async def test_ready_lease_respects_the_minimum_ttl(virtual_time):
     store = MemoryStore(limits=StoreLimits(min_ttl=10))
-    async with open_kv_client(Remote(store)) as kv, kv.consumer("jobs") as consumer:
+    async with open_channels(Remote(store)) as kv, kv.consumer("jobs") as consumer:
         item = await store.get(keys_of(consumer).ready(consumer.member))
         assert (await store.time_to_live(item.lease)).ttl == 10
 
 
 async def test_embedded_store_has_no_ready_keys(virtual_time):
     store = MemoryStore()
-    async with open_kv_client(store) as kv, kv.consumer("jobs") as consumer:
+    async with open_channels(store) as kv, kv.consumer("jobs") as consumer:
         assert await store.count(keys_of(consumer).ready("")) == 0

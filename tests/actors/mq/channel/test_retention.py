@@ -12,9 +12,9 @@ from actors.mq import (
     ChannelClosed,
     ChannelNotFound,
     ConsumerPresent,
-    DeliveryOver,
+    DeliveryEnded,
     SettingRefused,
-    open_kv_client,
+    open_channels,
 )
 from leases import LeasesError, MemoryPayloads
 
@@ -92,7 +92,7 @@ async def test_unnamed_channels_are_distinct_and_open_by_id(a, b):
 async def test_payload_store_is_identified_by_its_content(shared, a, monkeypatch):
     async with a.kv.producer("jobs") as producer:
         await producer.put(LARGE)
-    async with open_kv_client(shared.store, payload=MemoryPayloads()) as stranger:
+    async with open_channels(shared.store, payload=MemoryPayloads()) as stranger:
         with pytest.raises(ChannelBroken):
             await stranger.open_consumer("jobs")
     monkeypatch.setattr(shared.memory, "_uid", "another address")
@@ -124,7 +124,7 @@ async def test_purge_frees_capacity_and_keeps_members(shared, a, b, kind):
         (held,) = await take(consumer, 1)
         assert await b.kv.purge("jobs") == 8
         assert await shared.payload_names(producer) == []
-        with pytest.raises(DeliveryOver):
+        with pytest.raises(DeliveryEnded):
             await held.ack()
         with trio.fail_after(5):
             await producer.put_many(numbers(10))

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import pytest
 import trio
 
-from actors.mq import MPSC, ChannelClosed, DeliveryOver, SettingRefused
+from actors.mq import MPSC, ChannelClosed, DeliveryEnded, SettingRefused
 
 from .._clients import (
     all_payload_modes,
@@ -45,7 +45,7 @@ async def test_nacked_message_is_redelivered_before_later_messages(a: Process) -
         assert (later.payload, later.deliveries) == (b"0", 3)
         assert trio.current_time() - start == pytest.approx(3, abs=0.1)
         for stale in (first, again):
-            with pytest.raises(DeliveryOver):
+            with pytest.raises(DeliveryEnded):
                 await stale.ack()
 
 
@@ -100,7 +100,7 @@ async def test_ack_timeout_causes_redelivery(a: Process) -> None:
         assert (kept.is_in_flight, extended.is_in_flight) == (False, True)
         (again,) = await take(frames, 1)
         assert (again.payload, again.deliveries) == (b"0", 2)
-        with pytest.raises(DeliveryOver):
+        with pytest.raises(DeliveryEnded):
             await kept.ack()
         for message in (again, extended):
             await message.ack()
@@ -196,7 +196,7 @@ async def test_late_offset_commit_is_fenced(shared: SharedStores, a: Process, b:
             assert await consume(fast, 5) == numbers(5)
             await fast.flush()
             before = {item.key: item.value for item in (await shared.store.range(keys_of(producer).root)).items}
-            with pytest.raises(DeliveryOver):
+            with pytest.raises(DeliveryEnded):
                 await messages[3].ack()
             await trio.sleep(120 - 0.02)
             after = {item.key: item.value for item in (await shared.store.range(keys_of(producer).root)).items}

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 import trio
 
-from actors.mq import DeliveryOver, open_kv_client
+from actors.mq import DeliveryEnded, open_channels
 from leases import StoreBusy
 
 from .._clients import Remote, numbers, own_lease, take
@@ -27,7 +27,7 @@ async def test_flush_raises_if_the_lease_is_lost_while_a_move_is_planned(shared,
             return await self._store.get(key, **options)
 
     async with (
-        open_kv_client(StalledPlanning(shared.store.client("a")), payload=shared.payloads) as kv,
+        open_channels(StalledPlanning(shared.store.client("a")), payload=shared.payloads) as kv,
         b.kv.producer("jobs", retention=600) as producer,
         kv.consumer("jobs") as busy,
     ):
@@ -39,5 +39,5 @@ async def test_flush_raises_if_the_lease_is_lost_while_a_move_is_planned(shared,
                 await is_planning.wait()
             await shared.store.revoke(own_lease(busy))
             await trio.sleep(1)
-            with pytest.raises(DeliveryOver):
+            with pytest.raises(DeliveryEnded):
                 await busy.flush()

@@ -6,7 +6,7 @@ from unittest.mock import Mock
 
 import trio
 
-from actors.mq import open_kv_client
+from actors.mq import open_channels
 from actors.mq._consumer._work_sharing import WorkSharing
 from leases import MemoryStore
 
@@ -18,8 +18,8 @@ CALLS = ("keep_alive", "watch", "status", "get", "range", "count", "put", "commi
 async def test_idle_channel_only_renews_leases(autojump_clock, monkeypatch) -> None:
     async with (
         MemoryStore() as store,
-        open_kv_client(store) as a,
-        open_kv_client(store) as b,
+        open_channels(store) as a,
+        open_channels(store) as b,
         a.producer("jobs") as producer,
         a.consumer("jobs") as first,
         b.consumer("jobs"),
@@ -40,8 +40,8 @@ async def test_idle_consumer_notices_the_backlog_of_a_stalled_peer(autojump_cloc
     monkeypatch.setattr(WorkSharing, "run", staticmethod(trio.sleep_forever))
     async with (
         MemoryStore() as store,
-        open_kv_client(store) as a,
-        open_kv_client(store) as b,
+        open_channels(store) as a,
+        open_channels(store) as b,
         a.producer("jobs") as producer,
         a.consumer("jobs", stall_after=100) as idle,
         b.consumer("jobs"),

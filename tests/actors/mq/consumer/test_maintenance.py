@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import pytest
 import trio
 
-from actors.mq import ChannelClosed, DeliveryOver
+from actors.mq import ChannelClosed, DeliveryEnded
 from actors.mq._consumer._work_sharing import WorkSharing
 from leases import StoreUnavailable
 from tests._scale import scaled
@@ -45,7 +45,7 @@ async def test_stuck_consumer_gives_up_its_backlog_but_keeps_messages_in_flight(
             assert await is_empty(idle, 590)
             assert await consume(idle, 3, within=15) == numbers(3)
             for message in held:
-                with pytest.raises(DeliveryOver):
+                with pytest.raises(DeliveryEnded):
                     await message.ack()
 
 

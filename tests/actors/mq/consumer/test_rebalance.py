@@ -18,7 +18,7 @@ from .._clients import consume, is_empty, keys_of, numbers, own_lease, take
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from actors.mq import ChannelSnapshot, Consumer, KvClient, Producer
+    from actors.mq import ChannelClient, ChannelSnapshot, Consumer, Producer
     from leases import Change
 
     from .._clients import Process, SharedStores
@@ -27,11 +27,11 @@ SOON = 1.0
 """Seconds in which all unblocked work completes."""
 
 
-async def open_consumers(*clients: KvClient) -> list[Consumer]:
+async def open_consumers(*clients: ChannelClient) -> list[Consumer]:
     """Open a consumer in each process concurrently."""
     opened: dict[int, Consumer] = {}
 
-    async def open_(place: int, kv: KvClient) -> None:
+    async def open_(place: int, kv: ChannelClient) -> None:
         opened[place] = await kv.open_consumer("frames")
 
     async with trio.open_nursery() as nursery:

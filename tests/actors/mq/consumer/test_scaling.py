@@ -9,7 +9,7 @@ from collections import Counter
 import pytest
 import trio
 
-from actors.mq import Outgoing, open_kv_client
+from actors.mq import Outgoing, open_channels
 from leases import MemoryStore, StoreLimits
 from tests._scale import scaled
 
@@ -135,7 +135,7 @@ async def test_nack_delay_survives_a_restart(shared, a, count):
 async def test_acks_are_written_when_every_batch_keeps_one_message(virtual_time, options):
     """A list of all 12,000 acknowledged numbers would exceed the store's value limit."""
     store = MemoryStore(limits=StoreLimits(max_value=16_384))
-    async with open_kv_client(store) as kv, kv.producer("jobs") as producer:
+    async with open_channels(store) as kv, kv.producer("jobs") as producer:
         for first in range(0, 12_000, 100):
             await producer.put_many([Outgoing(b"late %d" % first, **options), *numbers(100, first)])
         for first in (0, 6000):

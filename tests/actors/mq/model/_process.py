@@ -12,10 +12,10 @@ from actors.mq import (
     ChannelClosed,
     ChannelError,
     ConsumerPresent,
-    DeliveryOver,
+    DeliveryEnded,
     Outgoing,
     PutInterrupted,
-    open_kv_client,
+    open_channels,
 )
 
 from ._faults import InstantControl, InstantPayloads, RemoteControl, RemotePayloads
@@ -50,7 +50,7 @@ class Process:
         self._work = trio.CancelScope()
 
     def open_client(self):
-        return open_kv_client(self.control, payload=self.payloads, instance=self.name, inline=INLINE)
+        return open_channels(self.control, payload=self.payloads, instance=self.name, inline=INLINE)
 
     async def run(self):
         with self._life:
@@ -228,7 +228,7 @@ class ConsumerProcess(Process):
             for message, record in zip(messages, records, strict=True):
                 try:
                     await self._handle(message, record)
-                except DeliveryOver:
+                except DeliveryEnded:
                     if not simulation.scenario.has_faults:
                         simulation.report("in-flight message taken away", record)
 

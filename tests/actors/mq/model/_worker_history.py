@@ -50,7 +50,7 @@ class Job:
     accepted_at: float = attrs.field(default=inf, repr=False)
     runs: list[Run] = attrs.field(factory=list)
     letters: list[tuple[str, object]] = attrs.field(factory=list)
-    """The id and `Fate` of each dead letter."""
+    """The id and `DeadLetterInfo` of each dead letter."""
 
 
 @attrs.define(eq=False)

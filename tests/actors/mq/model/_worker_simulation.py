@@ -16,7 +16,7 @@ import attrs
 import trio
 
 from actors import Child, DoNotRetry, one_for_one, open_system
-from actors.mq import ChannelWorker, open_kv_client
+from actors.mq import ChannelWorker, open_channels
 from actors.testing import run_simulation
 from leases import LeasesError
 from leases.memory._simulated import SimulatedStore
@@ -145,7 +145,7 @@ class WorkerSimulation:
 
     async def _main(self, simulation):
         self._simulation, scenario = simulation, self.scenario
-        async with open_kv_client(URL) as self._kv, AsyncExitStack() as stack, trio.open_nursery() as self._supervisors:
+        async with open_channels(URL) as self._kv, AsyncExitStack() as stack, trio.open_nursery() as self._supervisors:
             for _ in range(scenario.processes):  # either side may create a channel
                 self._supervisors.start_soon(self._start_worker, self._random.choice((0, 1)))
             await trio.sleep(0.5)
@@ -220,7 +220,7 @@ class WorkerSimulation:
         async with (
             open_runtime(RuntimeConfig(shutdown_within=SHUTDOWN_WITHIN)) as context,
             open_system(context) as system,
-            open_kv_client(URL, system=system) as kv,
+            open_channels(URL, system=system) as kv,
         ):
             for name, release in process.releases.items():
                 settings = attrs.asdict(release)

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from actors.mq import open_kv_client
+from actors.mq import open_channels
 from benchmarks._common._harness import CaseFailed, interleave
 from benchmarks._peers._flow import Job
 from benchmarks.channels import _cases
@@ -69,7 +69,7 @@ def test_benchmark_records_each_consumer_count_and_payload_kind(
 async def test_benchmark_array_is_delivered_as_an_array() -> None:
     body = bytes(range(256)) * 1024
     job = Job("producer", "frames", size=len(body))
-    async with open_kv_client() as client, client.consumer("frames", ttl=job.ttl, capacity=job.capacity) as frames:
+    async with open_channels() as client, client.consumer("frames", ttl=job.ttl, capacity=job.capacity) as frames:
         for arrays in (False, True):
             async with Channel(client, replace(job, arrays=arrays)).producer() as put:
                 await put([body])
@@ -85,7 +85,7 @@ async def test_benchmark_array_is_delivered_as_an_array() -> None:
 
 async def test_batched_large_frames_share_a_transaction(autojump_clock: object) -> None:
     store = MemoryStore()
-    async with open_kv_client(store) as client, client.producer("frames") as producer:
+    async with open_channels(store) as client, client.producer("frames") as producer:
         await producer.put_many([bytes(1024**2)] * 10)
         page = await store.range("", limit=1000)
         assert sum("/log/" in item.key for item in page.items) == 1

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import pytest
 import trio
 
-from actors.mq import open_kv_client
+from actors.mq import open_channels
 from leases import MemoryStore
 from leases.payload import CoordinatedPayloads
 from tests.leases.payload._redis import RedisServer
@@ -17,13 +17,13 @@ from tests.leases.payload._redis import RedisServer
 if TYPE_CHECKING:
     from collections.abc import Collection
 
-    from actors.mq import KvClient
+    from actors.mq import ChannelClient
     from leases.payload import Parts
 
 SIZE = 64 * 1024**2
 
 
-async def peak(kv: KvClient) -> float:
+async def peak(kv: ChannelClient) -> float:
     """Return the peak memory of an array's round trip, as a multiple of its size."""
     pixels = array("H", bytes(SIZE))
     pixels[-1] = 7
@@ -47,14 +47,14 @@ async def peak(kv: KvClient) -> float:
 
 @pytest.mark.row("channels:A12")
 async def test_an_array_is_copied_once_on_the_embedded_store() -> None:
-    async with open_kv_client() as kv:
+    async with open_channels() as kv:
         assert await peak(kv) < 1.2
 
 
 @pytest.mark.row("channels:A12")
 async def test_array_copies_through_redis_are_bounded() -> None:
     with RedisServer() as redis:
-        async with open_kv_client(payload=redis.url) as kv:
+        async with open_channels(payload=redis.url) as kv:
             assert await peak(kv) < 2.5
 
 
@@ -75,7 +75,7 @@ async def test_small_fetches_are_batched_and_large_ones_concurrent(
 ) -> None:
     payloads = Counted(MemoryStore())
     async with (
-        open_kv_client(payload=payloads) as kv,
+        open_channels(payload=payloads) as kv,
         kv.producer("frames") as producer,
         kv.consumer("frames") as frames,
     ):

@@ -14,7 +14,7 @@ import trio
 from hypothesis import given, strategies as st
 
 from actors import Child, one_for_one, open_system
-from actors.mq import ChannelWorker, PayloadDamaged, PayloadRefused, SettingRefused, open_kv_client
+from actors.mq import ChannelWorker, PayloadDamaged, PayloadRefused, SettingRefused, open_channels
 from actors.mq._channel._records import Batch, read
 from actors.mq._payload._codec import pack, unpack
 from tools.conformance import ROOT
@@ -129,7 +129,7 @@ async def test_typed_worker_dead_letters_other_messages(virtual_time):
     async def handle(order):
         handled.append(order)
 
-    async with open_system() as system, open_kv_client(system=system) as kv:
+    async with open_system() as system, open_channels(system=system) as kv:
         with pytest.raises(SettingRefused, match="extra"):
             ChannelWorker(kv, "jobs", handle, message_type=Untyped)
         async with kv.producer("jobs", max_deliveries=2) as producer:

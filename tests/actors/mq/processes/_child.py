@@ -17,7 +17,16 @@ from typing import TYPE_CHECKING, Any, Literal, TypeVar
 import attrs
 import trio
 
-from actors.mq import ChannelClosed, ChannelError, Consumer, DeliveryOver, KvClient, Message, Producer, open_kv_client
+from actors.mq import (
+    ChannelClient,
+    ChannelClosed,
+    ChannelError,
+    Consumer,
+    DeliveryEnded,
+    Message,
+    Producer,
+    open_channels,
+)
 from actors.testing import eventually
 from leases import LeasesError, StoreLimits
 
@@ -81,7 +90,9 @@ class Event:
 class Worker:
     """The commands that a child accepts. They refer to producers and consumers by name."""
 
-    def __init__(self, name: str, kv: KvClient, tell: Callable[[Event | Answer], None], nursery: trio.Nursery) -> None:
+    def __init__(
+        self, name: str, kv: ChannelClient, tell: Callable[[Event | Answer], None], nursery: trio.Nursery
+    ) -> None:
         self.name = name
         self.kv = kv
         self.tell = tell
@@ -211,7 +222,7 @@ class Worker:
                 message = await self._get(name)
                 if pause:
                     await trio.sleep(pause)
-                with suppress(DeliveryOver):
+                with suppress(DeliveryEnded):
                     await self._ack(message)
         except ChannelClosed as error:
             if name in self.consumers:
@@ -242,7 +253,7 @@ def main(setup: Setup, line: Connection) -> None:
 
 async def _live(setup: Setup, line: Connection) -> None:
     async with (
-        open_kv_client(setup.store, payload=setup.payload, instance=setup.name, limits=LIMITS) as kv,
+        open_channels(setup.store, payload=setup.payload, instance=setup.name, limits=LIMITS) as kv,
         trio.open_nursery() as nursery,
     ):
         worker = Worker(setup.name, kv, line.send, nursery)

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 import attrs
 import trio
 
-from actors.mq import KvClient, open_kv_client
+from actors.mq import ChannelClient, open_channels
 from actors.mq._channel._keys import ids_name
 from actors.mq._channel._records import Meta, read
 from actors.testing import eventually
@@ -158,10 +158,10 @@ class Site(ProcessGroup):
         return child
 
     @asynccontextmanager
-    async def open_client(self) -> AsyncGenerator[KvClient, None]:
+    async def open_client(self) -> AsyncGenerator[ChannelClient, None]:
         """Open a client in the test's own process."""
         url = self.etcd.url(self.name)
-        async with open_kv_client(url, payload=self.redis.url, instance="test", limits=LIMITS) as kv:
+        async with open_channels(url, payload=self.redis.url, instance="test", limits=LIMITS) as kv:
             yield kv
 
     # -- store inspection

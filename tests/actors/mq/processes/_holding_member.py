@@ -12,12 +12,12 @@ from pathlib import Path
 import trio
 
 import actors
-from actors.mq import open_kv_client
+from actors.mq import open_channels
 
 
 async def main(url, command):
     assert Path(actors.__file__).is_relative_to(Path.cwd()), "the wrong version was imported"
-    async with open_kv_client(url) as kv:
+    async with open_channels(url) as kv:
         if command == "produce":
             async with kv.producer("jobs") as producer:
                 await producer.put_many([b"old"] * 10)

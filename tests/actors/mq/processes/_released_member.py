@@ -14,7 +14,7 @@ from pathlib import Path
 import trio
 
 import actors
-from actors.mq import ChannelBroken, ChannelClosed, DeliveryOver, KvClient, Outgoing, open_kv_client
+from actors.mq import ChannelBroken, ChannelClient, ChannelClosed, DeliveryEnded, Outgoing, open_channels
 from leases import StoreLimits
 
 LIMITS = StoreLimits(min_ttl=2)
@@ -63,7 +63,7 @@ async def serve(open_client):
     async def consume(consumer):
         async for message in consumer:
             print("got", number_of(message), flush=True)
-            with suppress(DeliveryOver):
+            with suppress(DeliveryEnded):
                 await message.ack()
 
     async def keep_open(open_handle, use):
@@ -74,8 +74,8 @@ async def serve(open_client):
             await trio.sleep(0.1)
 
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(keep_open, KvClient.producer, produce)
-        nursery.start_soon(keep_open, KvClient.consumer, consume)
+        nursery.start_soon(keep_open, ChannelClient.producer, produce)
+        nursery.start_soon(keep_open, ChannelClient.consumer, consume)
 
 
 async def drain(open_client):
@@ -91,7 +91,7 @@ async def main(etcd, redis, command):
     assert Path(actors.__file__).is_relative_to(Path.cwd()), "the released code was not imported"
     importlib.import_module("etcd3")  # the release counts this import against its first call's timeout
     run = {"write": write, "serve": serve, "drain": drain}[command]
-    await run(partial(open_kv_client, etcd, payload=redis, limits=LIMITS))
+    await run(partial(open_channels, etcd, payload=redis, limits=LIMITS))
 
 
 if __name__ == "__main__":

@@ -16,8 +16,8 @@ from actors.mq import (
     ChannelError,
     ChannelNotFound,
     ConsumerPresent,
-    DeliveryOver,
-    open_kv_client,
+    DeliveryEnded,
+    open_channels,
 )
 from actors.mq._channel._keys import name_key
 from actors.testing import eventually
@@ -102,7 +102,7 @@ async def a(site):
     """A client whose `stores.control` is `Intercepted`."""
     async with (
         open_store(site.etcd.url(site.name), limits=LIMITS) as store,
-        open_kv_client(Intercepted(store), payload=site.redis.url) as kv,
+        open_channels(Intercepted(store), payload=site.redis.url) as kv,
     ):
         yield kv
 
@@ -263,7 +263,7 @@ async def test_payload_is_stored_before_the_commit_and_deleted_after_the_ack(sit
 @rows("A17")
 async def test_put_waits_while_redis_is_full(site):
     with RedisServer() as redis:
-        async with open_kv_client(site.etcd.url(site.name), payload=redis.url) as kv, kv.producer("jobs") as producer:
+        async with open_channels(site.etcd.url(site.name), payload=redis.url) as kv, kv.producer("jobs") as producer:
             redis.ask("CONFIG", "SET", "maxmemory", "1")
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(producer.put, LARGE)
@@ -390,7 +390,7 @@ async def test_lost_payloads_dead_letter_only_their_own_messages(site, a, b):
 @rows("A119")
 async def test_backlog_larger_than_one_response_is_read_in_pages(site):
     sent = [number.ljust(4000) for number in numbers(1500)]
-    async with open_kv_client(site.etcd.url(site.name)) as kv, kv.producer("jobs") as producer:
+    async with open_channels(site.etcd.url(site.name)) as kv, kv.producer("jobs") as producer:
         await producer.put_many(sent)
         async with kv.consumer("jobs") as consumer:
             assert await consume(consumer, len(sent)) == sent
@@ -430,7 +430,7 @@ async def test_revoked_members_are_fenced_and_rejoin(a, b):
         with pytest.raises(ChannelError):
             await consumer.flush()
         await until(lambda: members.isdisjoint({producer.member, consumer.member}))
-        with pytest.raises(DeliveryOver):
+        with pytest.raises(DeliveryEnded):
             await second.ack()
         await producer.put(b"2")
         assert await consume(consumer, 3) == numbers(3)

@@ -66,10 +66,10 @@ async def consumer_paused_past_ttl(site: Site) -> None:
     try:
         await sleeps.answer(acks)
     except CommandFailed as error:
-        assert error.error == "DeliveryOver"
+        assert error.error == "DeliveryEnded"
     await sleeps.do("closed")  # it closes itself
     late = await refusal(sleeps, sleeps.order("ack", count=1))
-    assert late.error == "DeliveryOver"
+    assert late.error == "DeliveryEnded"
     await sleeps.end()
 
     assert await messages_of(site) == before, "nothing was moved"

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 import trio
 
-from actors.mq import open_kv_client
+from actors.mq import open_channels
 from actors.mq._channel._keys import ids_name
 from leases import NO_LEASE, CompareFailed, IdAllocator, MemoryPayloads, MemoryStore
 
@@ -17,7 +17,7 @@ from .._clients import Remote
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
 
-    from actors.mq import KvClient
+    from actors.mq import ChannelClient
     from leases import WatchStream
     from leases.memory import MemoryClient
 
@@ -54,8 +54,8 @@ async def test_lagging_shared_view_does_not_close_a_new_consumer() -> None:
     store, payloads = MemoryStore(seed=1), MemoryPayloads(seed=1)
     slow: Any = GatedWatches(store.client("here"))
     async with (
-        open_kv_client(slow, payload=payloads) as here,
-        open_kv_client(store, payload=payloads) as there,
+        open_channels(slow, payload=payloads) as here,
+        open_channels(store, payload=payloads) as there,
         here.consumer("jobs"),
     ):
         slow.holding = True
@@ -78,7 +78,7 @@ async def test_lagging_shared_view_does_not_close_a_new_consumer() -> None:
 class ContendedIds(Remote):
     """A store in which every id allocation loses a race. The first winner creates the requested channel."""
 
-    def __init__(self, store: MemoryClient, there: KvClient) -> None:
+    def __init__(self, store: MemoryClient, there: ChannelClient) -> None:
         super().__init__(store)
         self.there = there
         self.attempts = 0
@@ -95,9 +95,9 @@ class ContendedIds(Remote):
 @pytest.mark.usefixtures("virtual_time")
 async def test_id_contention_falls_back_to_the_existing_channel() -> None:
     store, payloads = MemoryStore(seed=1), MemoryPayloads(seed=1)
-    async with open_kv_client(store, payload=payloads) as there:
+    async with open_channels(store, payload=payloads) as there:
         crowded: Any = ContendedIds(store.client("here"), there)
-        async with open_kv_client(crowded, payload=payloads) as here, here.consumer("jobs") as worker:
+        async with open_channels(crowded, payload=payloads) as here, here.consumer("jobs") as worker:
             assert crowded.attempts > 1
             assert worker.channel == (await there.channel("jobs")).id
 
@@ -119,7 +119,7 @@ class SlowCommits(Remote):
 @pytest.mark.usefixtures("virtual_time")
 async def test_producers_of_one_client_do_not_conflict_on_capacity() -> None:
     far: Any = SlowCommits(MemoryStore(seed=1).client("here"))
-    async with open_kv_client(far, payload=MemoryPayloads(seed=1)) as kv, AsyncExitStack() as stack:
+    async with open_channels(far, payload=MemoryPayloads(seed=1)) as kv, AsyncExitStack() as stack:
         producers = [await stack.enter_async_context(kv.producer("jobs")) for _ in range(20)]
         for _ in range(5):
             async with trio.open_nursery() as nursery:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import pytest
 import trio
 
-from actors.mq import open_kv_client
+from actors.mq import open_channels
 from actors.testing import eventually
 from tests.leases._certificates import Certificates
 from tests.leases._etcd import EtcdCluster, EtcdServer
@@ -68,8 +68,8 @@ async def test_channel_survives_loss_of_first_etcd_endpoint(redis: RedisServer) 
     with EtcdCluster() as cluster:
         url = cluster.url("channels")
         async with (
-            open_kv_client(url, payload=redis.url, limits=LIMITS) as a,
-            open_kv_client(url, payload=redis.url, limits=LIMITS) as b,
+            open_channels(url, payload=redis.url, limits=LIMITS) as a,
+            open_channels(url, payload=redis.url, limits=LIMITS) as b,
             a.producer("jobs", ttl=3 * TTL) as jobs,
             b.consumer("jobs") as worker,
         ):
@@ -94,7 +94,7 @@ async def test_etcd_with_tls_and_authentication(redis: RedisServer, tmp_path: Pa
         await server.enable_auth("correct horse")
         url = f"etcd://root@{server.endpoint}/channels?ca={certificates.ca}&password-file={password}"
         async with (
-            open_kv_client(url, payload=redis.url) as kv,
+            open_channels(url, payload=redis.url) as kv,
             kv.producer("jobs") as jobs,
             kv.consumer("jobs") as one,
         ):

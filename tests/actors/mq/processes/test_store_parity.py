@@ -11,7 +11,7 @@ import attrs
 import pytest
 from hypothesis import Phase, given, settings, strategies as st
 
-from actors.mq import Headers, KvClient, Outgoing, open_kv_client
+from actors.mq import ChannelClient, Headers, Outgoing, open_channels
 from actors.testing import eventually
 
 if TYPE_CHECKING:
@@ -61,7 +61,7 @@ class Traffic:
     dead: set[tuple[int, str]] = attrs.field(factory=set[tuple[int, str]])
 
 
-async def traffic(kv: KvClient, program: list[Round]) -> Traffic:
+async def traffic(kv: ChannelClient, program: list[Round]) -> Traffic:
     """Run a scenario in a new channel."""
     seen, number = Traffic(), 0
     async with kv.producer("jobs", max_deliveries=DELIVERIES) as a, kv.producer("jobs") as b:
@@ -124,9 +124,9 @@ async def _try(message: Message, seen: Traffic, *, returned: bool) -> bool:
 async def test_embedded_and_etcd_stores_deliver_identically(
     etcd: EtcdServer, redis: RedisServer, program: list[Round]
 ) -> None:
-    async with open_kv_client() as kv:
+    async with open_channels() as kv:
         here = await traffic(kv, program)
-    async with open_kv_client(etcd.url(f"alike-{token_hex(4)}"), payload=redis.url) as kv:
+    async with open_channels(etcd.url(f"alike-{token_hex(4)}"), payload=redis.url) as kv:
         there = await traffic(kv, program)
     assert here == there
     assert here.outcomes["done"] + here.outcomes["dead"] == sum(len(one.puts) for one in program)
@@ -137,13 +137,13 @@ async def test_embedded_and_etcd_stores_deliver_identically(
 async def test_dead_letter_limit_matches_across_stores(
     etcd: EtcdServer, redis: RedisServer, policy: DeadLetterPolicy
 ) -> None:
-    async with open_kv_client(etcd.url(policy), payload=redis.url) as kv:
+    async with open_channels(etcd.url(policy), payload=redis.url) as kv:
         there = await too_many_dead_letters(kv, policy)
-    async with open_kv_client() as kv:
+    async with open_channels() as kv:
         assert await too_many_dead_letters(kv, policy) == there == ([7, 8, 9] if policy == "drop_oldest" else [0, 1, 2])
 
 
-async def too_many_dead_letters(kv: KvClient, policy: DeadLetterPolicy) -> list[int]:
+async def too_many_dead_letters(kv: ChannelClient, policy: DeadLetterPolicy) -> list[int]:
     """Fail ten messages with a dead-letter limit of three, and return those that are kept."""
     async with (
         kv.producer("jobs", max_deliveries=1, max_dead_letters=3, dead_letter_policy=policy) as jobs,
@@ -159,6 +159,6 @@ async def too_many_dead_letters(kv: KvClient, policy: DeadLetterPolicy) -> list[
         return [_number(letter) for letter in letters]
 
 
-async def _are_dropped(kv: KvClient, count: int) -> bool:
+async def _are_dropped(kv: ChannelClient, count: int) -> bool:
     seen = (await kv.channel("jobs")).dead_letters
     return (seen.messages, seen.dropped) == (10 - count, count)

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 import trio
 
-from actors.mq import ChannelClosed, NoMessage, open_kv_client
+from actors.mq import ChannelClosed, NoMessage, open_channels
 from leases import MemoryStore
 
 from .._clients import keys_of, numbers
@@ -26,7 +26,7 @@ async def store(virtual_time: None) -> AsyncIterator[MemoryStore]:
 
 
 async def test_concurrent_puts_share_a_transaction(store: MemoryStore) -> None:
-    async with open_kv_client(store) as kv, kv.producer("frames") as one, kv.producer("frames") as two:
+    async with open_channels(store) as kv, kv.producer("frames") as one, kv.producer("frames") as two:
         before = store.state().revision
         async with trio.open_nursery() as nursery:
             for producer in [one, two] * 5:
@@ -59,8 +59,8 @@ async def test_put_in_a_cancelled_scope_stores_nothing(a):
 
 async def test_reads_see_a_put_as_soon_as_it_returns(store: MemoryStore) -> None:
     async with (
-        open_kv_client(store, instance="a") as a,
-        open_kv_client(store, instance="b") as b,
+        open_channels(store, instance="a") as a,
+        open_channels(store, instance="b") as b,
         a.producer("frames") as producer,
         b.consumer("frames") as frames,
     ):
@@ -80,13 +80,13 @@ async def test_reads_see_a_put_as_soon_as_it_returns(store: MemoryStore) -> None
 
 
 async def test_puts_survive_producer_failure(store: MemoryStore) -> None:
-    async with open_kv_client(store, instance="reader") as kv, kv.consumer("frames") as frames:
+    async with open_channels(store, instance="reader") as kv, kv.consumer("frames") as frames:
         producer = await kv.open_producer("frames")
         await producer.put(b"closed")
         await producer.aclose()
         client = store.client("other")
         with trio.CancelScope() as scope:
-            async with open_kv_client(client, instance="other") as other, other.producer("frames") as last:
+            async with open_channels(client, instance="other") as other, other.producer("frames") as last:
                 await last.put(b"cut off")
                 client.partition()
                 scope.cancel()
@@ -96,7 +96,7 @@ async def test_puts_survive_producer_failure(store: MemoryStore) -> None:
 
 async def test_producers_of_one_client_share_the_capacity(store: MemoryStore) -> None:
     async with (
-        open_kv_client(store) as kv,
+        open_channels(store) as kv,
         kv.producer("frames", capacity=10) as one,
         kv.producer("frames") as two,
         trio.open_nursery() as nursery,
@@ -137,7 +137,7 @@ async def test_embedded_put_is_not_accepted_after_another_client_took_a_large_ca
 async def test_put_is_visible_at_once_after_a_long_idle_time(store):
     """`get_nowait` would miss a put that is stored during an audit of the log."""
     async with (
-        open_kv_client(store) as kv,
+        open_channels(store) as kv,
         kv.producer("frames", ttl=3000) as producer,
         kv.consumer("frames") as frames,
     ):

@@ -9,7 +9,7 @@ import pytest
 import trio
 import trio.testing
 
-from actors.mq import CHANNEL_KEYS, ChannelClosed, open_kv_client
+from actors.mq import CHANNEL_KEYS, ChannelClosed, open_channels
 from actors.testing import eventually
 from leases import MemoryPayloads, MemoryStore
 from tests._scale import scaled
@@ -22,7 +22,7 @@ from .._steps import Steps, at_each_step
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from actors.mq import KvClient, Producer
+    from actors.mq import ChannelClient, Producer
 
     from .._clients import Process, SharedStores
 
@@ -34,7 +34,7 @@ remote = pytest.mark.parametrize("shared", [*scaled([], ["fetched"]), "inline be
 async def test_producers_of_one_client_share_transactions(shared: SharedStores, a: Process) -> None:
     log = StoreLog(shared.store)
     store = log.store(Remote(shared.store.client("many")), "many")  # type: ignore[arg-type]
-    async with open_kv_client(store, payload=shared.payloads, inline=shared.inline) as kv:
+    async with open_channels(store, payload=shared.payloads, inline=shared.inline) as kv:
         producers = [await kv.open_producer("frames") for _ in range(40)]
         log.calls.clear()
 
@@ -95,7 +95,7 @@ def test_closing_one_producer_loses_no_messages_of_others(ends: str) -> None:
         store, payloads = MemoryStore(seed=0), MemoryPayloads(seed=0)
         client = Remote(store.client("a"))
         put: list[bytes] = []
-        async with open_kv_client(client, payload=payloads) as kv, trio.open_nursery() as nursery:  # type: ignore[arg-type]
+        async with open_channels(client, payload=payloads) as kv, trio.open_nursery() as nursery:  # type: ignore[arg-type]
             producers = [await kv.open_producer("frames", capacity=100) for _ in range(3)]
             ending = producers[0 if ends == "the first" else -1]
 
@@ -138,20 +138,20 @@ async def test_backpressure_on_etcd(etcd: EtcdServer, capacity: int) -> None:
     taken: list[bytes] = []
     each = capacity // 40 + 5
 
-    async def produce(kv: KvClient, client: int, name: int) -> None:
+    async def produce(kv: ChannelClient, client: int, name: int) -> None:
         async with kv.producer("frames", capacity=capacity) as producer:
             for number in range(each):
                 await producer.put(payload := b"%d/%d/%d" % (client, name, number))
                 taken.append(payload)
 
     async def client(number: int) -> None:
-        async with open_kv_client(etcd.url(str(capacity))) as kv, trio.open_nursery() as nursery:
+        async with open_channels(etcd.url(str(capacity))) as kv, trio.open_nursery() as nursery:
             for name in range(10):
                 nursery.start_soon(produce, kv, number, name)
 
     with trio.fail_after(100):
         async with (
-            open_kv_client(etcd.url(str(capacity))) as kv,
+            open_channels(etcd.url(str(capacity))) as kv,
             kv.producer("frames", capacity=capacity),
             trio.open_nursery() as nursery,
         ):

@@ -8,7 +8,7 @@ import msgspec
 import pytest
 import trio
 
-from actors.mq import ChannelNotFound, NoMessage, PayloadDamaged, SettingRefused, open_kv_client
+from actors.mq import ChannelNotFound, NoMessage, PayloadDamaged, SettingRefused, open_channels
 from leases import MemoryPayloads
 
 from .._clients import all_payload_modes, is_empty, keys_of, lease_of_payloads, numbers, take
@@ -66,7 +66,7 @@ async def test_pages_are_in_order_of_failure_and_survive_removals(a, monkeypatch
 
 async def test_unreadable_dead_letters_are_listed_and_can_be_deleted(shared, a):
     producer, _ = await fail(a, [LARGE, LARGE, b"corrupt record", b"intact"])
-    async with open_kv_client(shared.store, payload=MemoryPayloads()) as stranger:
+    async with open_channels(shared.store, payload=MemoryPayloads()) as stranger:
         assert "was stored in" in (await stranger.dead_letters("jobs"))[0].problem
     lost, damaged = await shared.payload_names(producer)
     await shared.memory.delete(lease_of_payloads(producer), [lost])
@@ -104,7 +104,7 @@ async def test_letter_of_an_older_release_has_the_id_that_a_reader_sees(shared, 
     producer, ids = await fail(a, [b"old"])
     (record,) = (await shared.store.range(keys_of(producer).logs)).items
     batch = msgspec.msgpack.decode(record.value)
-    del batch[5][4:]  # the fields that were added to `Fate`
+    del batch[5][4:]  # the fields that were added to `DeadLetterInfo`
     await shared.store.put(record.key, msgspec.msgpack.encode(batch), lease=record.lease)
     (old,) = await listed(a)
     async with a.kv.consumer("jobs", dead_letters=True) as reader:

@@ -13,15 +13,15 @@ from hypothesis import example, given, settings, strategies as st
 
 from actors.mq import (
     MPSC,
+    ChannelClient,
     ChannelNotFound,
     ChannelSettings,
     Consumer,
-    KvClient,
     Message,
     Outgoing,
     Producer,
     channels,
-    open_kv_client,
+    open_channels,
 )
 from actors.mq._channel._keys import PAGE_SIZE, ChannelKeys
 from actors.mq._channel._records import FORMAT, Batch, Offsets, PayloadRef, encode_packed
@@ -57,7 +57,7 @@ def size_of(payload: bytes) -> int:
 class Traffic:
     """Random traffic on one channel, with a reference model of each message's state."""
 
-    def __init__(self, *clients: KvClient) -> None:
+    def __init__(self, *clients: ChannelClient) -> None:
         self.clients = clients
         self.producers: list[Producer] = []
         self.consumers: list[Consumer] = []
@@ -139,8 +139,8 @@ def test_snapshot_matches_a_reference_model(steps: list[tuple[str, int, int]]) -
     async def main() -> None:
         store, payloads = MemoryStore(), MemoryPayloads()
         async with (
-            open_kv_client(store, payload=payloads, instance="a") as one,
-            open_kv_client(store, payload=payloads, instance="b") as two,
+            open_channels(store, payload=payloads, instance="a") as one,
+            open_channels(store, payload=payloads, instance="b") as two,
         ):
             traffic = Traffic(one, two)
             for step in [("join", 0, 1), ("come", 0, 1), *steps]:
@@ -159,7 +159,7 @@ async def test_inspection_is_read_only(autojump_clock: trio.testing.MockClock) -
     store, payloads = MemoryStore(), MemoryPayloads()
     log = StoreLog(store)
     async with (
-        open_kv_client(log.store(store.client("a"), "a"), payload=payloads) as kv,
+        open_channels(log.store(store.client("a"), "a"), payload=payloads) as kv,
         kv.producer("one") as one,
         kv.producer("two", kind=MPSC),
         kv.consumer("one") as reader,
@@ -183,7 +183,7 @@ async def test_inspection_is_read_only(autojump_clock: trio.testing.MockClock) -
 async def test_snapshot_shows_settings_and_members(autojump_clock: trio.testing.MockClock) -> None:
     store = MemoryStore()
     async with (
-        open_kv_client(store, instance="host-1") as kv,
+        open_channels(store, instance="host-1") as kv,
         kv.producer("frames", weight=3, capacity=77, ttl=60) as producer,
         kv.consumer("frames") as consumer,
     ):
@@ -200,7 +200,7 @@ async def test_snapshot_shows_settings_and_members(autojump_clock: trio.testing.
 
 
 async def test_dead_letters_are_counted_separately(autojump_clock: trio.testing.MockClock) -> None:
-    async with open_kv_client() as kv, kv.producer("jobs", max_deliveries=1) as jobs, kv.consumer("jobs") as reader:
+    async with open_channels() as kv, kv.producer("jobs", max_deliveries=1) as jobs, kv.consumer("jobs") as reader:
         await jobs.put_many([b"bad", b"worse", b"good"])
         for _ in range(2):
             await (await reader.get()).nack()
@@ -218,7 +218,7 @@ async def test_dead_letters_are_counted_separately(autojump_clock: trio.testing.
 
 async def test_payload_usage_is_reported_on_request(autojump_clock: trio.testing.MockClock) -> None:
     store, payloads = MemoryStore(), MemoryPayloads()
-    async with open_kv_client(store, payload=payloads) as kv, kv.producer("films") as films:
+    async with open_channels(store, payload=payloads) as kv, kv.producer("films") as films:
         await films.put_many([bytes(10_000)] * 3)
         (seen,) = await channels(store, "films", payload=payloads)
         assert seen.payloads is not None
@@ -232,8 +232,8 @@ async def test_channels_are_listed_by_id_within_a_cluster(
 ) -> None:
     store, payloads = MemoryStore(), MemoryPayloads()
     async with (
-        open_kv_client(store, payload=payloads) as kv,
-        open_kv_client(store, payload=payloads, cluster="default/2") as other,
+        open_channels(store, payload=payloads) as kv,
+        open_channels(store, payload=payloads, cluster="default/2") as other,
     ):
         for number in range(12):
             await kv.open_producer(f"channel {number}")
@@ -247,7 +247,7 @@ async def test_channels_are_listed_by_id_within_a_cluster(
 
 async def test_corrupt_records_are_listed_without_hiding_others(autojump_clock: trio.testing.MockClock) -> None:
     store = MemoryStore()
-    async with open_kv_client(store) as kv, kv.producer("a") as a, kv.producer("a") as a2, kv.producer("b") as b:
+    async with open_channels(store) as kv, kv.producer("a") as a, kv.producer("a") as a2, kv.producer("b") as b:
         await a.put_many([b"1", b"2"])
         await a2.put(b"3")
         await b.put(b"4")
@@ -272,7 +272,7 @@ async def test_corrupt_records_are_listed_without_hiding_others(autojump_clock: 
 
 async def test_snapshot_is_consistent_at_one_revision(autojump_clock: trio.testing.MockClock) -> None:
     store = MemoryStore()
-    async with open_kv_client(store) as kv, kv.producer("a") as a:
+    async with open_channels(store) as kv, kv.producer("a") as a:
         await a.put(b"1")
         client = store.client("survey")
         client.faults.next("get", "slow", delay=1.0)
@@ -290,7 +290,7 @@ async def test_snapshot_is_consistent_at_one_revision(autojump_clock: trio.testi
 
 async def test_snapshot_retries_after_compaction(autojump_clock: trio.testing.MockClock) -> None:
     store = MemoryStore()
-    async with open_kv_client(store) as kv, kv.producer("a") as a:
+    async with open_channels(store) as kv, kv.producer("a") as a:
         client = store.client("survey")
         client.faults.next("get", "slow", delay=1.0)
         found: list[ChannelSnapshot] = []
@@ -372,7 +372,7 @@ async def test_prefix_reads_are_paginated(autojump_clock: trio.testing.MockClock
 
 
 async def test_producer_snapshot_counts_stored_and_waiting_messages(autojump_clock: trio.testing.MockClock) -> None:
-    async with open_kv_client() as kv, kv.consumer("small", capacity=5) as reader:
+    async with open_channels() as kv, kv.consumer("small", capacity=5) as reader:
         producer = await kv.open_producer("small")
         async with trio.open_nursery() as nursery:
             await producer.put_many([b"123"] * 5)
@@ -390,7 +390,7 @@ async def test_producer_snapshot_counts_stored_and_waiting_messages(autojump_clo
 
 
 async def test_consumer_snapshot_counts_outcomes(autojump_clock: trio.testing.MockClock) -> None:
-    async with open_kv_client() as kv, kv.producer("jobs", max_deliveries=2) as jobs:
+    async with open_channels() as kv, kv.producer("jobs", max_deliveries=2) as jobs:
         consumer = await kv.open_consumer("jobs")
         await jobs.put_many([Outgoing(b"old", ttl=1), *[Outgoing(b"%d" % n) for n in range(9)]])
         await trio.sleep(5)
@@ -411,7 +411,7 @@ async def test_consumer_snapshot_counts_outcomes(autojump_clock: trio.testing.Mo
 
 
 async def test_takeover_counts_only_unfinished_messages(autojump_clock: trio.testing.MockClock) -> None:
-    async with open_kv_client() as kv, kv.producer("jobs") as jobs:
+    async with open_channels() as kv, kv.producer("jobs") as jobs:
         await jobs.put_many([b"1", b"2", b"3"])
         for left in (2, 1):
             async with kv.consumer("jobs") as consumer:
@@ -423,7 +423,7 @@ async def test_takeover_counts_only_unfinished_messages(autojump_clock: trio.tes
 async def test_counters_survive_sub_channel_removal(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
-    async with open_kv_client() as kv, kv.producer("jobs") as jobs, kv.consumer("jobs") as first:
+    async with open_channels() as kv, kv.producer("jobs") as jobs, kv.consumer("jobs") as first:
         async with kv.consumer("jobs"):
             await trio.sleep(5)  # there are two sub-channels now
         await trio.sleep(5)  # the first consumer owns both
@@ -438,7 +438,7 @@ async def test_counters_survive_sub_channel_removal(
 
 async def test_consumer_snapshot_lists_unreadable_sub_channels(autojump_clock: trio.testing.MockClock) -> None:
     store = MemoryStore()
-    async with open_kv_client(store) as kv, kv.producer("jobs") as jobs:
+    async with open_channels(store) as kv, kv.producer("jobs") as jobs:
         key = ChannelKeys.of("default", jobs.channel).offsets("1", "nobody")
         await store.put(key, b"?", lease=NO_LEASE)
         async with kv.consumer("jobs") as consumer:

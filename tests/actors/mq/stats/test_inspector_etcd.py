@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import pytest
 import trio
 
-from actors.mq import open_kv_client
+from actors.mq import open_channels
 from actors.mq._channel._keys import PAGE_SIZE, ChannelKeys
 from actors.mq._channel._records import Offsets, encode_packed
 from leases import Put, open_store
@@ -33,7 +33,7 @@ async def test_offsets_of_100000_producers_are_paginated(etcd: EtcdServer) -> No
     offsets = encode_packed(Offsets(next=1, count=1, size=5, put=1, put_size=5))
     async with open_store(etcd.url("many")) as store:
         log = StoreLog(store)
-        async with open_kv_client(log.store(store, "client")) as kv, kv.producer("jobs") as jobs:
+        async with open_channels(log.store(store, "client")) as kv, kv.producer("jobs") as jobs:
             keys, atonce = ChannelKeys.of("default", jobs.channel), trio.CapacityLimiter(8)
             meta = await store.get(keys.meta)
             assert meta is not None

@@ -15,7 +15,7 @@ from typing import Any
 import trio
 
 from actors import Child, System, one_for_one, open_system
-from actors.node import Node, NodeKeeper, NodeSettings
+from actors.node import Node, NodeActor, NodeSettings
 from tests.actors.node.cluster._actors import Echo, Speaker, Watcher
 from transport.link import LinkSettings
 
@@ -90,7 +90,7 @@ async def main(name: str, links: dict[str, Any], store: str = "", ttl: int = 2, 
             cluster = Cluster(node, Leases(opened), ttl=ttl)
             await system.supervise(one_for_one(), *cluster.children(), name="net")
         else:
-            await system.supervise(one_for_one(), Child(NodeKeeper, node), name="net")
+            await system.supervise(one_for_one(), Child(NodeActor, node), name="net")
         say(ready=[str(address) for address in node.addresses])
         nursery.start_soon(show, node)
         await run_commands(system, node)

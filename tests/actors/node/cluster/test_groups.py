@@ -11,7 +11,7 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from actors import Actor, Group, InvalidSetting, Request, WrongSpecimen, handles
+from actors import Actor, ActorTypeMismatch, Group, InvalidSetting, Request, handles
 from actors.testing import eventually
 from tests.actors.node.cluster._actors import Echo, Speaker
 from tests.actors.node.cluster._virtual import ClusterEnvironment, Member
@@ -178,9 +178,9 @@ async def test_group_rejects_wrong_actor_type(
         await hire(a, b)
         group = a.node.group("workers", Worker)
         assert a.node.group("workers", Worker) is group
-        with pytest.raises(WrongSpecimen):
+        with pytest.raises(ActorTypeMismatch):
             a.node.group("workers", Speaker)
-        with pytest.raises(WrongSpecimen):
+        with pytest.raises(ActorTypeMismatch):
             group.join(a.system.find("/speaker", Speaker))  # type: ignore[arg-type]
         there = next(ref for ref in group.members if ref.path == "//b/worker")
         with pytest.raises(InvalidSetting):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from actors import Child, one_for_one
-from actors.node import Node, NodeKeeper, NodeSettings
+from actors.node import Node, NodeActor, NodeSettings
 from actors.testing import eventually, open_test_system
 from tests.actors.node.cluster._actors import Speaker
 
@@ -13,6 +13,6 @@ async def test_node_with_a_members_name_does_not_replace_its_link(place, autojum
         ends = await a.watch(await a.node.find("speaker", Speaker, at="b"))
         refused = a.node.refused["member"]
         namesake = Node(NodeSettings("b", seeds=[a.cluster.members[0].address]))
-        await system.supervise(one_for_one(), Child(NodeKeeper, namesake))
+        await system.supervise(one_for_one(), Child(NodeActor, namesake))
         await eventually(lambda: ends or a.node.refused["member"] > refused)
         assert ends == []

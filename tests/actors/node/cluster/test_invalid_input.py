@@ -14,7 +14,7 @@ import trustme
 from wsproto.events import BytesMessage, CloseConnection
 
 from actors import Child, InvalidSetting, one_for_one, open_system
-from actors.node import Node, NodeKeeper, NodeSettings, NotGranted
+from actors.node import Node, NodeActor, NodeSettings, NotGranted
 from actors.node._keeper import take_snapshot
 from actors.node._remoting._control import Find, Found
 from actors.node._remoting._error_codec import pack, read_error
@@ -68,11 +68,11 @@ async def bank(settings: NodeSettings, friend: NodeSettings) -> AsyncGenerator[T
         heard: list[str] = []
         node = Node(settings)
         node.export(await system.spawn(Speaker, "bank", heard, name="speaker"), "speaker")
-        await system.supervise(one_for_one(), Child(NodeKeeper, node, name="node"))
+        await system.supervise(one_for_one(), Child(NodeActor, node, name="node"))
         (address,) = node.addresses
         assert isinstance(address, TcpAddress)
         there = Node(attrs.evolve(friend, seeds=[address]))
-        await other.supervise(one_for_one(), Child(NodeKeeper, there, name="node"))
+        await other.supervise(one_for_one(), Child(NodeActor, there, name="node"))
         with trio.fail_after(WITHIN):
             speaker = await there.find("speaker", Speaker, at="bank")
         asked = 0
@@ -137,7 +137,7 @@ async def test_certificate_determines_node_name_and_grants() -> None:
         async def dial(settings: NodeSettings, ready: Callable[[Node], Awaitable[object]]) -> None:
             async with open_system(shutdown_within=5) as system:
                 node = Node(attrs.evolve(settings, seeds=[there.address]))
-                await system.supervise(one_for_one(), Child(NodeKeeper, node))
+                await system.supervise(one_for_one(), Child(NodeActor, node))
                 await ready(node)
 
         def refused(code: str) -> Callable[[Node], Awaitable[object]]:

@@ -12,7 +12,7 @@ import trio.testing
 from trio.testing import MockClock
 
 from actors import Child, one_for_one
-from actors.node import Node, NodeKeeper, NodeSettings
+from actors.node import Node, NodeActor, NodeSettings
 from actors.testing import eventually, open_test_system
 from tests.actors.node.cluster._actors import Echo, Speaker
 from tests.actors.node.cluster._virtual import TTL, ClusterEnvironment
@@ -157,7 +157,7 @@ async def test_a_node_that_did_not_join_is_refused_and_a_child_process_is_not(
 ) -> None:
     async with place.members("a") as (a,), open_test_system() as system:
         stranger = Node(NodeSettings("stranger", seeds=[a.cluster.members[0].address]))
-        await system.supervise(one_for_one(), Child(NodeKeeper, stranger))
+        await system.supervise(one_for_one(), Child(NodeActor, stranger))
         await eventually(lambda: a.node.refused["member"])
         assert a.node.others == ()
         async with trio.open_nursery() as nursery:

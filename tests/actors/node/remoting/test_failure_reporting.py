@@ -17,7 +17,7 @@ import pytest
 import trio
 
 from actors import Actor, ActorCrashed, Child, Inbox, InvalidSetting, Ref, Request, StartFailed, handles, one_for_one
-from actors.node import Node, NodeKeeper, NodeSettings, NotDelivered, NotPortable, RemoteFailure, in_process
+from actors.node import Node, NodeActor, NodeSettings, NotDelivered, NotSerializable, RemoteFailure, in_process
 from actors.node._process._boot import end_with
 from actors.testing import open_test_system
 from tests.actors.node._pair import Ask, Note, Recorder, Slowly, open_pair
@@ -114,7 +114,7 @@ async def test_unserializable_tell_raises_while_reconnecting(autojump_clock):
         _, ref = await exported(pair)
         pair.cable.cut()
         await trio.sleep(0.1)
-        with pytest.raises(NotPortable, match="field 'n'"):
+        with pytest.raises(NotSerializable, match="field 'n'"):
             ref.tell(Note("one"))
 
 
@@ -180,7 +180,7 @@ async def test_late_remote_reply_is_counted(autojump_clock):
 async def test_undefined_reply_or_parameter_type_is_named(autojump_clock):
     async with open_pair() as pair:
         _, ref = await exported(pair, Worker)
-        with pytest.raises(NotPortable, match=r"\(answer\).*Undefined"):
+        with pytest.raises(NotSerializable, match=r"\(answer\).*Undefined"):
             await ref.ask(Unanswerable())
         with pytest.raises(ClassUnfit, match="field 'limit'"):
             pair.b.allow(undefined_parameter)
@@ -222,7 +222,7 @@ async def test_ref_of_a_spawned_actor_that_finishes_immediately_stops(autojump_c
 async def test_refs_are_lost_even_if_the_keeper_is_killed(autojump_clock):
     async with open_pair(plugged=False) as pair, open_test_system() as system, trio.open_nursery() as nursery:
         node = Node(NodeSettings("c"))
-        keeper = await system.spawn(NodeKeeper, node)
+        keeper = await system.spawn(NodeActor, node)
         cable = type(pair.cable)(nursery, node, pair.b, sockets=False)
         cable.plug()
         pair.b.export(await pair.there.spawn(Worker), "actor")
@@ -247,7 +247,7 @@ async def test_proxy_that_waits_for_a_lost_node_can_be_stopped(autojump_clock):
 async def test_second_keeper_of_a_node_fails_to_start(autojump_clock):
     async with open_pair() as pair:
         with pytest.raises(StartFailed, match="already running"):
-            await pair.here.spawn(NodeKeeper, pair.a)
+            await pair.here.spawn(NodeActor, pair.a)
         assert pair.a.is_running
 
 

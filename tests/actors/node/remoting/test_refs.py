@@ -15,6 +15,7 @@ from actors import (
     Actor,
     ActorCrashed,
     ActorStopped,
+    ActorTypeMismatch,
     Child,
     Exit,
     Group,
@@ -24,11 +25,10 @@ from actors import (
     MessageDropped,
     Ref,
     Request,
-    WrongSpecimen,
     handles,
     one_for_one,
 )
-from actors.node import NodeKeeper, NotExported, NotGranted, NotPortable, RemoteFailure
+from actors.node import NodeActor, NotExported, NotGranted, NotSerializable, RemoteFailure
 from actors.node._remoting._remote_cell import WINDOW
 from tests.actors._systems import Doer, DoNow, outcome_of
 from tests.actors.node._pair import (
@@ -125,7 +125,7 @@ async def test_remote_errors_match_local_errors(autojump_clock: trio.abc.Clock) 
 async def test_unserializable_reply_fails_only_its_request(autojump_clock: trio.abc.Clock) -> None:
     async with open_pair() as pair:
         ref = await recorder(pair, [])
-        with pytest.raises(NotPortable, match="reply"):
+        with pytest.raises(NotSerializable, match="reply"):
             await ref.ask(WrongAnswer())
         assert await ref.ask(Ask(1)) == 1
 
@@ -135,9 +135,9 @@ async def test_unserializable_message_raises_at_sender(autojump_clock: trio.abc.
         doer = await pair.there.spawn(Doer, name="doer")
         pair.b.export(doer, "doer")
         ref = await pair.find("doer", Doer)
-        with pytest.raises(NotPortable, match="fn"):
+        with pytest.raises(NotSerializable, match="fn"):
             ref.tell(DoNow(print))
-        with pytest.raises(NotPortable, match="fn"):
+        with pytest.raises(NotSerializable, match="fn"):
             await ref.ask(DoNow(print))
 
 
@@ -219,7 +219,7 @@ async def test_find_checks_actor_type(autojump_clock: trio.abc.Clock) -> None:
 
     async with open_pair() as pair:
         await recorder(pair, [])
-        with pytest.raises(WrongSpecimen):
+        with pytest.raises(ActorTypeMismatch):
             await pair.find("recorder", other)
 
 
@@ -358,8 +358,8 @@ async def test_find_on_the_own_node_returns_the_local_ref(autojump_clock):
         assert await pair.a.find("recorder", Recorder, at="a") is ref
         with pytest.raises(NotExported):
             await pair.a.find("other", Recorder, at="a")
-        with pytest.raises(WrongSpecimen):
-            await pair.a.find("recorder", NodeKeeper, at="a")
+        with pytest.raises(ActorTypeMismatch):
+            await pair.a.find("recorder", NodeActor, at="a")
 
 
 async def test_a_remote_crash_shows_the_line_of_the_application_and_no_other(autojump_clock):

@@ -9,7 +9,7 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 
 from actors import ActorStopped, Exit, Ref, StartFailed, Terminated
-from actors.node import DeliveryUnknown, Node, NodeKeeper, NodeLost, NodeSettings, NodeStopped, NotDelivered
+from actors.node import DeliveryUnknown, Node, NodeActor, NodeLost, NodeSettings, NodeStopped, NotDelivered
 from actors.testing import open_test_system
 from tests.actors._systems import Doer, DoNow, outcome_of
 from tests.actors.core.test_watch import Watcher, watch
@@ -194,7 +194,7 @@ async def test_node_survives_keeper_restart(autojump_clock: trio.abc.Clock) -> N
     """Exports and remote refs survive a crash of the keeper."""
     async with open_pair(unread_failures=True) as pair:
         ref = await exported(pair, [])
-        keeper = pair.there.find("/net/node", NodeKeeper)
+        keeper = pair.there.find("/net/node", NodeActor)
         keeper.mailbox_.cell.child_failed([Crash()])
         await trio.sleep(0.5)
         assert keeper.generation == 2
@@ -209,7 +209,7 @@ async def test_a_node_that_cannot_listen_does_not_start() -> None:
             port: int = listener.socket.getsockname()[1]
             node = Node(NodeSettings("a", listen=[f"tcp://127.0.0.1:{port}"], token=bytes(16)))
             with pytest.raises(StartFailed) as failed:
-                await system.spawn(NodeKeeper, node)
+                await system.spawn(NodeActor, node)
         assert isinstance(failed.value.cause, ListenFailed)
         with pytest.raises(NodeStopped):
             await node.find("recorder", Recorder, at="b")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 import trio
 
-from actors.node import DeliveryUnknown, NotPortable
+from actors.node import DeliveryUnknown, NotSerializable
 from tests.actors.node._pair import Ask, Note, Recorder, open_pair
 from tests.actors.node._size_limit_peer import Exchange, Files
 from transport.link import Link, LinkSettings
@@ -39,17 +39,17 @@ async def test_oversized_message_or_reply_fails_alone(autojump_clock, low, conne
             pair.cable.cut()
             await trio.sleep(0.1)
         recorder.tell(Note(1, LARGE[100:]))
-        with pytest.raises(NotPortable, match=problem):
+        with pytest.raises(NotSerializable, match=problem):
             recorder.tell(Note(2, LARGE))
-        with pytest.raises(NotPortable, match=problem):
+        with pytest.raises(NotSerializable, match=problem):
             await recorder.send(Note(3, LARGE))
         if not connected:
             pair.cable.plug()
         for message in Exchange(LARGE), Exchange(reply_size=len(LARGE)):
-            with pytest.raises(NotPortable, match=problem):
+            with pytest.raises(NotSerializable, match=problem):
                 await files.ask(message)
         pair.b.allow(Holder)
-        with pytest.raises(NotPortable, match=problem):
+        with pytest.raises(NotSerializable, match=problem):
             await pair.a.spawn_on("b", Holder, LARGE)
         await recorder.ask(Ask(4))
     assert log == [1, 4]
@@ -60,7 +60,7 @@ async def test_oversized_frame_of_an_older_node_fails_alone(autojump_clock, olde
     log = []
     async with open_pair(**{f"{low}_links": LOW}) as pair:
         recorder, files = await remote(pair, Recorder, log), await remote(pair, Files)
-        with pytest.raises(NotPortable, match=f"bulk_frame of node '{low}'"):
+        with pytest.raises(NotSerializable, match=f"bulk_frame of node '{low}'"):
             await files.ask(Exchange(LARGE) if low == "b" else Exchange(reply_size=len(LARGE)))
         if low == "b":
             for _ in range(20):  # More than the credit, which must come back.
@@ -77,6 +77,6 @@ async def test_limit_of_an_older_node_is_learned_when_it_closes_the_link(autojum
         with pytest.raises(DeliveryUnknown, match="exceeds 20000 bytes"):
             await files.ask(Exchange(LARGE))
         pair.cable.plug()
-        with pytest.raises(NotPortable):
+        with pytest.raises(NotSerializable):
             await files.ask(Exchange(LARGE))
         assert await files.ask(Exchange(reply_size=1)) == bytes(1)

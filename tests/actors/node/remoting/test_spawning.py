@@ -9,7 +9,7 @@ import pytest
 import trio
 
 from actors import Actor, Exit, Inbox, NameTaken, NotABody, Request, StartFailed, handles
-from actors.node import NotGranted, NotPortable, RemoteFailure
+from actors.node import NotGranted, NotSerializable, RemoteFailure
 from tests.actors.node._pair import open_pair
 
 
@@ -70,7 +70,7 @@ async def test_remote_spawn_reports_startup_errors(autojump_clock: trio.abc.Cloc
             await pair.a.spawn_on("b", Counter, Start(1), 0)
         assert isinstance(failed.value.cause, RemoteFailure)
         assert failed.value.cause.kind == "ValueError"
-        with pytest.raises(NotPortable):
+        with pytest.raises(NotSerializable):
             await pair.a.spawn_on("b", Counter, "no start")  # type: ignore[arg-type]
         await pair.a.spawn_on("b", Counter, Start(1), name="one")
         with pytest.raises(NameTaken):

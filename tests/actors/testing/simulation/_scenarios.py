@@ -15,7 +15,7 @@ import trio
 
 from actors import Actor, ActorError, Child, Inbox, Terminated, handles, one_for_one, open_system
 from actors.entities import EntitySettings, open_entities
-from actors.mq import MPMC, ChannelError, open_kv_client
+from actors.mq import MPMC, ChannelError, open_channels
 from actors.node import Cluster, Node, NodeSettings
 from actors.testing import eventually
 from actors.tubes import TubeClient, TubesError, TubeServer, TubeSettings
@@ -60,7 +60,7 @@ async def channel(simulation, url=ETCD, payload_url="redis://store", large=5000)
     async def produce():
         async with (
             service() as system,
-            open_kv_client(url, payload=payload_url, system=system) as kv,
+            open_channels(url, payload=payload_url, system=system) as kv,
             kv.producer("orders", **settings) as orders,
         ):
             for number in numbers:
@@ -71,7 +71,7 @@ async def channel(simulation, url=ETCD, payload_url="redis://store", large=5000)
     async def consume():
         async with (
             service() as system,
-            open_kv_client(url, payload=payload_url, system=system) as kv,
+            open_channels(url, payload=payload_url, system=system) as kv,
             kv.consumer("orders", **settings) as orders,
         ):
             async for message in orders:

@@ -26,7 +26,7 @@ import pytest
 import trio
 
 from actors import aio, open_system
-from actors.node import Node, NodeKeeper, NodeSettings
+from actors.node import Node, NodeActor, NodeSettings
 from actors.testing import SimulationFailed, run_simulation, run_virtual
 from lifecycle import (
     FixedRate,
@@ -397,7 +397,7 @@ async def test_module_level_components_start_again_after_a_crash(simulation):
 
     async def main():
         async with open_system() as system, trio.open_nursery() as nursery:
-            await system.spawn(NodeKeeper, NODE)
+            await system.spawn(NodeActor, NODE)
             nursery.start_soon(WRITER.run)
             loaded.append(getattr(await WRITER.load("count", path), "data", None))
             await WRITER.submit_next("count", path, b"1").durable()
