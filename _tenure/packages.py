@@ -9,7 +9,7 @@ PUBLIC_PACKAGES = (
     *("actors", "actors.aio", "actors.app", "actors.django", "actors.entities", "actors.keepalive"),
     *("actors.metadata_io", "actors.mq", "actors.net", "actors.node", "actors.page", "actors.scheduled"),
     *("actors.testing", "actors.tracing", "actors.tubes", "leases", "leases.etcd", "leases.memory", "leases.payload"),
-    *("leases.postgres", "leases.sqlite", "lifecycle", "transport", "transport.beanstalk", "transport.link"),
+    *("leases.postgres", "leases.sqlite", "lifecycle", "transport", "transport.link"),
     "transport.wire",
 )
 

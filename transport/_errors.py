@@ -80,4 +80,4 @@ class SocketClosed(TransportError):
         return f"WebSocket closed with code {self.code}: {self.reason}"
 
 
-export_errors("transport")
+export_errors("transport", private=(SocketClosed,))

@@ -8,14 +8,14 @@ import msgspec
 import trio
 
 from lifecycle._util._struct import Struct
-from transport import SocketClosed
+from transport._errors import SocketClosed
 
 from ._view import ViewRequest
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from transport import HttpSocket
+    from transport._http._websocket import HttpSocket
 
     from ._sampler import TreeSampler
     from ._view import EmptyView, ViewerState

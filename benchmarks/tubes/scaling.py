@@ -14,7 +14,7 @@ from actors.tubes._job_store._executor import CommandExecutor
 from actors.tubes._job_store._large_kick import LargeKick
 from actors.tubes._job_store._store import TubeStore
 from actors.tubes._job_store._tube import ClientState
-from transport import beanstalk as commands
+from transport import _beanstalk as commands
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

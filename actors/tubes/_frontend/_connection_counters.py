@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, final, get_args
 
-from transport.beanstalk import (
+from transport._beanstalk import (
     Bury,
     Command,
     Delete,

@@ -22,11 +22,11 @@ from actors.tubes._owner._messages import (
     RemoveWaiter,
     Served,
 )
-from transport.beanstalk import ReserveWithTimeout
+from transport._beanstalk import ReserveWithTimeout
 
 if TYPE_CHECKING:
     from actors.tubes._owner._messages import JobRank, SessionEvent
-    from transport.beanstalk import Command
+    from transport._beanstalk import Command
 
     from ._connection import ClientConnection
     from ._connection_counters import ConnectionCounters

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, final
 
 from actors.tubes._job_store._tube import DEFAULT
-from transport.beanstalk import (
+from transport._beanstalk import (
     Bury,
     Delete,
     Kick,
@@ -32,7 +32,7 @@ from transport.beanstalk import (
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from transport.beanstalk import Command
+    from transport._beanstalk import Command
 
 
 USED_TUBE_COMMANDS: Final[frozenset[type[object]]] = frozenset((Put, PeekReady, PeekDelayed, PeekBuried, Kick))

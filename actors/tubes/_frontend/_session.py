@@ -10,7 +10,7 @@ import trio
 from actors.tubes import _replies as protocol
 from actors.tubes._owner._messages import StopUsing
 from lifecycle._util._logs import get_logger
-from transport.beanstalk import (
+from transport._beanstalk import (
     CommandParser,
     Ignore,
     Kick,
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from actors.tubes._owner._messages import OwnerReply
-    from transport.beanstalk import Command
+    from transport._beanstalk import Command
 
     from ._connection import ClientConnection
     from ._server_state import ServerState

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final, final
 
 from actors.tubes import _replies as protocol
-from transport.beanstalk import (
+from transport._beanstalk import (
     Bury,
     Delete,
     Ignore,
@@ -35,7 +35,7 @@ from ._large_kick import KICK_STEP
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
 
-    from transport.beanstalk import Command
+    from transport._beanstalk import Command
 
     from ._job import Job
     from ._store import TubeStore

@@ -20,7 +20,7 @@ from actors.tubes._owner._messages import (
     Restore,
     StopUsing,
 )
-from transport.beanstalk import Ignore, Peek, PeekBuried, PeekDelayed, PeekReady, StatsJob, StatsTube, Use, Watch
+from transport._beanstalk import Ignore, Peek, PeekBuried, PeekDelayed, PeekReady, StatsJob, StatsTube, Use, Watch
 
 from ._ipc_connection import IpcConnection, RequestFrame, pack, unpack_response
 from ._worker_config import owner_name

@@ -18,7 +18,7 @@ from actors.tubes._datadir._fence import Fence
 from actors.tubes._datadir._ids import ID_BLOCK_SIZE
 from actors.tubes._errors import JobIdsExhausted
 from actors.tubes._frontend._connection_counters import COUNTED
-from transport.beanstalk import Put, RefusedPut
+from transport._beanstalk import Put, RefusedPut
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

@@ -17,7 +17,7 @@ import attrs
 from actors.tubes._errors import ImportRefused
 from actors.tubes._job_store._saved_job import SavedJob
 from lifecycle._util._struct import replace
-from transport.beanstalk import LONGEST_NAME, is_tube_name
+from transport._beanstalk import LONGEST_NAME, is_tube_name
 
 if TYPE_CHECKING:
     from pathlib import Path

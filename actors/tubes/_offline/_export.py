@@ -17,7 +17,7 @@ from actors.tubes._errors import ImportRefused
 from actors.tubes._job_store._saved_job import SavedJob, SavedState
 from lifecycle._util._json_lines import HEADER_BYTES, LineReader, LineRefused
 from lifecycle._util._text import printable
-from transport.beanstalk import is_tube_name
+from transport._beanstalk import is_tube_name
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from transport.beanstalk import (
+from transport._beanstalk import (
     LONGEST_NAME,
     Bury,
     Command,

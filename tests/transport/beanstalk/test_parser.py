@@ -8,7 +8,7 @@ import pytest
 from hypothesis import example, given, strategies as st
 
 from tests._scale import scaled
-from transport.beanstalk import (
+from transport._beanstalk import (
     LONGEST_LINE,
     MAX_JOB_SIZE,
     Command,

@@ -13,7 +13,9 @@ from wsproto.events import CloseConnection, Ping, Pong
 from actors.testing import eventually
 from tests.transport.http._client import Reply, talk
 from tests.transport.http._websocket import UPGRADE, Closed, Websocket, websocket
-from transport import HttpFile, HttpRequest, HttpResponse, HttpServer, HttpSettings, HttpSite, HttpSocket, SocketClosed
+from transport import HttpFile, HttpRequest, HttpResponse, HttpServer, HttpSettings, HttpSite
+from transport._errors import SocketClosed
+from transport._http._websocket import HttpSocket
 
 TOKEN = "a-token-that-is-long-enough"
 JSON = ("Content-Type: application/json", f"Authorization: Bearer {TOKEN}")

@@ -11,7 +11,7 @@ from actors.tubes._job_store._saved_job import SavedJob, in_order, save
 from actors.tubes._job_store._store import TubeStore
 from actors.tubes._job_store._tube import ClientState
 from tests.actors.tubes._invariants import check
-from transport.beanstalk import CommandParser
+from transport._beanstalk import CommandParser
 
 if TYPE_CHECKING:
     from actors.tubes._job_store._job import Job

@@ -10,7 +10,7 @@ import trio.testing
 from actors.tubes import _replies as protocol
 from actors.tubes._job_store._tube import ClientState
 from tests.actors.tubes._invariants import check
-from transport.beanstalk import (
+from transport._beanstalk import (
     Command,
     CommandParser,
     Ignore,

@@ -244,7 +244,7 @@ def test_stale_heap_entries_are_bounded(harness: StoreHarness) -> None:
 
 
 def test_batch_stops_at_a_blocking_reserve(harness: StoreHarness) -> None:
-    from transport.beanstalk import CommandParser, Reserve
+    from transport._beanstalk import CommandParser, Reserve
 
     stream = b"put 0 0 9 0\r\n\r\nreserve\r\ndelete 1\r\nreserve\r\nwatch t\r\n"
     commands = CommandParser().receive(stream)

@@ -13,7 +13,7 @@ from actors.testing import FaultPlan, eventually, simulated
 from actors.tubes import TubeDisconnected, TubeJob, TubeNotFound, TubeTimedOut
 from actors.tubes._owner._messages import AddWaiter, ClaimJob, Execute, FindBest, RemoveWaiter, StopUsing
 from tests._scale import scaled
-from transport.beanstalk import Put, Use, Watch
+from transport._beanstalk import Put, Use, Watch
 
 from ._servers import CrashingConnect, FakeSession, outcome, serving, waiting
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from actors.tubes._owner._messages import Execute
-from transport.beanstalk import Put, Use
+from transport._beanstalk import Put, Use
 
 from ._servers import FakeSession
 from .test_crashes import crash_owner, home_of

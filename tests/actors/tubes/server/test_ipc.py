@@ -50,7 +50,7 @@ from actors.tubes._owner._messages import (
     StopUsing,
 )
 from tools.conformance import ROOT
-from transport.beanstalk import Delete, Peek, Put, RefusedPut, Reserve, ReserveWithTimeout, StatsTube, Use
+from transport._beanstalk import Delete, Peek, Put, RefusedPut, Reserve, ReserveWithTimeout, StatsTube, Use
 
 from ._servers import FakeSession
 

@@ -12,7 +12,7 @@ from actors.testing import eventually
 from actors.tubes import GetAddresses, TubeClient, TubeDisconnected, TubeJob
 from actors.tubes._frontend import _poller
 from actors.tubes._job_store._store import TubeStore
-from transport.beanstalk import CommandParser
+from transport._beanstalk import CommandParser
 
 from ._servers import outcome, serving
 
