@@ -32,7 +32,6 @@ if TYPE_CHECKING:
         IdsContended as IdsContended,
         IdsExhausted as IdsExhausted,
         KeyExists as KeyExists,
-        KeyNotInTable as KeyNotInTable,
         KeyRefused as KeyRefused,
         LeaseContractViolation as LeaseContractViolation,
         LeaseExists as LeaseExists,
@@ -83,7 +82,6 @@ if TYPE_CHECKING:
         KeptLease as KeptLease,
         LeaseManagerSnapshot as LeaseManagerSnapshot,
     )
-    from ._keepalive._suspend_clock import SuspendMeter as SuspendMeter
     from ._leases import Leases as Leases, open_leases as open_leases
     from ._membership._member import Member as Member, MemberInfo as MemberInfo
     from ._membership._members import (
@@ -96,7 +94,6 @@ if TYPE_CHECKING:
     )
     from ._membership._membership import Membership as Membership, join as join
     from ._open import open_store as open_store
-    from ._store._keys import LEASE_KEYS as LEASE_KEYS, KeyRule as KeyRule, KeyTable as KeyTable
     from ._store._protocol import (
         CoordinationStore as CoordinationStore,
         InstantStore as InstantStore,
@@ -134,23 +131,20 @@ if TYPE_CHECKING:
     from ._watch._settings import HubSettings as HubSettings
     from ._watch._snapshot import HubCounts as HubCounts, HubSnapshot as HubSnapshot, PrefixSnapshot as PrefixSnapshot
     from ._watch._view import PrefixView as PrefixView, Resynced as Resynced
-    from .etcd import EtcdStore as EtcdStore, EtcdUrl as EtcdUrl
-    from .memory import (
-        MemoryClient as MemoryClient,
-        MemoryFaults as MemoryFaults,
-        MemoryState as MemoryState,
-        MemoryStore as MemoryStore,
-    )
-    from .payload import (
-        CoordinatedPayloads as CoordinatedPayloads,
+    from .etcd._store import EtcdStore as EtcdStore
+    from .memory import MemoryFaults as MemoryFaults, MemoryStore as MemoryStore
+    from .memory._client import MemoryClient as MemoryClient
+    from .memory._store import MemoryState as MemoryState
+    from .payload import MemoryPayloads as MemoryPayloads
+    from .payload._coordinated import CoordinatedPayloads as CoordinatedPayloads
+    from .payload._open import open_payloads as open_payloads
+    from .payload._redis._store import RedisPayloads as RedisPayloads
+    from .payload._store import (
         InstantPayloads as InstantPayloads,
-        MemoryPayloads as MemoryPayloads,
         PayloadStore as PayloadStore,
         PayloadUsage as PayloadUsage,
-        RedisPayloads as RedisPayloads,
-        open_payloads as open_payloads,
     )
-    from .sqlite import SqliteStore as SqliteStore
+    from .sqlite._store import SqliteStore as SqliteStore
 else:
     from _tenure.shadowing import explain_shadowing
 

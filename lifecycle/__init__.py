@@ -121,7 +121,7 @@ if TYPE_CHECKING:
         LocalFiles as LocalFiles,
         OpenFile as OpenFile,
     )
-    from ._files._persist import ensure_directory as ensure_directory, persist as persist
+    from ._files._persist import persist as persist
     from ._files._sweep import (
         DirectoryLock as DirectoryLock,
         SweptTemporaries as SweptTemporaries,
@@ -162,10 +162,7 @@ if TYPE_CHECKING:
     from ._lanes._process import ProcessLane as ProcessLane
     from ._lanes._snapshot import LaneSnapshot as LaneSnapshot, LanesSnapshot as LanesSnapshot, LaneTask as LaneTask
     from ._lanes._thread import DedicatedThread as DedicatedThread, ThreadStop as ThreadStop
-    from ._machine._detection import (
-        available_parallelism as available_parallelism,
-        detect_memory_limit as detect_memory_limit,
-    )
+    from ._machine._detection import detect_memory_limit as detect_memory_limit
     from ._machine._machine import LocalMachine as LocalMachine, MachineView as MachineView
     from ._machine._memory import MemoryLimit as MemoryLimit, MemoryPolicy as MemoryPolicy, MemorySource as MemorySource
     from ._metadata._errors import (
@@ -191,7 +188,6 @@ if TYPE_CHECKING:
     from ._metadata._store import FileStore as FileStore, MetadataStore as MetadataStore
     from ._metadata._targets import MetadataTargets as MetadataTargets
     from ._metadata._types import (
-        LAST_GENERATION as LAST_GENERATION,
         CommitOutcomeUnknown as CommitOutcomeUnknown,
         Durable as Durable,
         FailedBeforeCommit as FailedBeforeCommit,
@@ -266,7 +262,7 @@ if TYPE_CHECKING:
     from ._service._settings import ServiceSettings as ServiceSettings
     from ._service._state import ServiceState as ServiceState, ServiceTransition as ServiceTransition
     from ._service._tasks import ServiceServer as ServiceServer
-    from ._tasks._deadline import ShutdownDeadline as ShutdownDeadline, scope_until as scope_until
+    from ._tasks._deadline import ShutdownDeadline as ShutdownDeadline
     from ._tasks._group import TaskGroup as TaskGroup
     from ._tasks._operation import (
         Operation as Operation,
@@ -275,17 +271,9 @@ if TYPE_CHECKING:
         OperationOutcomes as OperationOutcomes,
     )
     from ._tasks._spawner import SpawnedTask as SpawnedTask, StopToken as StopToken, TaskSpawner as TaskSpawner
-    from ._tasks._stack import task_stack as task_stack
-    from ._tasks._task import (
-        GroupTask as GroupTask,
-        StopMode as StopMode,
-        TaskHandle as TaskHandle,
-        TaskKind as TaskKind,
-        TaskRecord as TaskRecord,
-        WatchedTask as WatchedTask,
-    )
+    from ._tasks._task import StopMode as StopMode, TaskHandle as TaskHandle, TaskKind as TaskKind
     from ._util._exceptions import leaves as leaves
-    from ._util._logs import EventLog as EventLog, current_trace_id as current_trace_id
+    from ._util._logs import EventLog as EventLog
 else:
     from ._util._lazy import export_lazily
 

@@ -17,7 +17,7 @@ import hypothesis
 import pytest
 from trio.testing import MockClock
 
-from actors.testing import seeded_scheduler
+from actors.testing._scheduler import seeded_scheduler
 from tests._clocks import SLOW_RATE
 from tests._scale import scaled
 from tools.conformance import COMPLETE, ROOT, MalformedRow, row_of, rows_of

@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 import ast
-import inspect
 import re
 import sys
-from collections import defaultdict
 from functools import cache
 from importlib import import_module
 from importlib.util import resolve_name
@@ -14,8 +12,6 @@ from itertools import pairwise
 from pathlib import Path
 from pkgutil import walk_packages
 from typing import TYPE_CHECKING, Final
-
-from tools.internal_names import INTERNAL_EXPORTS
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -53,8 +49,7 @@ def public_modules() -> tuple[str, ...]:
 
 def public_names(package: str) -> list[str]:
     """Return the names that a package exports, except those that only Tenure itself uses."""
-    names = import_module(package).__all__
-    return [name for name in names if not name.endswith("_") and f"{package}.{name}" not in INTERNAL_EXPORTS]
+    return [name for name in import_module(package).__all__ if not name.endswith("_")]
 
 
 @cache
@@ -62,24 +57,6 @@ def everyday_names() -> tuple[str, ...]:
     """Return the qualified names in the manual's table of everyday names, in order."""
     rows = EVERYDAY_ROW.findall((ROOT / "docs/reference/index.md").read_text(encoding="utf-8"))
     return tuple(f"{package}.{name}" for _, package, names in rows for name in re.findall(r"\w+", names))
-
-
-@cache
-def aliases(package: str) -> dict[str, str]:
-    """Map each released name in a package that has a standard name to the latter."""
-    module = import_module(package)
-    names: defaultdict[object, list[str]] = defaultdict(list)
-    for name in module.__all__:
-        if inspect.isclass(value := getattr(module, name)) or inspect.isfunction(value):
-            names[value].append(name)
-    found: dict[str, str] = {}
-    for both in names.values():
-        value = getattr(module, both[0])
-        if len(both) == 2 and value.__name__ in both:
-            own, other = both if both[0] == value.__name__ else both[::-1]
-            released, standard = (own, other) if inspect.isclass(value) else (other, own)
-            found[released] = standard
-    return found
 
 
 @cache
@@ -135,13 +112,11 @@ def _summary(docstring: str) -> str:
 def _section(package: str) -> Iterator[str]:
     module = import_module(package)
     yield f"## {package}\n\n{_summary(module.__doc__ or '')}\n"
-    groups: dict[str, list[str]] = {"Everyday names": [], "Names": [], "Errors": [], "Aliases": []}
+    groups: dict[str, list[str]] = {"Everyday names": [], "Names": [], "Errors": []}
     for name in sorted(public_names(package), key=lambda name: (name.casefold(), name)):
         path, text = _definition(package, name)
         value = getattr(module, name)
-        if name in aliases(package):
-            group, text = "Aliases", f"The same as `{aliases(package)[name]}`."
-        elif f"{package}.{name}" in everyday_names():
+        if f"{package}.{name}" in everyday_names():
             group = "Everyday names"
         else:
             group = "Errors" if isinstance(value, type) and issubclass(value, BaseException) else "Names"

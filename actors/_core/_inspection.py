@@ -15,8 +15,8 @@ import trio
 
 from actors._mailbox._envelopes import NO_ITEM
 from actors._telemetry._dump import ActorDump, TreeDump
-from lifecycle import task_stack
 from lifecycle._metrics._label_limit import LabelLimiter
+from lifecycle._tasks._stack import task_stack
 from lifecycle._util._callables import name_of
 
 from ._cell import Cell

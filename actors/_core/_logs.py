@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, final
 
-from lifecycle import EventLog, current_trace_id
+from lifecycle import EventLog
+from lifecycle._util._logs import current_trace_id
 
 from ._current import current_cell
 

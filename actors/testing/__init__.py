@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from ._files._power_cut import CutReport as CutReport, CutRule as CutRule, PowerCut as PowerCut
     from ._open import open_test_system as open_test_system
     from ._probe import Probe as Probe, open_probe as open_probe
-    from ._scheduler import run_virtual as run_virtual, seeded_scheduler as seeded_scheduler
+    from ._scheduler import run_virtual as run_virtual
     from ._simulated import simulated as simulated
     from ._simulation._host import SimulatedHost as SimulatedHost
     from ._simulation._run import run_simulation as run_simulation

@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 import re
-from importlib import import_module
 from typing import TYPE_CHECKING
 
 from sphinx.ext.napoleon import Config
 from sphinx.ext.napoleon.docstring import GoogleDocstring
 
-from tools.api_index import aliases, public_modules
 from tools.internal_names import INTERNAL_CONSTRUCTORS
 
 if TYPE_CHECKING:
@@ -23,11 +21,6 @@ SECTIONS = Config(napoleon_use_ivar=True, napoleon_use_param=False)
 
 
 def setup(app: Sphinx) -> None:
-    for package in public_modules():
-        for released, standard in aliases(package).items():
-            # Otherwise Sphinx would document the class, and show it in signatures, under its released name.
-            value = getattr(import_module(package), released)
-            value.__name__ = value.__qualname__ = standard
     app.connect("autodoc-process-docstring", _read_docstring)
     app.connect("autodoc-process-signature", _read_signature)
     app.connect("autodoc-skip-member", _skip)

@@ -16,7 +16,8 @@ from ._payload_validation import check_values, freeze_parts
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence
 
-    from leases.payload import Parts, PayloadStore
+    from leases.payload import Parts
+    from leases.payload._store import PayloadStore
 
     from ._protocol import LeaseStore
     from ._values import LeaseGrant, LeaseInfo, StoreLimits

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
     from leases.memory._network import SimulatedNetwork
     from leases.postgres._session import Session
-    from leases.sqlite import SqliteStore
+    from leases.sqlite._store import SqliteStore
     from lifecycle._util._environment import StoreConnection
 
     from ._protocol import CoordinationStore

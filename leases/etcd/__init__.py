@@ -12,8 +12,7 @@ write is safe to retry.
 
 from __future__ import annotations
 
-from ._rpc_client import CallSettings
-from ._store import ETCD_LIMITS, EtcdStore
+from ._store import ETCD_LIMITS
 from ._url import EtcdUrl
 
-__all__ = ["ETCD_LIMITS", "CallSettings", "EtcdStore", "EtcdUrl"]
+__all__ = ["ETCD_LIMITS", "EtcdUrl"]

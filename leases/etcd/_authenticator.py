@@ -109,7 +109,7 @@ class Authenticator:
             with on_thread_limit(partial(StoreUnavailable, self.store, "login")):
                 password = await self.credentials.read()
         except (OSError, ValueError) as error:
-            raise self._refused(f"cannot read the password from {self.credentials.source}") from error
+            raise self._refused(self.credentials.describe_failure(error)) from error
         body = msgspec.json.encode({"name": self.credentials.user, "password": password})
         try:
             answer = await self._send_login(body)

@@ -7,17 +7,14 @@ calls or a watch wakes.
 
 from __future__ import annotations
 
-from ._client import MemoryClient
 from ._faults import FaultKind, InjectedFault, MemoryFaults, Operation
 from ._keyspace import Retention
-from ._store import MemoryState, MemoryStore
+from ._store import MemoryStore
 
 __all__ = [
     "FaultKind",
     "InjectedFault",
-    "MemoryClient",
     "MemoryFaults",
-    "MemoryState",
     "MemoryStore",
     "Operation",
     "Retention",

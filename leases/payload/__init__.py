@@ -9,17 +9,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from ._coordinated import PAYLOAD_KEYS as PAYLOAD_KEYS, CoordinatedPayloads as CoordinatedPayloads
-    from ._memory import MEMORY_PAYLOAD_LIMITS as MEMORY_PAYLOAD_LIMITS, MemoryPayloads as MemoryPayloads
-    from ._open import open_payloads as open_payloads
-    from ._redis._store import REDIS_LIMITS as REDIS_LIMITS, RedisPayloads as RedisPayloads
+    from ._memory import MemoryPayloads as MemoryPayloads
     from ._redis._url import RedisUrl as RedisUrl
-    from ._store import (
-        InstantPayloads as InstantPayloads,
-        Parts as Parts,
-        PayloadStore as PayloadStore,
-        PayloadUsage as PayloadUsage,
-    )
+    from ._store import Parts as Parts
 else:
     from lifecycle._util._lazy import export_lazily
 

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
 import attrs
 import trio
 
-from leases._store._keys import GIVEN, KeyRule, KeyTable
 from leases._store._payload_frame import FORMAT, UnreadablePayload, decode_frame, encode_frame
 from leases._store._payload_validation import check_names, check_values, contiguous
 from leases._store._transaction import Delete, Get, Put
@@ -25,28 +24,6 @@ if TYPE_CHECKING:
     from leases._store._transaction import Action, TransactionResult
     from leases._store._values import LeaseGrant, LeaseInfo, StoreLimits
     from leases.payload._store import Parts
-
-PAYLOAD_KEYS: Final = KeyTable(
-    rules=(
-        KeyRule(
-            "payloads/{lease}/{name...}",
-            holds="a payload",
-            leases=(GIVEN,),
-            owner=None,
-            operator="CoordinatedPayloads.delete",
-            loss="readers find the payload missing",
-        ),
-        KeyRule(
-            "payloads/{lease}",
-            holds="nothing; writing it checks that the lease of payloads without one still exists",
-            leases=(GIVEN,),
-            owner=None,
-            loss="nothing",
-        ),
-    ),
-    permanent=("payloads/{lease}/{name...}",),
-)
-"""The keys that `CoordinatedPayloads` writes."""
 
 _PREFIX_LENGTH = len("payloads/0123456789abcdef/")
 _READ_BATCH = 16  # Limits the response size.

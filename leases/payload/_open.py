@@ -12,7 +12,7 @@ from leases._errors import StoreError, StoreUrlInvalid
 from leases._open import EMBEDDED, open_simulated, open_store
 from leases._store._builtin_payloads import HasPayloads
 from leases._store._values import StoreLimits
-from leases.memory import MemoryClient
+from leases.memory._client import MemoryClient
 from leases.payload._store import PayloadStore
 from lifecycle._util._durations import to_optional_whole_seconds
 from lifecycle._util._environment import simulated_environment

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, final
 
+from leases.payload._store import PayloadUsage
+
 from .._errors import LeaseNotFound, OutcomeUnknown, StoreSilent
 from .._store._builtin_payloads import BuiltinPayloads
 from .._store._payload_frame import encode_frame
 from .._store._payload_validation import check_names
 from .._store._validation import check_lease_id, check_prefix
-from ..payload import PayloadUsage
 from . import _routines
 from ._binary import bigint, bigint_array, boolean, bytea_array
 

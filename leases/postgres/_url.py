@@ -121,8 +121,8 @@ class PostgresUrl:
             return self._parameters
         try:
             return self._parameters | {"password": self._credentials.read_blocking()}
-        except (OSError, ValueError):
-            raise LoginRefused(self.uid, self.user, f"{self._credentials.source} is empty or unreadable") from None
+        except (OSError, ValueError) as error:
+            raise LoginRefused(self.uid, self.user, self._credentials.describe_failure(error)) from None
 
 
 def _uid(url: str, parameters: dict[str, str]) -> str:

@@ -1,7 +1,5 @@
-"""A durable coordination and payload store in a SQLite file, shared by the processes of one machine."""
+"""The implementation of `leases.SqliteStore`, whose connections the job table and the entity store share."""
 
 from __future__ import annotations
 
-from ._store import SqliteStore
-
-__all__ = ["SqliteStore"]
+__all__: list[str] = []

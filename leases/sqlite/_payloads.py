@@ -9,7 +9,7 @@ from leases._store._builtin_payloads import BuiltinPayloads
 from leases._store._payload_frame import encode_frame
 from leases._store._payload_validation import check_names
 from leases._store._validation import check_lease_id, check_prefix, prefix_range
-from leases.payload import PayloadUsage
+from leases.payload._store import PayloadUsage
 
 from ._requests import SqliteRequest
 

@@ -4,7 +4,7 @@ Invariants: a class with `error_fields` behaves as if its constructor passed eve
 stored it. `args` therefore holds all fields, which is what `pickle` and `copy` call the class with. The `__module__` of
 a public exception is the package that exports it, and `defining_module` returns the original, which wire names use.
 
-Design: the errors of `actors` are released as attrs classes, so `attrs.fields`, their `repr` and attrs subclasses must
+Design: the errors of `actors` are public attrs classes, so `attrs.fields`, their `repr` and attrs subclasses must
 keep working, and they stay attrs classes. The other packages use `error_fields`, which reads the same kind of class
 body. An error with a field that is not in `args`, or a base class that passes on `*more`, writes its own constructor.
 

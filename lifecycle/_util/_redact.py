@@ -36,7 +36,7 @@ def redact(text: str, *, brief: bool = False) -> str:
         text: A URL, a keyword string, or anything that was given in place of one.
         brief: Omit the login and the options, which leaves the address.
     """
-    text = unquoted(text.removeprefix("\ufeff"))
+    text = unquoted(text)
     scheme = match[0] if (match := re.match(_SCHEME, text)) else ""
     location, _, query = text.removeprefix(scheme).partition("?")
     if "@" in query:  # The password could be on either side of the '@'.

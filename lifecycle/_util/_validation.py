@@ -27,7 +27,7 @@ def is_number(
 
 
 def is_finite(value: float) -> bool:
-    """Return whether `value` is a finite number of any type, for settings that were released accepting booleans."""
+    """Return whether `value` is a finite number of any type, including `bool`."""
     try:
         return isfinite(value)
     except (TypeError, OverflowError):

@@ -67,7 +67,7 @@ class Backend:
 
 @asynccontextmanager
 async def _open_etcd(url: str) -> AsyncGenerator[CoordinationStore, None]:
-    from leases.etcd import EtcdStore
+    from leases import EtcdStore
 
     async with EtcdStore(url, limits=LIMITS) as store:
         yield store

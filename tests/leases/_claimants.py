@@ -5,8 +5,7 @@ from __future__ import annotations
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Generic, TypeVar
 
-from leases import Claim, CoordinationStore, LeaseManager, WatchHub
-from leases.memory import MemoryClient
+from leases import Claim, CoordinationStore, LeaseManager, MemoryClient, WatchHub
 from lifecycle._util._background import running as beside
 
 if TYPE_CHECKING:

@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING, Literal
 
 import attrs
 
-from leases import NO_LEASE, Delete, DeletePrefix, KeyNotInTable, Put
-from leases._store._keys import OWN
+from leases import NO_LEASE, Delete, DeletePrefix, Put
+from tests.leases._key_tables import OWN, KeyNotInTable
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -26,7 +26,6 @@ if TYPE_CHECKING:
         Compare,
         CoordinationStore,
         Get,
-        KeyTable,
         KeyValue,
         LeaseGrant,
         LeaseInfo,
@@ -37,6 +36,7 @@ if TYPE_CHECKING:
         TransactionResult,
         WatchStream,
     )
+    from tests.leases._key_tables import KeyTable
 
 WriteCall = Literal["put", "create", "delete", "delete_prefix", "transact", "commit", "revoke"]
 

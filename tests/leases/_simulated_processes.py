@@ -5,8 +5,8 @@ from __future__ import annotations
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING
 
-from leases import WatchHub
-from leases.memory import MemoryClient, MemoryStore
+from leases import MemoryClient, WatchHub
+from leases.memory import MemoryStore
 from lifecycle._util._background import running
 
 if TYPE_CHECKING:

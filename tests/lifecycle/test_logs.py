@@ -10,7 +10,8 @@ import pytest
 import structlog
 from opentelemetry.sdk.trace import TracerProvider
 
-from lifecycle import EventLog, RuntimeConfig, current_trace_id, open_runtime
+from lifecycle import EventLog, RuntimeConfig, open_runtime
+from lifecycle._util._logs import current_trace_id
 
 
 @contextmanager

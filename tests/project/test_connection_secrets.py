@@ -10,8 +10,7 @@ import pytest
 
 from actors.cli import main
 from actors.entities._stores._open import open_entity_store
-from leases import LeasesError, open_store
-from leases.payload import open_payloads
+from leases import LeasesError, open_payloads, open_store
 from lifecycle._util._redact import redact
 from tests._ports import free_port
 

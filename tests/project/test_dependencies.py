@@ -13,7 +13,7 @@ from packaging.utils import canonicalize_name
 
 from tools.conformance import ROOT
 
-from ._snapshot import PACKAGES, syntax_nodes
+from ._inventory import PACKAGES, syntax_nodes
 
 pytestmark = pytest.mark.consistency
 

@@ -11,14 +11,14 @@ from xml.etree import ElementTree as ET
 
 import pytest
 
-from tests.project._snapshot import exports
+from tests.project._inventory import exports
 from tools.api_index import page
 from tools.conformance import ROOT
-from tools.internal_names import INTERNAL_CONSTRUCTORS, INTERNAL_EXPORTS, INTERNAL_MEMBERS
+from tools.internal_names import INTERNAL_CONSTRUCTORS, INTERNAL_MEMBERS
 
 pytest.importorskip("sphinx", reason="Sphinx comes with the extra `docs`")
 
-HIDDEN = {*INTERNAL_EXPORTS, *(f"{owner}.{name}" for owner, names in INTERNAL_MEMBERS.items() for name in names)}
+HIDDEN = {f"{owner}.{name}" for owner, names in INTERNAL_MEMBERS.items() for name in names}
 MAX_ENTRIES_PER_PAGE = 320
 """About 600 kB of HTML."""
 
@@ -52,7 +52,7 @@ def test_docs_build_without_warnings(tmp_path: Path) -> None:
 
 
 def test_internal_names_exist() -> None:
-    assert {*INTERNAL_EXPORTS, *INTERNAL_CONSTRUCTORS, *INTERNAL_MEMBERS} <= set(exports())
+    assert {*INTERNAL_CONSTRUCTORS, *INTERNAL_MEMBERS} <= set(exports())
     for owner, names in INTERNAL_MEMBERS.items():
         value = exports()[owner]
         missing = [name for name in names if not hasattr(value, name)]
@@ -61,9 +61,8 @@ def test_internal_names_exist() -> None:
 
 def test_api_index_omits_internal_names() -> None:
     listed = re.findall(r"^\| \[`(\w+)`\]", page(), re.MULTILINE)
-    hidden = {name.rpartition(".")[2] for name in INTERNAL_EXPORTS}
     assert "TaskGroup" in listed
-    assert [name for name in listed if name in hidden or name.endswith("_")] == []
+    assert [name for name in listed if name.endswith("_")] == []
 
 
 @pytest.fixture
@@ -100,7 +99,7 @@ def names(rule):
         ("@handles", "actors.handles"),
         ("Ref[int]", "actors.Ref"),
         ("leases.Put", "leases.Put"),
-        ("SqliteStore", "leases.SqliteStore"),  # two packages export the same object
+        ("SqliteStore", "leases.SqliteStore"),
         ("Put", None),  # two packages export different objects
         ("context.cleanup", None),  # both kinds of context have it
         ("TaskGroup", None),  # asyncio has one too

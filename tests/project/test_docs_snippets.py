@@ -14,7 +14,7 @@ import pytest
 
 from tests._scale import sample
 from tests.examples.programs import example, tube_server
-from tests.project._snapshot import cli_flags
+from tests.project._inventory import cli_flags
 from tests.project.tutorial_runner import BLOCK, DATABASE_URL, FILE, MARKER, PAGES, TASKS, TUTORIAL
 from tools.conformance import ROOT
 

@@ -20,7 +20,7 @@ import trio
 
 import actors
 from actors.testing import open_test_system
-from tests.project._snapshot import exports
+from tests.project._inventory import exports
 from tools.conformance import ROOT
 
 EXAMPLE = re.compile(r"^Example::\n\n((?:(?: {4}.*)?(?:\n|\Z))+)", re.MULTILINE)

@@ -27,7 +27,7 @@ from tools.conformance import ROOT
 from transport.link import HandshakeFailed
 from transport.wire import Messages
 
-from ._snapshot import classes, exports
+from ._inventory import classes, exports
 
 ERRORS = {name: cls for name, cls in exports().items() if isinstance(cls, type) and issubclass(cls, BaseException)}
 PUBLIC = set(ERRORS.values())

@@ -13,7 +13,7 @@ import msgspec
 
 from actors import ActorCrashed, ActorStopped, AlreadyReplied, Exit, NoReply, RestartLimitExceeded, Terminated
 
-from ._snapshot import classes, exports
+from ._inventory import classes, exports
 
 SECRET = b"made-up-password"
 OPEN_TYPE = re.compile(r"\b(object|Any|bytes|Buffer|Payload|Content|Headers|Scalar|[A-Z](_co)?)\b")

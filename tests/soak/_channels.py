@@ -21,8 +21,7 @@ from trio.testing import MockClock
 from actors.mq import open_channels
 from actors.mq._channel._keys import ids_name
 from actors.testing import eventually, run_virtual
-from leases import MemoryPayloads, MemoryStore
-from leases.memory import MemoryClient
+from leases import MemoryClient, MemoryPayloads, MemoryStore
 from tests.actors.mq.processes._child import Command, Worker
 from tests.actors.mq.processes._children import Child, ProcessGroup, Site
 from tests.actors.mq.processes._controlled import ControlledProcess

@@ -130,4 +130,4 @@ class MessageUnfit(WireError):
         return f"Cannot serialize message {self.name!r}: {self.problem}"
 
 
-export_errors("transport.wire")
+export_errors("transport.wire", private=(BundleRefused, FrameRefused, FrameUnfit, OperationUnknown))

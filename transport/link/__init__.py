@@ -7,8 +7,7 @@ payloads do not block small messages. `Links` keeps one link per peer, a `Dialer
 
 from __future__ import annotations
 
-from ._acceptor import Acceptor
-from ._address import Address, TcpAddress, UnixAddress, address_of
+from ._address import Address, TcpAddress, UnixAddress
 from ._dialer import Dialer, Redial
 from ._errors import (
     AlreadyLinked,
@@ -39,7 +38,6 @@ from ._outbox import Lane
 from ._settings import Identity, LinkSettings, Peer
 
 __all__ = [
-    "Acceptor",
     "Address",
     "AlreadyLinked",
     "ConnectFailed",
@@ -73,5 +71,4 @@ __all__ = [
     "WrongFingerprint",
     "WrongToken",
     "WrongVersion",
-    "address_of",
 ]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import struct
 from typing import Final, final
 
-from ..wire import BundleRefused
+from transport._framing._errors import BundleRefused
 
 PAUSE_THRESHOLD: Final = 1.0
 """Seconds by which a poll may be late before this process is assumed to have been paused."""

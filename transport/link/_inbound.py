@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, final
 
-from transport._framing._bundle import BEAT, CREDIT, LAST, PIECE, item
+from transport._framing._bundle import BEAT, CREDIT, LAST, PIECE, item, read_bundle
+from transport._framing._errors import BundleRefused
 from transport._framing._frame import LONGEST_HEADER, without_meta
 
-from ..wire import BundleRefused, read_bundle
 from ._heartbeat import RoundTrip
 from ._outbox import Lane
 

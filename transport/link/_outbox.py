@@ -14,7 +14,7 @@ from transport._framing._frame import stamp
 from ._settings import MAX_BULK_FRAME
 
 if TYPE_CHECKING:
-    from ..wire import Frame
+    from transport._framing._frame import Frame
 
 FRAME_OVERHEAD: Final = 64
 """Bytes charged per frame in addition to its size, which bounds the number of tiny frames."""

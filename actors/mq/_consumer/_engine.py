@@ -14,7 +14,7 @@ from actors.mq._channel._records import encode_json
 from actors.mq._errors import ChannelClosed, SettingRefused
 from actors.mq._stats._local import consumer_snapshot
 from leases import LeasesError
-from lifecycle import scope_until
+from lifecycle._tasks._deadline import scope_until
 from lifecycle._util._background import running
 
 from ._maintenance import ChannelMaintenance

@@ -11,8 +11,10 @@ import trio
 from lifecycle._util._environment import id_random
 from lifecycle._util._logs import get_logger
 from lifecycle._util._struct import Struct
+from transport._framing._errors import OperationUnknown
+from transport._framing._frame import Frame, Operation, read_frame
 from transport.link import Identity, Lane, Links, Why
-from transport.wire import Frame, Operation, OperationUnknown, Refused, read_frame
+from transport.wire import Refused
 
 from ._error_codec import pack
 from ._inbound import read_oversized

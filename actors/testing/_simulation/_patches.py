@@ -17,6 +17,7 @@ from contextlib import ExitStack, contextmanager
 from types import BuiltinFunctionType, FunctionType, ModuleType
 from typing import TYPE_CHECKING, Any, Final, NoReturn, final
 
+from actors._errors import ExtraMissing
 from actors.testing._source import KIT
 from lifecycle._util._environment import simulated_environment
 from lifecycle._util._frames import caller_frame
@@ -166,12 +167,11 @@ def simulated_machine() -> Generator[None]:
 
 @contextmanager
 def _simulated_datetime() -> Generator[bool]:
-    """Redirect the C functions behind `time.time` and `datetime.now`. Yield False without time-machine."""
+    """Redirect the C functions behind `time.time` and `datetime.now`. Yield False if the test has mocked them."""
     try:
         import time_machine
     except ImportError:
-        yield False
-        return
+        raise ExtraMissing("Simulation", "time-machine", "testing") from None
     if has_mocked_wall_clock() or time_machine.escape_hatch.is_travelling():
         yield not has_mocked_time_module()  # The test controls the wall clock itself.
         return

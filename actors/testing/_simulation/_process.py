@@ -15,8 +15,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable, Generator
     from random import Random
 
-    from leases import StoreLimits
-    from leases.memory import MemoryClient
+    from leases import MemoryClient, StoreLimits
     from lifecycle import FileLayer
 
     from ._stores import Connection, EntityConnection

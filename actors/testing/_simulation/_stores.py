@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from random import Random
 
-    from leases.memory import MemoryClient
+    from leases import MemoryClient
 
     from ._network import Network
 

@@ -20,7 +20,8 @@ from actors.tubes._errors import (
     TopologyDiffers,
     TopologyMissing,
 )
-from lifecycle import DirectoryInUse, LifecycleError, ensure_directory, lock_directory, persist, sweep_temporaries
+from lifecycle import DirectoryInUse, LifecycleError, lock_directory, persist, sweep_temporaries
+from lifecycle._files._persist import ensure_directory
 from lifecycle._files._sweep import LOCK_NAME, read_holder
 
 from ._fence import FencedFiles

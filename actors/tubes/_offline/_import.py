@@ -15,7 +15,7 @@ from actors.tubes._job_store._saved_job import restored
 from actors.tubes._job_store._tube import Tube
 from actors.tubes._wal._open import open_log
 from actors.tubes._wal._settings import LogLabel, LogSettings
-from lifecycle import ensure_directory
+from lifecycle._files._persist import ensure_directory
 
 from ._binlog import read_beanstalkd
 from ._export import decode_export

@@ -245,8 +245,7 @@ class ConnectionPool:
         try:
             return await credentials.read()
         except (OSError, ValueError) as error:
-            problem = f"cannot read the password from {credentials.source}"
-            raise LoginRefused(self.url.uid, credentials.user, problem) from error
+            raise LoginRefused(self.url.uid, credentials.user, credentials.describe_failure(error)) from error
 
 
 def _reports_missing(reply: object) -> bool:

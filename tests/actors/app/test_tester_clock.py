@@ -17,7 +17,7 @@ from fastapi import FastAPI
 from fastapi.testclient import TestClient
 from freezegun import freeze_time
 
-from actors import Backoff, InvalidSetting, Request, handles
+from actors import Backoff, ExtraMissing, InvalidSetting, Request, handles
 from actors.app import App, _tester, current_job
 from actors.entities import Entity
 
@@ -228,11 +228,18 @@ def test_a_request_id_expires_on_the_same_clock(shop):
     assert shop.labels == ["ring"] * 2
 
 
-@pytest.mark.parametrize("obstacle", ["no time-machine", "a mock"])
-def test_time_passes_in_the_store_if_the_clock_of_the_process_cannot_move(shop, obstacle):
-    mocked = mock.patch("time.time", return_value=START.timestamp())
-    missing = mock.patch.dict(sys.modules, time_machine=None)
-    with mocked if obstacle == "a mock" else missing, shop.app.testing() as jobs:
+@pytest.mark.parametrize("option", ["advance", "during"])
+def test_only_moving_the_clock_needs_time_machine(shop, option, monkeypatch):
+    monkeypatch.setitem(sys.modules, "time_machine", None)
+    with shop.app.testing() as jobs:
+        shop.fail.enqueue_sync()
+        assert jobs.run(raises=False) == 1
+        with pytest.raises(ExtraMissing, match="pip install time-machine"):
+            jobs.run(**{option: 3600})
+
+
+def test_time_passes_in_the_store_if_the_clock_of_the_process_is_mocked(shop):
+    with mock.patch("time.time", return_value=START.timestamp()), shop.app.testing() as jobs:
         start = time.time()
         shop.fail.enqueue_sync()
         assert jobs.run(during=3600, raises=False) == 4

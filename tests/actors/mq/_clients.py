@@ -19,8 +19,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Iterable
 
     from actors.mq import ChannelClient, Consumer, Message, Producer
-    from leases import WatchStream
-    from leases.memory import MemoryClient
+    from leases import MemoryClient, WatchStream
 
 PayloadMode = Literal["inline", "at hand", "fetched", "inline beside fetched"]
 """The payload path: inline, from a synchronous store ("at hand"), or from an asynchronous one ("fetched").

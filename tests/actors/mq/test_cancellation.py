@@ -26,7 +26,8 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator
 
     from actors.mq import ChannelClient, Consumer, Message, Producer
-    from leases.memory import FaultKind, MemoryClient
+    from leases import MemoryClient
+    from leases.memory import FaultKind
 
     Scenario = Callable[["World"], Awaitable[None]]
 

@@ -17,8 +17,7 @@ from tests.leases.payload._faults import FaultyPayloads
 
 if TYPE_CHECKING:
     from actors.mq import ChannelClient, Consumer, Producer
-    from leases import PayloadStore
-    from leases.memory import MemoryClient
+    from leases import MemoryClient, PayloadStore
 
 TTL = 8
 LASTS = 40.0

@@ -14,7 +14,8 @@ import trio._core._run as trio_run
 import trio.testing
 
 from actors import Actor, Child, Ref, Request, System, handles, one_for_one
-from actors.testing import Deadlocked, open_test_system, run_virtual, seeded_scheduler
+from actors.testing import Deadlocked, open_test_system, run_virtual
+from actors.testing._scheduler import seeded_scheduler
 
 SEEDS = range(12)
 

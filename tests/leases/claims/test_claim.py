@@ -23,6 +23,7 @@ from leases import (
     HeldClaim,
     LeaseLost,
     LeaseReleased,
+    MemoryClient,
     NotHolding,
     Put,
     StoreLimits,
@@ -34,7 +35,7 @@ from leases import (
 from leases._claims._attempt import RELEASE_TIMEOUT
 from leases._claims._claim import CLAIM_TTL
 from leases._claims._wait_queue import key_of
-from leases.memory import MemoryClient, MemoryStore
+from leases.memory import MemoryStore
 from tests.leases._claimants import TTL, Process, keys, process
 
 

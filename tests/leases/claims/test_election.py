@@ -7,9 +7,9 @@ import trio
 import trio.testing
 
 from actors.testing import eventually
-from leases import NO_LEASE, ClaimLost, CompareFailed, Election, Leader, NewerFormat, NotHolding, Put
+from leases import NO_LEASE, ClaimLost, CompareFailed, Election, Leader, MemoryClient, NewerFormat, NotHolding, Put
 from leases._claims._wait_queue import key_of
-from leases.memory import MemoryClient, MemoryStore
+from leases.memory import MemoryStore
 from tests.leases._claimants import TTL, Process, keys, process
 
 

@@ -14,8 +14,8 @@ import trio
 import trio.testing
 from hypothesis import event, given, settings, strategies as st
 
-from leases import NO_LEASE, ClaimLost, ClaimTaken, HoldingError, Put, StoreError
-from leases.memory import MemoryClient, MemoryFaults, MemoryStore
+from leases import NO_LEASE, ClaimLost, ClaimTaken, HoldingError, MemoryClient, Put, StoreError
+from leases.memory import MemoryFaults, MemoryStore
 from tests._scale import FULL, scaled
 from tests.leases._claimants import TTL, Process, keys, process
 

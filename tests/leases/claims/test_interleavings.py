@@ -14,7 +14,7 @@ from tests.leases._claimants import TTL, Process, keys, process
 
 if TYPE_CHECKING:
     from actors import System
-    from leases.memory import MemoryClient
+    from leases import MemoryClient
 
     Holding = list[tuple[str, int]]
 

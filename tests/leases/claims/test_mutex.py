@@ -8,8 +8,8 @@ import pytest
 import trio
 import trio.testing
 
-from leases import NO_LEASE, ClaimLost, CompareFailed, Mutex, MutexReentered, Put
-from leases.memory import MemoryClient, MemoryStore
+from leases import NO_LEASE, ClaimLost, CompareFailed, MemoryClient, Mutex, MutexReentered, Put
+from leases.memory import MemoryStore
 from tests.leases._claimants import TTL, Process, keys, process
 
 if TYPE_CHECKING:

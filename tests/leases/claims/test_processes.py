@@ -60,7 +60,7 @@ class Contender(Child):
 @asynccontextmanager
 async def two(server: EtcdServer, name: str) -> AsyncGenerator[tuple[CoordinationStore, Contender, Contender], None]:
     """A store, a process that holds the claim, and one that waits for it."""
-    from leases.etcd import EtcdStore
+    from leases import EtcdStore
 
     url = server.url(name)
     async with EtcdStore(url, limits=StoreLimits(min_ttl=2)) as store:

@@ -13,10 +13,9 @@ import trio
 from trio.testing import memory_stream_pair
 
 from leases._net._endpoint import Endpoint
-from leases.etcd import CallSettings
 from leases.etcd._gateway import Gateway
 from leases.etcd._protocol import HttpStatusError
-from leases.etcd._rpc_client import RpcClient
+from leases.etcd._rpc_client import CallSettings, RpcClient
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Awaitable, Callable

@@ -19,10 +19,9 @@ from hypothesis import strategies as st
 from actors.testing import eventually
 from leases import _errors
 from leases._net._endpoint import Endpoint
-from leases.etcd import CallSettings
 from leases.etcd._gateway import Gateway
 from leases.etcd._keepalive import BODY_LIMIT, MAX_IN_FLIGHT, bodies, keep_alive
-from leases.etcd._rpc_client import RpcClient
+from leases.etcd._rpc_client import CallSettings, RpcClient
 from tests._scale import scaled
 from tests.leases._etcd import EtcdCluster, EtcdServer
 

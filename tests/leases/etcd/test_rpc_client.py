@@ -18,10 +18,9 @@ from actors.testing import eventually
 from leases import _errors
 from leases._errors import NotSent
 from leases._net._endpoint import Endpoint
-from leases.etcd import CallSettings
 from leases.etcd._gateway import Gateway
 from leases.etcd._protocol import HttpStatusError, ResponseTooLarge, SentUnanswered
-from leases.etcd._rpc_client import MAX_BACKOFF, EndpointSelector, RpcClient
+from leases.etcd._rpc_client import MAX_BACKOFF, CallSettings, EndpointSelector, RpcClient
 from tests._clocks import real_time
 from tests.leases._etcd import EtcdCluster, EtcdServer
 

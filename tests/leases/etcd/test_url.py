@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from leases import EtcdStore, EtcdUrl, StoreUrlInvalid
+from leases import EtcdStore, StoreUrlInvalid
 from leases._net._credentials import Credentials
 from leases._net._endpoint import Endpoint, TlsFiles
+from leases.etcd import EtcdUrl
 
 
 def test_defaults() -> None:

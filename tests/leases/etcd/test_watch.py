@@ -17,9 +17,9 @@ from hypothesis import strategies as st
 from actors.testing import eventually
 from leases import Batch, Changed, KeyValue, Removed, _errors
 from leases._net._endpoint import Endpoint
-from leases.etcd import CallSettings, _watch
+from leases.etcd import _watch
 from leases.etcd._gateway import Gateway
-from leases.etcd._rpc_client import RpcClient
+from leases.etcd._rpc_client import CallSettings, RpcClient
 from leases.etcd._watch import ClusterIdTracker, WatchRange, open_watch
 from tests._clocks import real_time
 from tests._scale import scaled

@@ -8,8 +8,7 @@ import sys
 
 import trio
 
-from leases import BlockCache, IdAllocator, LeasesError
-from leases.etcd import EtcdStore
+from leases import BlockCache, EtcdStore, IdAllocator, LeasesError
 
 
 async def main(url: str, directory: str) -> None:

@@ -12,8 +12,8 @@ import trio.testing
 
 import leases
 from leases import NO_LEASE
-from leases._store._keys import GIVEN
 from tests.leases._claimants import TTL
+from tests.leases._key_tables import GIVEN
 from tests.leases.store.test_key_table import KINDS, Kind, ObjectHarness, each_kind
 
 REGISTERS = ("register", "grant")

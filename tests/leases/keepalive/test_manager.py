@@ -28,10 +28,10 @@ from leases import (
     StoreClosed,
     StoreLimits,
     StoreUnavailable,
-    SuspendMeter,
     TtlMismatch,
     TtlRefused,
 )
+from leases._keepalive._suspend_clock import SuspendMeter
 from leases.memory import MemoryStore
 
 from ._fake_backends import Answers, FakeBackend, Recorder, after, answer, fail, hang, running

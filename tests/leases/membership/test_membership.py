@@ -42,7 +42,7 @@ from tests.leases._simulated_processes import running
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
 
-    from leases.memory import MemoryClient
+    from leases import MemoryClient
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 

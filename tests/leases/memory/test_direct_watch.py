@@ -17,7 +17,7 @@ from tests.leases._simulated_processes import simulated_process
 if TYPE_CHECKING:
     from trio.testing import MockClock
 
-    from leases.memory import MemoryClient
+    from leases import MemoryClient
 
 
 class BatchRecorder:

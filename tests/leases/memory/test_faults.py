@@ -29,7 +29,8 @@ if TYPE_CHECKING:
 
     from trio.testing import MockClock
 
-    from leases.memory import FaultKind, MemoryClient, Operation
+    from leases import MemoryClient
+    from leases.memory import FaultKind, Operation
 
 FOREVER = float("inf")
 

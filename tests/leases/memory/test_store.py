@@ -20,6 +20,7 @@ from leases import (
     Delete,
     KeyExists,
     LeaseNotFound,
+    MemoryClient,
     Put,
     Removed,
     RevisionNotReached,
@@ -28,7 +29,7 @@ from leases import (
     StoreUnavailable,
     WatchLost,
 )
-from leases.memory import MemoryClient, MemoryStore, Retention
+from leases.memory import MemoryStore, Retention
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable

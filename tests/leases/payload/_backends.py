@@ -10,7 +10,8 @@ import attrs
 
 from leases import CoordinatedPayloads, EtcdStore, MemoryPayloads, MemoryStore, RedisPayloads, open_payloads
 from leases.etcd import ETCD_LIMITS
-from leases.payload import MEMORY_PAYLOAD_LIMITS, REDIS_LIMITS
+from leases.payload._memory import MEMORY_PAYLOAD_LIMITS
+from leases.payload._redis._store import REDIS_LIMITS
 
 from .._etcd import EtcdServer, store_url
 

@@ -6,7 +6,6 @@ import attrs
 import pytest
 
 from leases import (
-    LEASE_KEYS,
     CoordinatedPayloads,
     MemoryStore,
     NewerFormat,
@@ -15,7 +14,7 @@ from leases import (
     StoreUnavailable,
     ValueTooLarge,
 )
-from leases.payload import PAYLOAD_KEYS
+from tests.leases._key_tables import LEASE_KEYS, PAYLOAD_KEYS
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 

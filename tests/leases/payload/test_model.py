@@ -8,8 +8,8 @@ import trio
 import trio.testing
 from hypothesis import HealthCheck, given, settings, strategies as st
 
-from leases import LeaseNotFound, MemoryStore, PayloadUsage
-from leases.payload import CoordinatedPayloads, MemoryPayloads, RedisPayloads
+from leases import CoordinatedPayloads, LeaseNotFound, MemoryStore, PayloadUsage, RedisPayloads
+from leases.payload import MemoryPayloads
 from tests._scale import scaled
 
 if TYPE_CHECKING:

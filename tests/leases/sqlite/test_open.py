@@ -7,8 +7,16 @@ import threading
 import pytest
 import trio
 
-from leases import NO_LEASE, NewerFormat, NotAStore, StoreLimits, StoreUrlInvalid, open_payloads, open_store
-from leases.sqlite import SqliteStore
+from leases import (
+    NO_LEASE,
+    NewerFormat,
+    NotAStore,
+    SqliteStore,
+    StoreLimits,
+    StoreUrlInvalid,
+    open_payloads,
+    open_store,
+)
 
 from ._helpers import restore_from_dump, sql
 

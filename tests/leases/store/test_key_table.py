@@ -14,7 +14,6 @@ import trio
 import trio.testing
 
 from leases import (
-    LEASE_KEYS,
     NO_LEASE,
     ArgumentRefused,
     Claim,
@@ -27,11 +26,9 @@ from leases import (
     Election,
     IdAllocator,
     KeyExists,
-    KeyNotInTable,
-    KeyRule,
-    KeyTable,
     LeaseNotFound,
     MemberInfo,
+    MemoryClient,
     Mutex,
     OutcomeUnknown,
     Put,
@@ -40,10 +37,10 @@ from leases import (
 from leases._claims._wait_queue import key_of
 from leases._ids._counter import counter_key
 from leases._membership._member import member_key
-from leases._store._keys import GIVEN, OWN
-from leases.memory import MemoryClient, MemoryStore
+from leases.memory import MemoryStore
 from tests.leases._backends import Backend
 from tests.leases._claimants import TTL, Process, running
+from tests.leases._key_tables import GIVEN, LEASE_KEYS, OWN, KeyNotInTable, KeyRule, KeyTable
 from tests.leases._recording import RecordingStore, StoreLog, Violation
 
 if TYPE_CHECKING:

@@ -61,7 +61,7 @@ class EtcdSetup:
 
 @asynccontextmanager
 async def store_of(url: str) -> AsyncGenerator[CoordinationStore, None]:
-    from leases.etcd import EtcdStore
+    from leases import EtcdStore
 
     async with EtcdStore(url, limits=LIMITS) as store:
         yield store

@@ -9,8 +9,7 @@ from contextlib import asynccontextmanager, closing
 import pytest
 import trio
 
-from leases import HubSettings, MemoryStore, Resynced, WatchHub
-from leases.sqlite import SqliteStore
+from leases import HubSettings, MemoryStore, Resynced, SqliteStore, WatchHub
 from lifecycle._util._background import running
 
 

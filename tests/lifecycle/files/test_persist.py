@@ -12,7 +12,8 @@ from typing import TYPE_CHECKING, Literal
 import pytest
 
 from actors.testing import FailingFiles, FileCall, FileOperation
-from lifecycle import LocalFiles, PersistFailed, PersistStep, ensure_directory, persist, sweep_temporaries
+from lifecycle import LocalFiles, PersistFailed, PersistStep, persist, sweep_temporaries
+from lifecycle._files._persist import ensure_directory
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -7,7 +7,7 @@ from errno import EACCES
 
 import pytest
 
-from lifecycle import available_parallelism
+from lifecycle._machine._detection import available_parallelism
 from tests.lifecycle._machine import FakeMachine, machine_with_cgroups, mount
 
 BOTH = mount("cgroup2", "/v2") + mount("cgroup", "/v1", options="rw,cpu,cpuacct")

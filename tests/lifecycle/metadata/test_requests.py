@@ -7,7 +7,6 @@ import trio
 import trio.testing
 
 from lifecycle import (
-    LAST_GENERATION,
     ConfigInvalid,
     Durable,
     GenerationConflict,
@@ -19,6 +18,7 @@ from lifecycle import (
     MetadataTargets,
     MetadataWrite,
 )
+from lifecycle._metadata._types import LAST_GENERATION
 from tests.lifecycle._metadata import (
     Store,
     accepted,

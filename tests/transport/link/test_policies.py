@@ -8,13 +8,14 @@ from collections import deque
 import pytest
 from hypothesis import given, strategies as st
 
-from transport._framing._bundle import LAST, PIECE
+from transport._framing._bundle import LAST, PIECE, read_bundle
+from transport._framing._errors import BundleRefused, FrameUnfit
+from transport._framing._frame import Frame, Operation, read_frame
 from transport.link import AlreadyLinked, Identity, LinkSettings, LinkSettingsInvalid, Peer, Redial, StaleIncarnation
 from transport.link._heartbeat import FailureDetector, RoundTrip
 from transport.link._inbound import ReceiveWindow
 from transport.link._links import PeerTable
 from transport.link._outbox import FRAME_OVERHEAD, Outbox, item_of
-from transport.wire import BundleRefused, Frame, FrameUnfit, Operation, read_bundle, read_frame
 
 # -- silence
 

@@ -9,8 +9,8 @@ import pytest
 import trio
 
 from tests.transport.link._link_pair import identity
+from transport._framing._frame import Frame, Operation
 from transport.link import Lane, Link, LinkSettings, Why
-from transport.wire import Frame, Operation
 
 # No heartbeat may wake the writer, because that would hide a missed wake-up.
 SETTINGS = LinkSettings(beat=600, suspect=1200, dead=2400, handshake=600, close=600)

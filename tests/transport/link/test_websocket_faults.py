@@ -21,7 +21,6 @@ from actors.testing import eventually
 from tests.transport.link._link_pair import LinkEnd, RawPeer, identity, link_to_raw_peer, linked
 from transport._framing._bundle import PIECE, item
 from transport.link import (
-    Acceptor,
     ConnectFailed,
     HandshakeFailed,
     HandshakeTimedOut,
@@ -36,6 +35,7 @@ from transport.link import (
     UnixAddress,
     Why,
 )
+from transport.link._acceptor import Acceptor
 from transport.link._address import connect
 from transport.link._websocket import MAX_MESSAGE_BYTES, PATH, REPLACED, SUBPROTOCOL
 

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from transport.wire import LONGEST_NAME, Frame, FrameUnfit, NameRefused, NamesReceived, NamesSent, Operation, read_frame
+from transport._framing._errors import FrameUnfit
+from transport._framing._frame import LONGEST_NAME, Frame, Operation, read_frame
+from transport.wire import NameRefused, NamesReceived, NamesSent
 
 
 def atom(number: int, text: bytes) -> Frame:

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 from hypothesis import given, strategies as st
 
-from transport._framing._bundle import BEAT, BEGIN, LAST, OPTIONAL, item
-from transport.wire import BundleRefused, read_bundle
+from transport._framing._bundle import BEAT, BEGIN, LAST, OPTIONAL, item, read_bundle
+from transport._framing._errors import BundleRefused
 
 items = st.lists(st.tuples(st.integers(0, 15), st.binary(max_size=60)), max_size=8)
 

@@ -7,17 +7,9 @@ import math
 import attrs
 
 from tools.conformance import ROOT
-from transport._framing._bundle import BEAT, CREDIT, LAST, PIECE
-from transport.wire import (
-    BUNDLE_VERSION,
-    Frame,
-    Messages,
-    NamesReceived,
-    Operation,
-    Trace,
-    read_bundle,
-    read_frame,
-)
+from transport._framing._bundle import BEAT, BUNDLE_VERSION, CREDIT, LAST, PIECE, read_bundle
+from transport._framing._frame import Frame, Operation, Trace, read_frame
+from transport.wire import Messages, NamesReceived
 
 FORMAT = ROOT / "tests" / "formats" / "wire-1"
 

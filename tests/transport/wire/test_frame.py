@@ -8,18 +8,9 @@ import struct
 import pytest
 from hypothesis import given, strategies as st
 
-from transport.wire import (
-    LONGEST_META,
-    LONGEST_NAME,
-    Frame,
-    FrameRefused,
-    FrameUnfit,
-    Operation,
-    OperationUnknown,
-    Refused,
-    Trace,
-    read_frame,
-)
+from transport._framing._errors import FrameRefused, FrameUnfit, OperationUnknown
+from transport._framing._frame import LONGEST_META, LONGEST_NAME, Frame, Operation, Trace, read_frame
+from transport.wire import Refused
 
 numbers = st.integers(0, 2**32 - 1)
 names = st.text(min_size=1, max_size=20)

@@ -11,20 +11,17 @@ import attrs
 import msgspec
 import pytest
 
+from transport._framing._frame import LONGEST_META, Frame, Operation, read_frame
 from transport.wire import (
-    LONGEST_META,
     ClassNotAdded,
     ClassUnfit,
     ClassUnknown,
-    Frame,
     MessageRefused,
     Messages,
     MessageUnfit,
     NameRefused,
     NamesReceived,
     NamesSent,
-    Operation,
-    read_frame,
 )
 
 R = TypeVar("R")

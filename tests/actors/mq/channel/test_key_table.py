@@ -9,9 +9,9 @@ import attrs
 import pytest
 import trio
 
-from actors.mq import CHANNEL_KEYS, MPMC, MPSC, ChannelClient, Consumer, Producer, open_channels
-from actors.mq._channel._keys import MEMBER, READY, SHARED
-from leases import LEASE_KEYS
+from actors.mq import MPMC, MPSC, ChannelClient, Consumer, Producer, open_channels
+from tests.actors.mq.channel._key_table import CHANNEL_KEYS, MEMBER, READY, SHARED
+from tests.leases._key_tables import LEASE_KEYS
 from tests.leases._recording import Deleted, StoreLog, Written
 
 from .._clients import consume, is_empty, keys_of, numbers, own_lease, take

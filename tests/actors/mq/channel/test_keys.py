@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 from hypothesis import given, strategies as st
 
-from actors.mq import CHANNEL_KEYS
 from actors.mq._channel._keys import DEAD, ChannelKeys, ids_name, moved_name, name_key
-from leases import LEASE_KEYS, KeyNotInTable
+from tests.actors.mq.channel._key_table import CHANNEL_KEYS
+from tests.leases._key_tables import LEASE_KEYS, KeyNotInTable
 
 from .._clients import name_in
 

@@ -11,8 +11,7 @@ from unittest.mock import patch
 import attrs
 import trio
 
-from leases import StoreUnavailable, WatchLost
-from leases.sqlite import SqliteStore
+from leases import SqliteStore, StoreUnavailable, WatchLost
 from leases.sqlite._client import WorkerClient
 from leases.sqlite._requests import RequestQueue
 from leases.sqlite._worker import SqliteWorker

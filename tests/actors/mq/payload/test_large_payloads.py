@@ -10,8 +10,7 @@ import pytest
 import trio
 
 from actors.mq import open_channels
-from leases import MemoryStore
-from leases.payload import CoordinatedPayloads
+from leases import CoordinatedPayloads, MemoryStore
 from tests.leases.payload._redis import RedisServer
 
 if TYPE_CHECKING:

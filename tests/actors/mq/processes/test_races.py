@@ -18,8 +18,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
 
     from actors.mq import ChannelClient
-    from leases import WatchStream
-    from leases.memory import MemoryClient
+    from leases import MemoryClient, WatchStream
 
 
 class GatedWatches(Remote):

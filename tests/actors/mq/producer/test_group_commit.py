@@ -9,10 +9,11 @@ import pytest
 import trio
 import trio.testing
 
-from actors.mq import CHANNEL_KEYS, ChannelClosed, open_channels
+from actors.mq import ChannelClosed, open_channels
 from actors.testing import eventually
 from leases import MemoryPayloads, MemoryStore
 from tests._scale import scaled
+from tests.actors.mq.channel._key_table import CHANNEL_KEYS
 from tests.leases._etcd import EtcdServer
 from tests.leases._recording import StoreLog
 

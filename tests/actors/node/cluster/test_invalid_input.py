@@ -23,6 +23,7 @@ from actors.testing import eventually
 from tests.actors.node.cluster._actors import Echo, Speaker
 from tests.actors.node.cluster._tls import secured, tls
 from tests.transport.link._link_pair import RawPeer
+from transport._framing._frame import Frame, Operation, read_frame
 from transport.link import (
     Dialer,
     Identity,
@@ -41,7 +42,6 @@ from transport.link import (
     WrongVersion,
 )
 from transport.link._handshake import Handshake
-from transport.wire import Frame, Operation, read_frame
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Awaitable, Callable

@@ -16,7 +16,7 @@ from actors.node import Node, NodeActor, NodeSettings
 from actors.testing import eventually, open_test_system
 from tests.actors.node.cluster._actors import Echo, Speaker
 from tests.actors.node.cluster._virtual import TTL, ClusterEnvironment
-from transport.link import Acceptor
+from transport.link._acceptor import Acceptor
 
 if TYPE_CHECKING:
     pass

@@ -25,7 +25,7 @@ from zoneinfo import ZoneInfo
 import pytest
 import trio
 
-from actors import aio, open_system
+from actors import ExtraMissing, aio, open_system
 from actors.node import Node, NodeActor, NodeSettings
 from actors.testing import SimulationFailed, run_simulation, run_virtual
 from lifecycle import (
@@ -72,12 +72,13 @@ async def test_monotonic_clocks_are_virtual(simulation, read):
     assert read() - before == pytest.approx(100, abs=0.01)
 
 
-def test_time_is_simulated_without_time_machine(monkeypatch):
+def test_a_simulation_refuses_to_run_without_time_machine(monkeypatch):
     async def test(simulation):
-        assert imported_time() == time.time() == pytest.approx(START)
+        pytest.fail("datetime.now would read the real clock")
 
     monkeypatch.setitem(sys.modules, "time_machine", None)
-    assert run_simulation(test, seeds=1)
+    with pytest.raises(ExtraMissing, match="pip install time-machine"):
+        run_simulation(test, seeds=1)
 
 
 def test_a_mocked_clock_stays_mocked(monkeypatch):

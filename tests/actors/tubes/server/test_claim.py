@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator
     from pathlib import Path
 
-    from leases.memory import MemoryClient
+    from leases import MemoryClient
     from tests.leases._etcd import EtcdServer
 
     from ._servers import Served

@@ -1,6 +1,6 @@
 """Key tables, which document the content, lease and cleanup owner of every stored key.
 
-Tests check actual writes against them, and operators use them to identify keys. They do not construct keys.
+Tests check actual writes against them.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 import attrs
 
-from leases._errors import ArgumentRefused, KeyNotInTable
+from leases import ArgumentRefused
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -24,6 +24,19 @@ GIVEN: Final = "given"
 
 _PLACEHOLDER: Final = re.compile(r"\{[a-z_]+(\.\.\.)?\}")
 _LEASE: Final = "{lease}"
+
+
+@attrs.define(eq=False)
+class KeyNotInTable(Exception):
+    """A key matches no rule of a key table, or several. `layouts` lists the matches."""
+
+    key: str
+    layouts: tuple[str, ...]
+
+    def __str__(self) -> str:
+        if self.layouts:
+            return f"Key {self.key!r} matches several layouts, which must not overlap: {self.layouts}"
+        return f"Key {self.key!r} is not in the key table. Add a rule with its layout, lease and cleanup owner."
 
 
 def _check_layout(layout: str) -> None:
@@ -181,4 +194,26 @@ LEASE_KEYS: Final = KeyTable(
     ),
     permanent=("ids/{name...}",),
 )
-"""The keys that this package writes. Use `merged` to add the tables of other users of the store."""
+"""The keys that `leases` writes. Use `merged` to add the tables of other users of the store."""
+
+PAYLOAD_KEYS: Final = KeyTable(
+    rules=(
+        KeyRule(
+            "payloads/{lease}/{name...}",
+            holds="a payload",
+            leases=(GIVEN,),
+            owner=None,
+            operator="CoordinatedPayloads.delete",
+            loss="readers find the payload missing",
+        ),
+        KeyRule(
+            "payloads/{lease}",
+            holds="nothing; writing it checks that the lease of payloads without one still exists",
+            leases=(GIVEN,),
+            owner=None,
+            loss="nothing",
+        ),
+    ),
+    permanent=("payloads/{lease}/{name...}",),
+)
+"""The keys that `CoordinatedPayloads` writes."""
