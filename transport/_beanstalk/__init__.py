@@ -36,13 +36,14 @@ from ._commands import (
     Use,
     Watch,
 )
-from ._lines import LONGEST_NAME, is_tube_name
+from ._lines import LONGEST_NAME, MAX_UINT32, is_tube_name, read_line
 from ._parser import LONGEST_LINE, MAX_JOB_SIZE, CommandParser
 
 __all__ = [
     "LONGEST_LINE",
     "LONGEST_NAME",
     "MAX_JOB_SIZE",
+    "MAX_UINT32",
     "Bury",
     "Command",
     "CommandParser",
@@ -73,4 +74,5 @@ __all__ = [
     "Use",
     "Watch",
     "is_tube_name",
+    "read_line",
 ]

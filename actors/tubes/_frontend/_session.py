@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final, final
 import trio
 
 from actors.tubes import _replies as protocol
+from actors.tubes._limits import MAX_WATCHED_TUBES
 from actors.tubes._owner._messages import StopUsing
 from lifecycle._util._logs import get_logger
 from transport._beanstalk import (
@@ -67,8 +68,8 @@ class Session:
     """The state of one connection. `run` parses its commands, sends them to the owners and writes the replies."""
 
     __slots__ = (
-        "_forwarded", "_is_producer", "_is_worker", "_late", "_out", "_owners", "_parser", "_reserves", "_router",
-        "_server", "_task", "_wire",
+        "_forwarded", "_has_refused_watch", "_is_producer", "_is_worker", "_late", "_out", "_owners", "_parser",
+        "_reserves", "_router", "_server", "_task", "_wire",
     )  # fmt: skip
 
     def __init__(self, task: SessionTask, server: ServerState, wire: ClientConnection) -> None:
@@ -86,6 +87,7 @@ class Session:
         """Seconds that the current commands waited for the server to start."""
         self._is_producer = False
         self._is_worker = False
+        self._has_refused_watch = False
         self._forwarded = _forwarded_commands(False, False)
 
     def run(self) -> Steps[None]:
@@ -303,10 +305,20 @@ class Session:
     def _watch(self, name: bytes) -> Steps[bytes]:
         router = self._router
         if name not in router.watched:
+            if len(router.watched) >= MAX_WATCHED_TUBES:
+                return self._refuse_watch()
             slot = router.slot_of(name)
             yield from self._owners.execute(slot, [Watch(name)])
             router.watched[name] = slot
         return protocol.WATCHING % len(router.watched)
+
+    def _refuse_watch(self) -> bytes:
+        """Return the reply of beanstalkd for a watch list that cannot grow. It has no text, so log the limit once."""
+        if not self._has_refused_watch:
+            self._has_refused_watch = True
+            text = "Refusing a watch of client %s with OUT_OF_MEMORY: one connection can watch at most %d tubes."
+            _log.warning(text, self._wire.peer, MAX_WATCHED_TUBES)
+        return protocol.OUT_OF_MEMORY
 
     def _ignore(self, name: bytes) -> Steps[bytes]:
         watched = self._router.watched

@@ -176,3 +176,17 @@ async def test_closed_connections_are_not_retained(served):
     await trio.sleep(1)
     gc.collect()
     assert sum(type(found) is Session and found._server is served.state for found in gc.get_objects()) == 1
+
+
+async def test_a_connection_watches_a_limited_number_of_tubes(served, caplog):
+    client = await served.connect()
+    await client.exchange(b"".join(b"watch t%d\r\n" % number for number in range(9998)), 9998)
+    assert [await client.watch("last"), await client.watch("last")] == [10_000, 10_000]
+    for _ in range(2):
+        with pytest.raises(TubeRefused, match="at most 10000 tubes"):
+            await client.watch("more")
+    (warning,) = caplog.messages
+    assert "at most 10000 tubes" in warning
+    assert "more" not in await client.list_tubes()
+    await client.ignore("last")
+    assert await client.watch("more") == 10_000

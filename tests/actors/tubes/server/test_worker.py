@@ -7,8 +7,9 @@ import trio
 from trio.testing import memory_stream_pair
 
 from actors import Backoff, Child, one_for_one
-from actors.testing import eventually
+from actors.testing import eventually, open_test_system
 from actors.tubes import TubeClient, TubeSettingsInvalid, TubeWorker
+from tests._polling import until
 from tests.actors.tubes._oracle import Beanstalkd
 
 ADDRESS = "127.0.0.1:1"
@@ -197,3 +198,36 @@ async def test_restarted_server_repeats_no_job_and_skips_none(actor_system, tmp_
 def test_tube_worker_validates_its_arguments(name, value):
     with pytest.raises(TubeSettingsInvalid, match=f"{name} must be"):
         TubeWorker(**{"address": ADDRESS, "tube": "work", "handler": trio.sleep, name: value})
+
+
+@pytest.mark.parametrize("restarts", [1, 3])
+async def test_a_kick_after_restarts_of_beanstalkd_starts_one_round_of_attempts(tmp_path, restarts):
+    """beanstalkd counts a burial again whenever it replays its binlog."""
+    flags = "-b", str(tmp_path), "-f", "0"
+    with Beanstalkd(*flags) as server:
+        async with await TubeClient.connect(server.address) as client:
+            job = await client.put(b"")
+            await client.reserve()
+            await client.release(job, delay=60)
+            await client.reserve_job(job)
+            await client.bury(job)
+    for _ in range(restarts - 1):
+        with Beanstalkd(*flags) as server:
+            async with await TubeClient.connect(server.address) as client:
+                await client.peek(job)
+    attempts = []
+
+    async def handle(job):
+        attempts.append(job.id)
+        raise OSError("handler failed")
+
+    with Beanstalkd(*flags) as server:
+        async with open_test_system(unread_failures=True) as system, await TubeClient.connect(server.address) as client:
+
+            async def is_buried():
+                return (await client.stats_job(job))["state"] == "buried"
+
+            await client.kick_job(job)
+            await system.spawn(TubeWorker(server.address, "default", handle, backoff=Backoff(0.1), max_deliveries=2))
+            await until(is_buried)
+    assert attempts == [job, job]
