@@ -97,6 +97,9 @@ class HttpSite:
     `files` and `views` serve GET and HEAD. `actions` serve POST and require the admin token and an `application/json`
     body. `talks` are WebSocket handlers for `subprotocol`.
 
+    A WebSocket is closed if its client sends a message of more than 65,536 characters, more than 1,000 consecutive
+    empty fragments, or more than 10,000 pings and pongs in 10 seconds.
+
     To prevent DNS rebinding, the `Host` header must be an IP address, `localhost` or a name in `hosts`; other requests
     get status 421. Cross-origin requests get status 403, except those for files.
     """

@@ -42,7 +42,7 @@ RECEIVE_BYTES: Final = 1 << 17
 MAX_MESSAGE_BYTES: Final = 4 << 20
 """The message size limit. Bundles are smaller under all valid settings."""
 
-MAX_UNSENT_BYTES: Final = 1 << 16
+MAX_UNSENT_PONGS: Final = 512
 """The limit on queued pongs. A peer that pings without reading is disconnected."""
 
 REPLACED: Final = (
@@ -141,8 +141,8 @@ class Websocket(WebSocketConnection):
         except (LocalProtocolError, h11.LocalProtocolError):
             return  # A pong or close frame is not needed unless the WebSocket is open.
         self.unsent.append(data)
-        if len(self.unsent) > 64 and sum(map(len, self.unsent)) > MAX_UNSENT_BYTES:
-            self._violated(1008, "too many pings with unread pongs")
+        if len(self.unsent) > MAX_UNSENT_PONGS:
+            self._violated(1008, f"too many pings with unread pongs (more than {MAX_UNSENT_PONGS})")
         self._listener.wake()
 
     async def _close_stream(self) -> None:

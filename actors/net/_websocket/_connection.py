@@ -40,7 +40,8 @@ class WebSocketConnection(Connection[M_contra]):
     - 1001: the server is stopping.
     - 1002: the client has sent a malformed frame.
     - 1007: the client has sent text that is not valid UTF-8.
-    - 1008: the actor has called `refuse` after the upgrade.
+    - 1008: the actor has called `refuse` after the upgrade. Or the client has sent more than 1,000 consecutive empty
+      fragments, or more than 10,000 pings and pongs in 10 s.
     - 1009: the client has sent a message above `max_frame` bytes.
     - 1011: the actor has crashed.
 

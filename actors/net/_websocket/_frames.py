@@ -15,8 +15,10 @@ from wsproto.events import BytesMessage, CloseConnection, Ping, TextMessage
 from wsproto.extensions import Extension
 from wsproto.frame_protocol import CloseReason, Opcode, RsvBits
 
+from transport._frame_limits import FrameLimits
+
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterator
 
 _FINAL_FRAGMENT: Final = 0x80
 TEXT, BINARY, PING, PONG = (_FINAL_FRAGMENT | each for each in (Opcode.TEXT, Opcode.BINARY, Opcode.PING, Opcode.PONG))
@@ -41,7 +43,7 @@ def encode_close(code: int, reason: str = "") -> bytes:
 
 @attrs.frozen
 class Close:
-    """The end of the input: a close frame, or a `violation` of the protocol or the size limit."""
+    """The end of the input: a close frame, or a `violation` of the protocol or a limit."""
 
     code: int
     violation: str | None
@@ -49,9 +51,11 @@ class Close:
 
 @final
 class Decoder:
-    """Joins fragments into messages of at most `max_message` bytes."""
+    """Joins fragments into messages of at most `max_message` bytes. `now` returns the time in seconds."""
 
-    def __init__(self, max_message: int) -> None:
+    def __init__(self, max_message: int, now: Callable[[], float]) -> None:
+        self._now = now
+        self._frame_limits = FrameLimits()
         self._limit = _SizeLimit(max_message)
         self._connection = Connection(SERVER, [self._limit])
         self._fragments = bytearray()
@@ -73,7 +77,9 @@ class Decoder:
     def events(self) -> Iterator[str | bytes | Ping | Close | None]:
         """Yield one item for each complete frame. It is None for a pong, and for a fragment other than the last."""
         for event in self._connection.events():
-            if isinstance(event, (TextMessage, BytesMessage)):
+            if (excess := self._frame_limits.count(event, self._now())) is not None:
+                yield Close(CloseReason.POLICY_VIOLATION, excess)
+            elif isinstance(event, (TextMessage, BytesMessage)):
                 message = self._add_data(event.data, is_last=event.message_finished)
                 if event.frame_finished:
                     yield message

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 import trio
-from wsproto.events import CloseConnection, Ping, Pong
+from wsproto.events import CloseConnection, Ping, Pong, TextMessage
 
 from actors.testing import eventually
 from tests.transport.http._client import Reply, talk
@@ -230,7 +230,7 @@ async def test_websocket_violation_sends_close_code() -> None:
     async with serving(app) as server:
         async with websocket(server, "/talk", "test.v1") as socket:
             await socket.say("x" * 70_000)
-            assert await closed(socket) == (1009, "a message is too large")
+            assert await closed(socket) == (1009, "a message exceeds 65536 characters")
         async with websocket(server, "/talk", "test.v1") as socket:
             await socket.say(b"bytes")
             assert await closed(socket) == (1003, "only text messages are supported")
@@ -243,6 +243,33 @@ async def test_websocket_violation_sends_close_code() -> None:
         assert [error.code for error in app.closed] == [1009, 1003, 4000, 1006]
         assert "enough" in str(app.closed[2])
         await eventually(lambda: server.connections == 0)
+
+
+async def test_a_message_within_the_limit_arrives_in_any_number_of_reads_and_fragments() -> None:
+    async with serving(App()) as server, websocket(server, "/talk", "test.v1") as socket:
+        text = "\U0001f600" * 65_536  # 65 reads, with the header
+        await socket.say(text)
+        assert await socket.hear() == f"{text}!"
+        await socket.send(*[TextMessage("a", message_finished=False)] * 2000, TextMessage(""))
+        assert await socket.hear() == "a" * 2000 + "!"
+
+
+@pytest.mark.parametrize(
+    ("event", "limit", "reason"),
+    [
+        (TextMessage("", message_finished=False), 1000, "more than 1000 consecutive empty fragments"),
+        (Pong(), 10_000, "more than 10000 pings and pongs in 10 seconds"),
+    ],
+    ids=["fragments", "pongs"],
+)
+async def test_frames_without_data_are_limited(mock_clock, event, limit, reason) -> None:
+    async with serving(App()) as server, websocket(server, "/talk", "test.v1") as socket:
+        for _ in range(2):
+            await socket.send(*[event] * limit, TextMessage("a"))
+            assert await socket.hear() == "a!"
+            mock_clock.jump(10)
+        await socket.send(*[event] * (limit + 1))
+        assert await closed(socket) == (1008, reason)
 
 
 async def test_a_ping_is_answered_at_once_and_a_pong_is_ignored() -> None:

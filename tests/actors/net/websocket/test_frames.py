@@ -90,3 +90,20 @@ async def test_client_that_floods_and_does_not_read_is_slowed(system, data):
         for _ in range(20):
             await client.send(data * 100)
     await client.stream.aclose()
+
+
+@pytest.mark.parametrize(
+    ("empty", "limit", "excess"),
+    [
+        (fragment(CONTINUATION), 1000, "more than 1000 consecutive empty fragments"),
+        (frame(PING), 10_000, "more than 10000 pings and pongs in 10 seconds"),
+    ],
+    ids=["fragments", "pings"],
+)
+async def test_frames_without_data_are_limited(system, caplog, empty, limit, excess):
+    client = await open_raw(await listen(system, [], Echo))
+    await client.send(fragment(TEXT, b"a") + empty * limit + frame(CONTINUATION, b"b"))
+    await client.send(fragment(TEXT, b"c") + empty * (limit + 1))
+    assert [each for each in await client.read_all() if each[0] != PONG] == [(TEXT, b"ab"), close(1008)]
+    (warning,) = warnings_of(caplog)
+    assert excess in warning
