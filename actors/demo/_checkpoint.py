@@ -10,7 +10,7 @@ import json
 import os
 import stat
 import zlib
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, BinaryIO
 
 import attrs
 
@@ -74,9 +74,13 @@ def _read(path: Path) -> Checkpoint | None:
     if not stat.S_ISREG(os.stat(path).st_mode):
         raise CheckpointRefused(path, "is not a regular file: name another file")
     with open(path, "rb") as file:
-        head, body = file.readline(_MAX_HEADER_BYTES), file.read()
+        return _parse(path, file)
+
+
+def _parse(path: Path, file: BinaryIO) -> Checkpoint:
+    """Check the header before reading on, because another file may be larger than the memory."""
     try:
-        about: dict[str, Any] = json.loads(head)
+        about: dict[str, Any] = json.loads(file.readline(_MAX_HEADER_BYTES))
         if about["name"] != _NAME:
             raise _corrupt_error(path)
         if about["format"] > FORMAT:
@@ -85,7 +89,9 @@ def _read(path: Path) -> Checkpoint | None:
                 f"has format {about['format']}, and this version reads up to {FORMAT}: use the newer version, or name "
                 "another file",
             )
-        if about["format"] != FORMAT or about["length"] != len(body) or about["crc32"] != zlib.crc32(body):
+        if about["format"] != FORMAT or about["length"] != os.fstat(file.fileno()).st_size - file.tell():
+            raise _corrupt_error(path)
+        if about["crc32"] != zlib.crc32(body := file.read()):
             raise _corrupt_error(path)
         return _from_data(json.loads(body))
     except (ValueError, TypeError, KeyError, RecursionError) as error:

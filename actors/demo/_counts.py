@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import heapq
 import re
+import unicodedata
 from collections import Counter
 from collections.abc import Mapping
 
@@ -15,7 +16,6 @@ TOKENS_PER_FILE = 16
 MAX_TOKENS = 100_000
 """Limit on distinct tokens in a sum. When it is exceeded, the rarer half is discarded."""
 
-_WORD = re.compile(r"\w+")
 _FUNCTION = re.compile(r"^[ \t]*(?:async[ \t]+)?def[ \t]+\w", re.MULTILINE)
 
 
@@ -55,14 +55,22 @@ class Sum:
 
 def count_text(data: bytes, kind: str) -> Counts:
     """Count a text, or a block that ends at a line boundary. Invalid UTF-8 is not counted as words."""
-    text = data.decode("utf-8", "replace")
-    words = Counter(_WORD.findall(text))
+    # An accent can be a character of its own, and a line can end in LF, CRLF or CR.
+    text = unicodedata.normalize("NFC", data.decode("utf-8-sig", "replace")).replace("\r\n", "\n").replace("\r", "\n")
+    words = Counter(_find_words(text))
     return Counts(
-        lines=text.count("\n") + (not text.endswith("\n")),
+        lines=text.count("\n") + (text[-1:] not in ("", "\n")),
         words=words.total(),
         functions=len(_FUNCTION.findall(text)) if kind == "python" else 0,
         tokens={word: n for word, n in words.items() if len(word) >= 4 and word[0].isalpha()},
     )
+
+
+def _find_words(text: str) -> list[str]:
+    """Return the words with their combining marks, such as the vowel signs of Hindi, for which `re` has no class."""
+    characters = () if text.isascii() else set(text)
+    marks = "".join(sorted(each for each in characters if unicodedata.category(each).startswith("M")))
+    return re.findall(rf"\w[\w{marks}]*", text)
 
 
 def is_binary(start: bytes) -> bool:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import unicodedata
 from pathlib import Path
 
 import pytest
@@ -151,3 +152,22 @@ async def test_constantly_changing_file_fails(tmp_path: Path) -> None:
     async with open_system() as system:
         report = await read_log(system, tmp_path, MAX_ATTEMPTS)
     assert report == Failed("log", "changed while it was read")
+
+
+@pytest.mark.parametrize("mark", ["", "\ufeff"])
+@pytest.mark.parametrize("form", ["NFC", "NFD"])
+@pytest.mark.parametrize("ending", ["\n", "\r\n", "\r"])
+def test_counts_do_not_depend_on_how_a_file_was_saved(mark, form, ending) -> None:
+    hindi = "\u0939\u093f\u0928\u094d\u0926\u0940"
+    text = unicodedata.normalize(form, f"{mark}def a():{ending}def r\xe9sum\xe9():{ending}  {hindi}{ending}")
+    assert count_text(text.encode(), "python") == Counts(3, 5, 2, {"r\xe9sum\xe9": 1, hindi: 1})
+    assert count_text(mark.encode(), "python") == Counts(0, 0, 0, {})
+
+
+@pytest.mark.parametrize("ending", [b"\r\n", b"\r"])
+def test_blocks_end_with_a_whole_line_ending(tmp_path: Path, ending: bytes) -> None:
+    lines = [b"a" * (BLOCK_SIZE - 1), *[b"some words"] * (MAX_LINE_BYTES // 5)]
+    (tmp_path / "a.txt").write_bytes(ending.join(lines) + ending)
+    found = blocks(tmp_path, "a.txt")
+    assert all(block.endswith(ending) for block in found)
+    assert [line for block in found for line in block.splitlines()] == lines
