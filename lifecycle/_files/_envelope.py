@@ -37,6 +37,15 @@ class Envelope(NamedTuple):
     data: bytes
 
 
+class _Header(NamedTuple):
+    size: int
+    """The bytes of the header line."""
+    generation: int
+    length: int
+    """The bytes of the content."""
+    checksum: bytes
+
+
 def seal_envelope(generation: int, data: FileData) -> bytes:
     """Return `data` with a checksummed header. Raises `ValueError` unless `generation` is from 0 to 2**64 - 1."""
     if not 0 <= generation < _GENERATION_LIMIT:
@@ -52,11 +61,11 @@ def read_envelope(layer: FileLayer, target: Path, *, settle: bool = False) -> En
     Data left by a crashed or failed writer may not be durable yet. With `settle`, the file and its directory are
     fsynced first, so the result survives power loss. Use it at startup and after a write with an unknown outcome.
 
-    Blocks, and reads the whole file into memory. Raises `EnvelopeMissing`, `EnvelopeCorrupt`, `EnvelopeUnreadable` or
-    `FormatTooNew`.
+    Blocks, and reads the whole file into memory if its header is valid and matches its size. Raises `EnvelopeMissing`,
+    `EnvelopeCorrupt`, `EnvelopeUnreadable` or `FormatTooNew`.
     """
     try:
-        return open_envelope(target, _read(layer, target, settle))
+        return _read(layer, target, settle)
     except FileNotFoundError as error:
         raise EnvelopeMissing(target) from error
     except OSError as error:
@@ -65,31 +74,42 @@ def read_envelope(layer: FileLayer, target: Path, *, settle: bool = False) -> En
 
 def open_envelope(target: Path, sealed: bytes) -> Envelope:
     """Parse and verify an envelope in memory. `target` is used only in error messages."""
-    magic = _MAGIC.match(sealed)
-    if magic is None:
-        raise EnvelopeCorrupt(target, "the header is missing" if sealed else "it is empty")
-    found = int(magic[1])
-    if found > ENVELOPE_FORMAT:
-        raise FormatTooNew(f"file {str(target)!r}", found, ENVELOPE_FORMAT)
-    head = _HEAD.match(sealed, 0, _MAX_HEADER_BYTES)
-    if head is None:
-        raise EnvelopeCorrupt(target, "the header is malformed")
-    generation, length = int(head[1]), int(head[2])
-    data = sealed[head.end() :]
-    if len(data) != length:
-        raise EnvelopeCorrupt(target, f"expected {length} bytes of content, found {len(data)}")
-    if _digest(b"%d %d" % (generation, length), data) != head[3]:
-        raise EnvelopeCorrupt(target, "checksum mismatch")
-    return Envelope(generation, data)
+    header = _parse_header(target, sealed, len(sealed))
+    return _verify(target, header, sealed[header.size :])
 
 
-def _read(layer: FileLayer, target: Path, settle: bool) -> bytes:
+def _read(layer: FileLayer, target: Path, settle: bool) -> Envelope:
     place = layer.resolve(target)
     with layer.open(place) as file:
         if settle:
             file.sync()
             layer.sync_directory(place.parent)
-        return file.read(file.status().size, 0)
+        # The header comes first, because a file that is not an envelope may be larger than the memory.
+        header = _parse_header(target, file.read(_MAX_HEADER_BYTES, 0), file.status().size)
+        return _verify(target, header, file.read(header.length, header.size))
+
+
+def _parse_header(target: Path, start: bytes, file_size: int) -> _Header:
+    """Parse the first bytes of a file, and check that the content has the stated length."""
+    magic = _MAGIC.match(start)
+    if magic is None:
+        raise EnvelopeCorrupt(target, "the header is missing" if start else "it is empty")
+    found = int(magic[1])
+    if found > ENVELOPE_FORMAT:
+        raise FormatTooNew(f"file {str(target)!r}", found, ENVELOPE_FORMAT)
+    head = _HEAD.match(start, 0, _MAX_HEADER_BYTES)
+    if head is None:
+        raise EnvelopeCorrupt(target, "the header is malformed")
+    header = _Header(size=head.end(), generation=int(head[1]), length=int(head[2]), checksum=head[3])
+    if (length := file_size - header.size) != header.length:
+        raise EnvelopeCorrupt(target, f"expected {header.length} bytes of content, found {length}")
+    return header
+
+
+def _verify(target: Path, header: _Header, data: bytes) -> Envelope:
+    if _digest(b"%d %d" % (header.generation, header.length), data) != header.checksum:
+        raise EnvelopeCorrupt(target, "checksum mismatch")
+    return Envelope(header.generation, data)
 
 
 def _digest(numbers: bytes, data: FileData) -> bytes:

@@ -52,7 +52,8 @@ class Cron:
 
     The crontab shorthands, such as `@daily`, work too, and a range can wrap around, as in `FRI-MON`. A step that is
     larger than its field, such as `*/90` for minutes, matches only the first value and logs a warning. Either day
-    field can be `?`, which means `*`. `zone` is an IANA name, in any letter case, or any `tzinfo`.
+    field can be `?`, which means `*`. `zone` is an IANA name, in any letter case, or any `tzinfo`. The expression can
+    have up to 4,000 characters.
 
     Some forms select one day of each month. In the day of the month, `L` is the last day, and `LW` the last weekday
     (Monday to Friday). In the day of the week, `FRI#2` is the second Friday, and `5L` the last one; that form needs the

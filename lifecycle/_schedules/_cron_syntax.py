@@ -35,11 +35,17 @@ _SHORTHANDS: Final = {
     "@annually": "0 0 1 1 *",
 }
 
+MAX_EXPRESSION_LENGTH: Final = 4000
+"""The most characters. A list of all values of all fields takes about 600, and `int` refuses over 4,300 digits."""
+
 _log: Final = get_logger("tenure.lifecycle")
 
 
 def expand(expression: str) -> str:
     """Replace a shorthand with its five fields, `?` with `*`, and each range that wraps around with its values."""
+    if len(expression) > MAX_EXPRESSION_LENGTH:
+        problem = f"the expression has {len(expression)} characters, but the limit is {MAX_EXPRESSION_LENGTH}"
+        raise InvalidSchedule("Cron", f"{problem}; use ranges and steps, as in 0-30/5")
     word = expression.strip().lower()
     if word.startswith("@") and word not in _SHORTHANDS:
         raise InvalidSchedule("Cron", f"unknown shorthand; use one of {', '.join(_SHORTHANDS)}")
@@ -60,12 +66,12 @@ def _expand_field(field: _Field, part: str) -> str:
 
 def _unwrap(field: _Field, term: str) -> str:
     """Return the values of a range such as `FRI-MON` or `22-4/2`, and any other term as it is."""
-    if (match := re.fullmatch(r"0*(\w+)-0*(\w+)(?:/0*([1-9][0-9]?))?", term)) is None:
+    if (match := re.fullmatch(r"(\w+)-(\w+)(?:/0*([1-9][0-9]?))?", term)) is None:
         return term
     numbers = {str(value): value for value in field.values}
     numbers |= dict(zip(field.symbols.split(), field.values, strict=False))
     numbers |= {"7": 7} if field.name == "day-of-week" else {}  # also Sunday
-    first, last = numbers.get(match[1]), numbers.get(match[2])
+    first, last = (numbers.get(bound.lstrip("0") or "0") for bound in match.group(1, 2))
     # Months differ in length, so a step across the end of one has no fixed days.
     if first is None or last is None or first <= last or (match[3] and field.name == "day-of-month"):
         return term

@@ -13,6 +13,7 @@ import msgspec
 from ._builtins import SEQUENCES, pack
 from ._codec import TypeCodec
 from ._custom import nearest
+from ._invalid import TOO_DEEP
 from ._pydantic import is_model
 from ._type_check import (
     Kind,
@@ -96,7 +97,7 @@ def inferred_kind(value: object) -> Kind:
     try:
         return _parameterized(type(value), [value])
     except RecursionError:
-        raise UnsupportedType("the value contains itself or is nested too deeply") from None
+        raise UnsupportedType(TOO_DEEP) from None
 
 
 def _parameterized(cls: Any, instances: list[Any]) -> Kind:

@@ -39,11 +39,23 @@ def recording(store, **options):
         ({"unique": True}, "unique must be"),
         ({"unique": ""}, "unique must be"),
         ({"lock": ("account", 3)}, "lock must be"),
+        ({"unique": "k" * 1_000_001}, "unique has 1000001 characters, but the limit is 1000000"),
+        ({"lock": "k" * 1_000_001}, "lock has 1000001 characters, but the limit is 1000000"),
+        ({"lock": -(10**4300)}, "lock is an int of more than 4300 digits"),
     ],
 )
 def test_invalid_options(options, advice):
     with pytest.raises(InvalidSetting, match=advice):
         recording("embedded:")[1].options(**options)
+
+
+async def test_keys_at_the_limit_are_told_apart_by_their_last_character():
+    app, work, _ = recording("embedded:")
+    keys = ["k" * 999_999 + "a", "k" * 999_999 + "b", 10**4300 - 1, 10**4300 - 2]
+    async with app.open():
+        ids = [await work.options(delay=60, unique=key, lock=key).enqueue("a") for key in keys * 2]
+    assert ids[:4] == ids[4:]
+    assert len(set(ids)) == 4
 
 
 @pytest.mark.parametrize("limit", [0, 1.5, True, "2"])

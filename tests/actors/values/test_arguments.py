@@ -338,7 +338,7 @@ BAG["key"] = 1
         (Any, CYCLE, "contains itself or is nested over 64 levels deep; flatten it"),
         (Any, nested(65), "nested over 64 levels"),
         (Any, "x" * 16_000_001, "exceeds the limit"),
-        (Node, nested(sys.getrecursionlimit() // 4, Node), "nested too deeply"),
+        (Node, nested(sys.getrecursionlimit() // 4, Node), "too deeply for Python's recursion limit.*64 levels"),
         (str, lazy(str, str)("a"), r"call str\(\) on it"),
         (list[int], range(3), r"call list\(\) on it"),
         (Any, {"a": np.zeros(2)}, r"at a: .*call \.tolist\(\) on it"),

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import errno
+import os
+import tracemalloc
 from pathlib import Path
 
 import pytest
@@ -109,6 +111,7 @@ def test_settle_fsyncs_file_and_directory_before_reading(tmp_path: Path) -> None
     assert [(call.operation, call.path.name) for call in layer.calls] == [
         ("sync", "meta"),
         ("sync_directory", tmp_path.name),
+        ("read", "meta"),  # the header
         ("read", "meta"),
     ]
     failing = FailingFiles(LAYER, 1, errno=errno.EIO, only={"sync_directory"})
@@ -120,3 +123,20 @@ def test_settle_fsyncs_file_and_directory_before_reading(tmp_path: Path) -> None
 def test_a_generation_has_64_bits(generation: int) -> None:
     with pytest.raises(ValueError, match="from 0 to 2\\*\\*64 - 1"):
         seal_envelope(generation, b"")
+
+
+@pytest.mark.parametrize(
+    ("start", "problem"), [(b"video", "header is missing"), (seal_envelope(1, b"abc"), "expected 3 bytes of content")]
+)
+def test_a_large_file_of_another_kind_is_refused_unread(tmp_path: Path, start: bytes, problem: str) -> None:
+    target = tmp_path / "meta"
+    target.write_bytes(start)
+    os.truncate(target, 100_000_000)
+    tracemalloc.start()
+    try:
+        with pytest.raises(EnvelopeCorrupt, match=problem):
+            read_envelope(LAYER, target)
+        _, peak = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert peak < 10_000_000

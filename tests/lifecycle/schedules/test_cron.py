@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from contextlib import suppress
 from datetime import UTC, datetime, timedelta, timezone
 from typing import Any
 from zoneinfo import ZoneInfo
@@ -425,3 +426,24 @@ async def test_snapshot_shows_a_run_whose_tick_preceded_the_start() -> None:
         due = schedule.snapshot().next_due
         await trio.sleep(1800)
     assert job.starts == [pytest.approx(1 + due, abs=0.01)]
+
+
+@pytest.mark.parametrize("field", ["9" * 5000, "*/" + "9" * 5000, "1," * 5000 + "1"], ids=["value", "step", "list"])
+def test_an_expression_above_the_length_limit_is_invalid(field: str) -> None:
+    with pytest.raises(InvalidSchedule, match="characters, but the limit is 4000"):
+        Cron(f"{field} * * * *")
+
+
+def test_an_expression_at_the_length_limit_is_parsed() -> None:
+    assert Cron("0" * 3991 + "5 * * * *").after(0) == 300
+    assert Cron("0" * 1900 + "58-" + "0" * 1900 + " * * * *").after(0) == 58 * 60
+    with pytest.raises(InvalidSchedule, match="cannot parse"):
+        Cron("0" * 1990 + "-" + "0" * 1990 + "! * * * *")
+
+
+@given(st.text("019*/-,#LW?\u00b2\u0667", min_size=1, max_size=5), st.integers(0, 5))
+def test_any_field_is_valid_or_raises_invalid_schedule(field: str, place: int) -> None:
+    fields = ["*"] * 6
+    fields[place] = field
+    with suppress(InvalidSchedule):
+        assert Cron(" ".join(fields)).after(0) > 0
