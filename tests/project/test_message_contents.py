@@ -24,8 +24,6 @@ SHOWN = {
     "ChannelDiffers.asked", "ChannelDiffers.found", "ClaimRefused.claim", "HashBroken.name", "KeyRefused.key",
     "LogForeign.expected", "LogForeign.found", "PayloadRefused.part", "SettingRefused.value", "TopologyDiffers.found",
     "TopologyDiffers.wanted", "Trace.span_id", "Trace.trace_id", "TtlRefused.ttl",
-    # Tube names and status words.
-    "Ignore.tube", "PauseTube.tube", "Refused.reply", "RefusedPut.reply", "StatsTube.tube", "Use.tube", "Watch.tube",
     # The result of reading a file.
     "Envelope.data",
     # A failed test must show its data.
