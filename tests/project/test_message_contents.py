@@ -23,7 +23,7 @@ SHOWN = {
     # Settings, names and identifiers.
     "ChannelDiffers.asked", "ChannelDiffers.found", "ClaimRefused.claim", "HashBroken.name", "KeyRefused.key",
     "LogForeign.expected", "LogForeign.found", "PayloadRefused.part", "SettingRefused.value", "TopologyDiffers.found",
-    "TopologyDiffers.wanted", "Trace.span_id", "Trace.trace_id", "TtlRefused.ttl",
+    "TopologyDiffers.wanted", "TtlRefused.ttl",
     # The result of reading a file.
     "Envelope.data",
     # A failed test must show its data.
