@@ -11,17 +11,7 @@ jobs start by priority over all processes, and failed jobs stay.
 
 The option mixture (`_option_mixture`) draws the options of jobs together, with cancels, pauses and workers that declare
 other limits. On PostgreSQL, its requests also enqueue in overlapping transactions, with savepoints, rollbacks and locks
-on rows that jobs update too. `_contention` says what a transaction may do to a unique key. One form runs beside a
-worker and a producer of release 0.3.0, which excuse only this:
-
-* An enqueue may wait for an uncommitted call with its unique key if either comes from 0.3.0, and so may that process's
-  other calls outside transactions.
-* A deadlock may involve a survey of 0.3.0, or an enqueue and a transaction of 0.3.0. It may abort its own victim,
-  which can be a job that updates a row.
-* A 0.3.0 producer may miss the extra job of a unique key, and store another.
-* The `at` of a 0.3.0 producer moves by the duration of the enqueue.
-* A cancel in 0.3.0 may time out while a transaction holds its job.
-* A 0.3.0 worker obeys only the stored limit. If it is the live worker that started last, nobody repairs that limit.
+on rows that jobs update too. `_contention` says what a transaction may do to a unique key.
 
 Checkers (`_checkers`; `_excuses` says what a fault excuses):
 
@@ -53,7 +43,7 @@ Running it:
     python -m tests.acceptance --scenario 'entities-*'   Part of it, or short scenarios by name; see --list and --help.
     python -m tests.acceptance --simulate                The long form in virtual time, where a seed replays exactly.
 
-`--seed 1 --count 10` runs ten seeds, and `--release 6c548342` runs the application on that release, without excuses.
+`--seed 1 --count 10` runs ten seeds, and `--release 0676909d` runs the application on that release.
 The short option mixtures are `--scenario 'option_mixture*'`, and take about 25 s each.
 
 `make test` runs most tests of the checkers, and a few scenarios in the simulator.

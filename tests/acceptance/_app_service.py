@@ -66,7 +66,7 @@ class AppService(EntityService):
             await handlers.run(job.checked_work())
 
         limits = {"concurrency": CONCURRENCY[LIMITED_JOB], "global_concurrency": config.global_concurrency}
-        if config.starts_per_second:  # Earlier releases lack the option.
+        if config.starts_per_second:
             limits["rate_limit"] = f"{config.starts_per_second}/s"
 
         @app.job(name=LIMITED_JOB, **limits)

@@ -6,7 +6,6 @@ from math import inf
 
 import attrs
 
-from tests.acceptance._contention import Contention
 from tests.acceptance._delay import STEP, delay
 from tests.acceptance._events import PLANNED_FAILURE, Controlled, DeadLetter, Logged, Measured
 from tests.acceptance._excuses import (
@@ -15,14 +14,13 @@ from tests.acceptance._excuses import (
     RECOVERY,
     REQUEST_TIMEOUT,
     START_WITHIN,
-    STORE_TIMEOUT,
     WORK_DEADLINE,
     Excuses,
     blocks_loop,
 )
 from tests.acceptance._job_options import options
 from tests.acceptance._safety import safety
-from tests.acceptance._transactions import is_excused_victim, transactions
+from tests.acceptance._transactions import transactions
 
 ISOLATED_ATTEMPT = 3
 """A message runs alone after two crashes, and only then can a crash make it a dead letter."""
@@ -47,8 +45,6 @@ def once(history):
             if each.outcome == "Retry" or (each.outcome == "ok" and excuses.was_enqueued_again(work)):
                 continue
             if each.outcome == "Cancelled" and any(c.since < each.end for c in history.cancels_of.get(each.job_id, ())):
-                continue
-            if is_excused_victim(history, each.outcome, each.process.name, each.end):
                 continue
             if not (_has_failed(each) or excuses.is_interrupted(each) or excuses.is_taken_over(each)):
                 what = "ran again after it succeeded" if each.outcome == "ok" else f"was aborted ({each.outcome})"
@@ -94,8 +90,6 @@ def isolation(history):
     """A healthy message never fails or becomes a dead letter."""
     excuses = Excuses(history)
     for each in history.executions:
-        if is_excused_victim(history, each.outcome, each.process.name, each.end):
-            continue
         if each.work.is_healthy and each.outcome not in ("ok", "interrupted", "Cancelled"):
             yield f"{each.work.id} is healthy, but failed with {each.outcome}"
     for letter in history.all(DeadLetter):
@@ -107,11 +101,9 @@ def isolation(history):
 
 def availability(history):
     """Calls fail and processes exit only during a fault that affects them."""
-    excuses, contention = Excuses(history), Contention(history)
+    excuses = Excuses(history)
     for each in history.all(Controlled):
-        # In 0.3.0, a cancel waits for the transactions that have been given the job's ID, and can time out.
-        is_held = contention.held_until(each.job_id, each.since + START_WITHIN) > each.since + STORE_TIMEOUT - 1
-        if each.error and not (is_held and history.processes[each.process].config.is_old):
+        if each.error:
             yield f"a {each.kind} in {each.process} failed after {each.time - each.since:.1f} s: {each.error}"
     for call in (each for each in history.calls if not each.work.transaction):  # `transactions` judges those.
         if call.outcome != "ok" and not _may_fail(history, excuses, call):

@@ -41,7 +41,7 @@ class Contention:
 
     def may_be_extra(self, call):
         """Return whether a call may have stored a second job, because it met a transaction's uncommitted one."""
-        if not (call.work.unique and call.process.config.has_database) or call.process.config.is_old:
+        if not (call.work.unique and call.process.config.has_database):
             return False
         earlier = (each for each in self._history.calls if _caller(each) == _caller(call) and each.start <= call.start)
         waited = sum({_batch_of(each): each.replied - each.start for each in earlier}.values())
@@ -58,22 +58,6 @@ class Contention:
     def held_until(self, job_id, time):
         """Return the end of the transactions that had been given `job_id` by `time`. Its run waits for their rows."""
         return max((each.end for each in self._history.holders_of.get(job_id, ()) if each.start <= time), default=-inf)
-
-    def blocked_until(self, call):
-        """Return until when `call` may wait because it or its rival comes from 0.3.0, whose keys block each other."""
-        if not any(each.config.is_old for each in self._history.processes.values()):
-            return -inf
-        # A call outside a transaction needs one of its process's few connections, which blocked calls occupy.
-        pooled = [each for each in self._history.calls if each.process is call.process and not each.work.transaction]
-        waiting = [call] if call.work.transaction else pooled
-        ends = (
-            min(each.replied, rival.end)
-            for each in waiting
-            if each.start <= call.replied and call.start <= each.replied
-            for rival in self._rivals(each)
-            if each.process.config.is_old or rival.process.config.is_old
-        )
-        return max(ends, default=-inf)
 
 
 def _batch_of(call):

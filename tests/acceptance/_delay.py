@@ -51,18 +51,14 @@ def delay(history):
 
 def _waits(history, excuses):
     """Yield the work, the waiting caller if any, the start and end of each wait, and what it was for."""
-    contention = Contention(history)
     for call in history.calls:
         work = call.work
         is_bounded = work.role == "host" or "capacity" not in call.process.config.channel_settings
         # `availability` judges the other outcomes, and `transactions` the calls in those.
         if call.outcome == "ok" and is_bounded and work.target != SMALL_JOB and not work.transaction:
-            since = call.start if call.end - call.start < START_WITHIN else contention.blocked_until(call)
-            yield work, call.process, max(call.start, since), call.end, "its reply"
+            yield work, call.process, call.start, call.end, "its reply"
     for work, call in history.accepted_jobs():
         due = max(call.end + work.after, work.at)
-        if work.at and call.process.config.is_old:  # 0.3.0 adds the time that the enqueue takes.
-            due += call.replied - call.start
         yield from _first_starts(history, excuses, work, max(due, _key_is_free(history, work)))
         yield from _retries(history, work)
     for call in history.accepted("transfer"):

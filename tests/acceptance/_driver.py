@@ -107,7 +107,7 @@ class Driver:
     async def _launch(self, config, restart):
         name = f"{'script' if config.script else config.roles[-1]}-{len(self._programs) + 1}"
         self._programs[name] = None
-        program = self._programs[name] = await self.platform.spawn(is_old=config.is_old)
+        program = self._programs[name] = await self.platform.spawn()
         self.record(Launched, config, self.platform.deployment, process=name)
         if not config.script:
             self._serving.append(name)

@@ -156,8 +156,6 @@ class Config:
     """The `global_concurrency` and the `rate_limit` that it declares for `LIMITED_JOB`."""
     has_database: bool = False
     """Whether the application has tables of its own in the store's PostgreSQL database."""
-    is_old: bool = False
-    """Whether it runs the code of Tenure 0.3.0."""
     plain_def: bool = False
     idle_channels: int = 0
     channel_settings: dict[str, int] = attrs.Factory(dict)

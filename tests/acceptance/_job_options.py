@@ -49,9 +49,7 @@ def _enqueues(history, excuses):
             runs = [run_of(each) for each in history.executions_of.get(work.id, ())]
             batch, _, position = work.id.partition("+")
             fields = {"delay": work.after, "batch": batch if work.batch else "", "position": int(position or 0)}
-            if work.at and call.process.config.is_old:  # 0.3.0 turns `at` into a delay, which latency lengthens.
-                fields["delay"] = max(work.at - call.start, _options.CLOCK_ERROR)
-            elif work.at:  # Each is converted from a whole second, with an error of microseconds.
+            if work.at:  # Each is converted from a whole second, with an error of microseconds.
                 fields["at"] = next((each for each in times if abs(each - work.at) < 0.5), work.at)
                 times[fields["at"]] = None
             yield _options.Enqueue(
@@ -61,7 +59,6 @@ def _enqueues(history, excuses):
                 is_cancelled=call.reply in history.cancels_of,
                 loses_key_at=contention.loses_key_at(call),
                 may_be_extra=bool(runs) and contention.may_be_extra(call),
-                misses_extras=call.process.config.is_old,
                 may_repeat=bool(work.block) and _was_claimed_during_block(history, call),
                 **fields,
             )

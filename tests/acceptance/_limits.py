@@ -1,7 +1,7 @@
 """Which `global_concurrency` applies while workers with different values come and go.
 
 A claim obeys its worker's own limit and the stored one, which heartbeats set to that of the live worker that joined
-last. Release 0.3.0 obeys only the stored one, and sets it only when it starts.
+last.
 """
 
 from __future__ import annotations
@@ -19,8 +19,6 @@ def highest_limit(history, target, process, start, end):
     if target != LIMITED_JOB:
         return inf
     workers = [process, *(each for each in _workers(history, end) if start <= each.exited)]
-    if any(each.config.is_old for each in workers):
-        workers += _with_stored_limit(history, start, end)
     return max(map(_limit, workers))
 
 
@@ -40,8 +38,7 @@ def _with_stored_limit(history, start, end):
         repaired = gone.exited + HEARTBEAT + (0 if is_seen_at_once else APP_FAILOVER)
         if any(gone.ready < each.launched and each.ready <= start for each in workers):
             return gone.exited < start
-        others = [each for each in workers if each is not gone and start <= each.exited]
-        return repaired < start and not (others and max(others, key=lambda each: each.launched).config.is_old)
+        return repaired < start
 
     return [each for each in workers if not is_replaced(each)]
 

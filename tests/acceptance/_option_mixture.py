@@ -191,8 +191,8 @@ def _whole_second(ahead):
 class _Mixture:
     """Each activity repeats until the deadline, and has its own random numbers so that it does not shift the others."""
 
-    def __init__(self, driver, producers, seconds, has_holds):
-        self._driver, self._producers, self._has_holds = driver, producers, has_holds
+    def __init__(self, driver, producers, seconds):
+        self._driver, self._producers = driver, producers
         self._deadline = trio.current_time() + seconds
 
     async def run(self):
@@ -237,7 +237,7 @@ class _Mixture:
 
     async def _holds(self, draw):
         for number in count():
-            if not (self._has_holds and self._has_time(5)):
+            if not self._has_time(5):
                 return
             await self._driver.completed(*self._send(draw, *draw.held_jobs(f"access:{number % 2}")))
             for request in draw.held_duplicates(f"digest:{number}"):
@@ -266,25 +266,13 @@ class _Mixture:
                 self._send(draw, draw.backlog())
 
 
-async def mix_options(driver, seconds, *, with_old=False):
-    """Run the mixture on two workers that also serve the requests, or on a worker and a producer of each release."""
+async def mix_options(driver, seconds):
+    """Run the mixture on two workers that also serve the requests."""
     driver.configure(is_app=True, has_database=driver.platform.deployment == "postgresql")
-    if with_old:
-        # Enqueues that wait for the key of a 0.3.0 transaction take a process's connections, so workers make none.
-        producers = []
-        for is_old in driver.random.sample([False, True], 2):
-            await driver.start("worker", is_old=is_old)
-            producers.append(await driver.start("web", is_old=is_old))
-    else:
-        producers = [await driver.start("web", "worker") for _ in range(2)]
-    await _Mixture(driver, producers, seconds, has_holds=not with_old).run()
+    producers = [await driver.start("web", "worker") for _ in range(2)]
+    await _Mixture(driver, producers, seconds).run()
 
 
 @scenario("sqlite", "postgresql", processes=3)
 async def option_mixture(driver):
     await mix_options(driver, SECONDS)
-
-
-@scenario("postgresql", processes=3, old_processes=2)
-async def option_mixture_with_old_release(driver):
-    await mix_options(driver, SECONDS, with_old=True)

@@ -36,7 +36,6 @@ TENURE = str(Path(sys.executable).with_name("tenure"))
 SLOW_REPLY = 0.3
 SAMPLE_INTERVAL = 0.5
 MIN_STALL = 0.02
-OLD_RELEASE = "6c548342"
 # As in a container, the process gets its own loopback interface. The user namespace makes that possible without root.
 IN_CONTAINER = ("unshare", "-n" if os.geteuid() == 0 else "-rn", "sh", "-c", 'ip link set lo up && exec "$@"', "sh")
 
@@ -46,8 +45,6 @@ def require_programs(scenario):
     checks = {"postgresql": require_postgres, "etcd": lambda: require_etcd("default"), "redis": require_redis}
     for name in scenario.servers:
         checks[name]()
-    if scenario.old_processes:
-        release_with_tests(OLD_RELEASE)
     if scenario.deployment == "containers" and (not shutil.which("unshare") or run([*IN_CONTAINER, "true"]).returncode):
         skip_or_fail("cannot create a network namespace with unshare and ip")
 
@@ -121,7 +118,7 @@ class RealPlatform:
         self._scenario, self._folder, self._history, self._nursery = scenario, folder, history, nursery
         self._position = 0
         self._tubes = f"127.0.0.1:{free_port()}"
-        self._spares = {False: [], True: []}
+        self._spares = []
 
     def write(self, event):
         self._history.write(encode(event) + b"\n")
@@ -155,15 +152,14 @@ class RealPlatform:
 
     async def prepare(self):
         """Start processes that wait after their imports."""
-        for is_old in [False] * self._scenario.processes + [True] * self._scenario.old_processes:
-            self._spares[is_old].append(await self._nursery.start(self._run_program, is_old))
+        for _ in range(self._scenario.processes):
+            self._spares.append(await self._nursery.start(self._run_program))
 
-    async def spawn(self, *, is_old):
-        spares = self._spares[is_old]
-        return spares.pop() if spares else await self._nursery.start(self._run_program, is_old)
+    async def spawn(self):
+        return self._spares.pop() if self._spares else await self._nursery.start(self._run_program)
 
-    async def _run_program(self, is_old, task_status):
-        commit = OLD_RELEASE if is_old else self._scenario.commit
+    async def _run_program(self, task_status):
+        commit = self._scenario.commit
         root = release_with_tests(commit) if commit else ROOT
         page = free_port() if self._scenario.has_probes else None
         command = [TENURE, "run", f"tests.acceptance._program:{self._scenario.part}"]

@@ -37,10 +37,8 @@ class Scenario:
     """How many processes to have waiting when it begins. Further ones take as long to start as their imports."""
     has_probes: bool = False
     has_pooler: bool = False
-    old_processes: int = 0
-    """Like `processes`, for those that run Tenure 0.3.0."""
     commit: str = ""
-    """The release that takes the place of the current code, with no excuse for its faults."""
+    """The release that takes the place of the current code."""
 
     @property
     def servers(self):

@@ -110,8 +110,7 @@ class SimulatedPlatform:
     async def count_connections(self):
         return {}
 
-    async def spawn(self, *, is_old):
-        assert not is_old, "the simulator runs only the current code"
+    async def spawn(self):
         self._programs.append(SimulatedProgram(self))
         return self._programs[-1]
 

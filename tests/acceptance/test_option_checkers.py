@@ -19,9 +19,7 @@ ENQUEUE, SURVEY = "SELECT tenure_job_enqueue_1($1)", "CALL tenure_job_survey_1($
 
 @pytest.fixture
 def app():
-    story = Story("postgresql", is_app=True, has_database=True)
-    story.launch(0, "old", ("web",), is_old=True)
-    return story
+    return Story("postgresql", is_app=True, has_database=True)
 
 
 def judge(story, is_wrong, checker, text):
@@ -31,13 +29,13 @@ def judge(story, is_wrong, checker, text):
 # -- times, limits, cancels and pauses
 
 
-@pytest.mark.parametrize(("producer", "starts"), [("a", (10.1, 10.2)), ("a", (10.2, 10.1)), ("old", (10.2, 10.1))])
-def test_jobs_with_one_time_get_a_lock_key_in_the_order_of_their_enqueues(app, producer, starts):
+@pytest.mark.parametrize("starts", [(10.1, 10.2), (10.2, 10.1)])
+def test_jobs_with_one_time_get_a_lock_key_in_the_order_of_their_enqueues(app, starts):
     for number, start in enumerate(starts):
         work = evolve(JOB, id=f"job-{number}", lock="key", at=10 + number * 1e-6)
-        app.call(work, 1 + number, reply=work.id, process=producer)
+        app.call(work, 1 + number, reply=work.id)
         app.run(work, start)
-    judge(app, producer == "a" and starts[0] > starts[1], "options", "job-1 got the lock key before job-0")
+    judge(app, starts[0] > starts[1], "options", "job-1 got the lock key before job-0")
 
 
 @pytest.mark.parametrize("starts", [(3.1, 3.2), (3.2, 3.1)])
@@ -66,14 +64,13 @@ def test_no_second_has_more_claims_than_the_rate_limit(app, third):
     judge(app, third < 11, "options", "3 claims within 0.99")
 
 
-@pytest.mark.parametrize("is_old", [False, True])
-def test_only_an_old_worker_leaves_a_lower_limit_unrepaired(app, is_old):
-    app.launch(1, "last", is_old=is_old)
+def test_a_lower_limit_may_not_outlast_its_worker(app):
+    app.launch(1, "last")
     app.launch(2, "canary", global_concurrency=1)
     app.stop(3, "canary")
     for number in range(2):
         app.job(Work(f"job-{number}", "job", LIMITED_JOB), 10, 10.1 + 3 * number, 13 + 3 * number)
-    judge(app, not is_old, "delay", "job-1 waited")
+    app.violates("delay", "job-1 waited")
 
 
 @pytest.mark.parametrize(("reply", "start"), [(True, None), (False, None), (True, 5.1)])
@@ -123,21 +120,20 @@ def test_one_transaction_may_hold_a_job_but_a_chain_of_them_may_not(app, count):
     judge(app, count > 1, "delay", "first waited")
 
 
-@pytest.mark.parametrize(("process", "committed"), [("old", 1.5), ("old", 9), ("a", 9)])
-def test_only_an_old_cancel_may_wait_for_a_transaction_that_holds_its_job(app, process, committed):
+def test_a_cancel_may_not_wait_for_a_transaction_that_holds_its_job(app):
     app.job(evolve(UNIQUE, after=8), 1, 9.1)
-    app.call_in_transaction(DUPLICATE, 1.1, 1.2, committed, "first")
-    app.add(7, process, Controlled, "cancel", 2, ASYNC_JOB, "first", None, "StoreUnavailable")
-    judge(app, committed < 2 or process == "a", "availability", f"a cancel in {process} failed")
+    app.call_in_transaction(DUPLICATE, 1.1, 1.2, 9, "first")
+    app.add(7, "a", Controlled, "cancel", 2, ASYNC_JOB, "first", None, "StoreUnavailable")
+    app.violates("availability", "a cancel in a failed")
 
 
-@pytest.mark.parametrize(("holder", "replied"), [("a", 2.3), ("a", 8.01), ("old", 8.01), ("old", 11)])
-def test_only_the_open_key_of_an_old_process_may_stall_a_transaction(app, holder, replied):
-    app.call_in_transaction(first := evolve(UNIQUE, transaction="long"), 1, 1.01, 8, process=holder)
+@pytest.mark.parametrize("replied", [2.3, 8.01])
+def test_an_open_key_may_not_stall_a_transaction(app, replied):
+    app.call_in_transaction(first := evolve(UNIQUE, transaction="long"), 1, 1.01, 8)
     app.run(first, 8.1)
     app.call_in_transaction(DUPLICATE, 2, replied, replied + 0.01)
     app.run(DUPLICATE, replied + 0.2)
-    judge(app, (holder, replied) in [("a", 8.01), ("old", 11)], "transactions", "stalled other")
+    judge(app, replied > 8, "transactions", "stalled other")
 
 
 @pytest.mark.parametrize("others", [1, 12])
@@ -160,14 +156,13 @@ def test_only_a_wait_for_an_uncommitted_call_permits_a_second_job(app, committed
     judge(app, (committed, replied) != (3, 2.3), "options", "both waited")
 
 
-@pytest.mark.parametrize("producer", ["b", "old"])
-def test_only_an_old_producer_may_miss_an_extra_job(app, producer):
+def test_a_producer_may_not_miss_an_extra_job(app):
     app.call_in_transaction(evolve(UNIQUE, transaction="one"), 1, 1.01, 3)
     app.run(evolve(UNIQUE, transaction="one"), 3.1)
     app.job(evolve(UNIQUE, id="extra", after=9), 2, 11.1)
-    app.call(third := evolve(UNIQUE, id="third", after=9), 4, reply="third", process=producer)
+    app.call(third := evolve(UNIQUE, id="third", after=9), 4, reply="third", process="b")
     app.run(third, 13.1)
-    judge(app, producer == "b", "options", "both waited")
+    app.violates("options", "both waited")
 
 
 @pytest.mark.parametrize("enqueued", [1.3, 2.5])
@@ -187,38 +182,14 @@ def test_a_merged_call_runs_again_only_if_its_job_started_during_its_django_bloc
     judge(app, (block, ended) != ("block", 4.5), "options", "second ran as second, but its enqueue returned first")
 
 
-@pytest.mark.parametrize(
-    ("sessions", "is_wrong"),
-    [
-        ([("a/application", ENQUEUE), ("b/application", ENQUEUE)], True),
-        ([("a/application", ENQUEUE), ("old/application", ENQUEUE)], False),
-        ([("a/application", "UPDATE"), ("old/application", "UPDATE")], True),
-        ([("a", SURVEY), ("old", "CALL tenure_job_exchange_1($1)")], True),
-        ([("a", SURVEY), ("old", SURVEY)], False),
-    ],
-)
-def test_only_the_known_deadlocks_of_the_old_release_are_excused(app, sessions, is_wrong):
-    app.add(5, "", Deadlock, sessions)
-    judge(app, is_wrong, "transactions", "logged a deadlock")
+def test_no_deadlock_is_excused(app):
+    app.add(5, "", Deadlock, [("a/application", ENQUEUE), ("b/application", ENQUEUE)])
+    app.violates("transactions", "logged a deadlock")
 
 
-@pytest.mark.parametrize(("process", "time"), [("a", 5.01), ("b", 5.01), ("a", 9)])
-def test_only_an_excused_deadlock_may_abort_a_transaction(app, process, time):
-    app.add(5, "", Deadlock, [("a/application", ENQUEUE), ("old/application", ENQUEUE)])
-    app.add(time, process, Completed, "request", "DeadlockDetected: deadlock detected")
-    judge(app, (process, time) != ("a", 5.01), "transactions", "request was aborted")
-
-
-@pytest.mark.parametrize(
-    ("other", "start", "checkers"),
-    [("old", 4.9, set()), ("b", 4.9, {"once", "isolation", "transactions"}), ("old", 9, {"once", "isolation"})],
-)
-def test_only_an_excused_deadlock_may_abort_a_job(app, other, start, checkers):
-    app.add(5, "", Deadlock, [("a/application", "UPDATE counters"), (f"{other}/application", ENQUEUE)])
-    app.call(JOB, start - 0.1, reply=JOB.id)
-    app.run(JOB, start, outcome="DeadlockDetected")
-    app.run(JOB, start + 1.2)
-    assert {each.checker for each in app.violations()} == checkers
+def test_no_transaction_may_be_aborted(app):
+    app.add(5, "a", Completed, "request", "DeadlockDetected: deadlock detected")
+    app.violates("transactions", "request was aborted")
 
 
 def test_a_deadlock_in_the_log_names_its_processes():

@@ -72,8 +72,6 @@ class Enqueue:
     """When a transaction could first make its waiting job give up the unique key."""
     may_be_extra: bool = False
     """Whether it met an uncommitted call with its unique key, and so may have stored a second job."""
-    misses_extras: bool = False
-    """Whether it cannot find such a job, as in release 0.3.0."""
     may_repeat: bool = False
     """Whether the job that it names was claimed before the end of its Django block, which then enqueues it again."""
 
@@ -170,7 +168,7 @@ def _unique(calls, is_disturbed, slack):
         stored = max(min(each.end for each in returns[id]) for id in pair)
         margin = CLAIM_WITHIN + slack(stored, stored + 2 * CLAIM_WITHIN)
         orders = permutations(map(jobs.get, pair))
-        if any(one.may_be_extra and (other.start < one.end or other.misses_extras) for one, other in orders):
+        if any(one.may_be_extra and other.start < one.end for one, other in orders):
             continue
         # A claim clears the key, even if a fault then keeps its attempt from starting.
         if all(
