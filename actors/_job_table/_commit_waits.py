@@ -67,7 +67,7 @@ def wait_delay(delay: float) -> float:
 
 
 def may_wait_for_commit(job: StoredJob) -> bool:
-    """Like `WAITS_FOR_COMMIT`, but also true for the rows of release 0.4.0, which had one delay for all."""
+    """Like `WAITS_FOR_COMMIT`, but also true for stored rows that have one delay for every kind of wait."""
     has_delay_of_wait = _MIN_WAIT < job.at - job.enqueued_at < MAX_WAIT
     was_meant_for_another_time = abs(job.at - job.scheduled_at) > _TOLERANCE
     return has_delay_of_wait and was_meant_for_another_time

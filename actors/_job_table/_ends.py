@@ -70,7 +70,7 @@ class JobEnd(NamedTuple):
 
 
 def success_json(unkept_result: bytes) -> str:
-    """Return the `attempt` of a success. Release 0.3.0 ignores a result here, so its entities do not store it."""
+    """Return the `attempt` of a success. It carries a result that the job does not keep to the job's entity."""
     return json.dumps({"result": b64encode(unkept_result).decode()} if unkept_result else {})
 
 

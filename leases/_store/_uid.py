@@ -1,4 +1,4 @@
-"""Recognize the store identifiers in data that earlier releases wrote."""
+"""Recognize the former spelling of a store's identifier, which stored data may have."""
 
 from __future__ import annotations
 

@@ -347,7 +347,7 @@ class EtcdStore(StoreBase):
     # Helpers
 
     async def _check_untrimmed_prefix(self) -> None:
-        """Raise `StoreUrlInvalid` if trimming the URL would hide data: Tenure 0.1.0 kept whitespace in the prefix."""
+        """Raise `StoreUrlInvalid` if trimming the URL would hide data: a stored prefix may have whitespace."""
         prefix = self.url.untrimmed_prefix_
         if prefix is None:
             return

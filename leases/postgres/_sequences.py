@@ -7,12 +7,11 @@ Invariants:
 Design: Logical replication, and any other copy of only the rows, leaves a sequence at its start. A check compares its
 next number with the rows, and returns an id of the copy, which each such write passes back as one more parameter. If
 the sequence is behind, a role that may set it does so. A role with only data privileges renumbers the rows instead.
-Both repairs also protect the processes of releases that make no check.
 
 Rejected:
 - A check only at open. A pooler or a DNS change moves a running process to the new database.
-- Random numbers from new routines. They need the schema's owner and a new format, which would lock out older releases,
-  and messages need an order.
+- Random numbers from new routines. They need the schema's owner and a new format, which would lock out running
+  processes, and messages need an order.
 """
 
 from __future__ import annotations

@@ -80,7 +80,7 @@ def _unwrap(field: _Field, term: str) -> str:
 
 
 def warn_about_steps(expression: str) -> None:
-    """Log what a valid expression does if a step is larger than its field. Earlier releases accept it."""
+    """Log what a valid expression does if a step is larger than its field."""
     for field, part in zip(_FIELDS[::-1], expand(expression).split()[::-1], strict=False):
         for term in part.split(","):
             span, _, step = term.partition("/")

@@ -43,7 +43,7 @@ class _Hello(msgspec.Struct, frozen=True, tag="hello", tag_field="is"):
     window: _Number
     nonce: Annotated[bytes, msgspec.Meta(min_length=NONCE, max_length=NONCE)]
     bulk_frame: _Number = 0
-    """The largest bulk frame that the node accepts, or 0 if not stated. Older nodes omit and ignore it."""
+    """The largest bulk frame that the node accepts, or 0 if not stated."""
 
 
 class _Proof(msgspec.Struct, frozen=True, tag="proof", tag_field="is"):

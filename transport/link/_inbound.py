@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING, Final, final
 
 from transport._framing._bundle import BEAT, CREDIT, LAST, PIECE, item, read_bundle
 from transport._framing._errors import BundleRefused
-from transport._framing._frame import LONGEST_HEADER, without_meta
 
 from ._heartbeat import RoundTrip
 from ._outbox import Lane
@@ -70,7 +69,6 @@ class Inbound:
         "frames",
         "left",
         "messages",
-        "oversized",
         "trip",
         "window",
     )
@@ -81,8 +79,6 @@ class Inbound:
         self._parts: list[bytes] = []
         """The chunks of the incomplete bulk frame."""
         self._size = 0
-        self.oversized: Callable[[bytes, int], object] | None = None
-        """If set, it gets the start and size of a bulk frame over the limit, which is otherwise a protocol error."""
         self.window = ReceiveWindow(window)
         self.trip = RoundTrip()
         self.beat_due = False
@@ -124,20 +120,15 @@ class Inbound:
         return said + item(CREDIT, credit.to_bytes(4, "little")) if credit else said
 
     def _piece(self, content: bytes, *, last: bool) -> None:
-        if self._size < self._max_bytes or self._size < LONGEST_HEADER:
-            self._parts.append(content)
+        self._parts.append(content)
         self._size += len(content)
         if not self.window.record(len(content)):
             raise BundleRefused("bulk data exceeds the granted credit")
-        oversized = self.oversized if self._size > self._max_bytes else None
-        if self._size > self._max_bytes and oversized is None:
+        if self._size > self._max_bytes:
             raise BundleRefused(f"bulk frame exceeds {self._max_bytes} bytes")
         if last:
-            frame, size = b"".join(self._parts), self._size
+            frame = b"".join(self._parts)
             self._parts.clear()
             self._size = 0
             self.frames += 1
-            if oversized is None:
-                self._receive(frame, Lane.BULK)
-            else:
-                oversized(without_meta(frame[:LONGEST_HEADER]), size)
+            self._receive(frame, Lane.BULK)

@@ -1,8 +1,8 @@
 """Decode class-valued fields whose sender tagged them differently from what the receiver declares.
 
 A member of a union of several classes is sent as `[class name, fields]`, and a lone class as just its fields. The two
-sides disagree while a field is being widened to a union, and when the sender runs Tenure 0.1.0. That version omits the
-tag of a union's first class, and takes "first" from whichever spelling of the union it registered first.
+sides disagree while a field is being widened to a union, and for a value in the earliest form of a union. That form
+omits the tag of a union's first class, and takes "first" from the spelling of the union that was registered first.
 """
 
 from __future__ import annotations

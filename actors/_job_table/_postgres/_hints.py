@@ -8,7 +8,7 @@ once and again after `WINDOW`. The window starts for the producer before it send
 no commit falls into a gap, and a producer needs no timer.
 
 A second look would double the calls of a worker whose jobs come one at a time. So an insert that follows a quiet
-`WINDOW` marks its words with `NO_WINDOW`, and the next insert sends them again. Release 0.3.0 ignores the mark.
+`WINDOW` marks its words with `NO_WINDOW`, and the next insert sends them again.
 """
 
 from __future__ import annotations

@@ -25,7 +25,7 @@ and the job starts when the transactions that already have it have ended.
 Rejected:
 - A short `lock_timeout` in the application's transaction. It needs a subtransaction for each call, and the deadlock
   detector of another transaction can fire during any wait.
-- A spare key for every job of a transaction. Serializable transactions and release 0.3.0 do not look for spares.
+- A spare key for every job of a transaction. Serializable transactions do not look for spares.
 """
 
 from __future__ import annotations

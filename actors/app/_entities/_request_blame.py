@@ -7,7 +7,7 @@ key for all its requests, so that they share writes, and a lease deletes that ke
 
 Rejected:
 - The crash count of the job. It also rises for each request that was only waiting in that process.
-- A new field of `StoredRequest`. Hosts of 0.3.0 decline a job that has one.
+- A new field of `StoredRequest`. A host declines a job with a field that it does not know.
 """
 
 from __future__ import annotations

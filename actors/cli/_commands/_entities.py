@@ -29,7 +29,6 @@ SUBCOMMANDS = {
     "redrive": "Make dead letters due again. With KEY, also run its failing reminders and messages now.",
     "export": "Write a consistent snapshot of the entities, without their jobs, to a JSON Lines file.",
     "import": "Import an export file into a new or empty store, in one transaction.",
-    "migrate": "Create the store's tables, or upgrade them to this release's format. That fences older processes.",
 }
 
 
@@ -95,12 +94,5 @@ def subcommand_parser(name: str) -> Parser:
             help="Partitions of a new store (default: the app's, or as exported).",
         )
         add("--replace", action="store_true", help="Delete all entities in the store, in the same transaction.")
-    elif name == "migrate":
-        add(
-            "--partitions",
-            type=integer(1, 1024),
-            metavar="N",
-            help="Partitions of a new store (default: the app's, or 64).",
-        )
     add("--json", dest="as_json", action="store_true", help="Print JSON.")
     return parser

@@ -15,7 +15,7 @@ from actors.cli._help import fail
 from actors.entities._admin._inspect import list_entities, show_entity
 from actors.entities._admin._repair import delete_entity, redrive
 from actors.entities._admin._session import AdminError, Selection, StoreMissing
-from actors.entities._admin._transfer import export_store, export_to_file, import_store, migrate_store
+from actors.entities._admin._transfer import export_store, export_to_file, import_store
 from leases import LeaseContractViolation, LeasesError
 
 from ._store_argument import StoreArgument, describe_store
@@ -78,8 +78,6 @@ def _dispatch(name: str, store: StoreArgument, options: Namespace) -> None:
         print(_summary("Deleted", delete_entity(url, selection, dead_letters=options.dead_letters), as_json))
     elif name == "redrive":
         print(_summary("Redriven", redrive(url, selection), as_json))
-    elif name == "migrate":
-        print(_summary("The store has", migrate_store(url, options.partitions), as_json))
     elif name == "import":
         is_stdin = str(options.file) == "-"
         with open(sys.stdin.fileno() if is_stdin else options.file, "rb", closefd=not is_stdin) as file:

@@ -103,7 +103,7 @@ class PeerMonitor(WatchHub):
                 await changed.wait()
 
     def _find_peers(self, roster: Iterable[KeyValue]) -> dict[str, list[KeyValue]]:
-        """Return the records of other clients' consumers, by lock. Those of older releases have no lock."""
+        """Return the records of other clients' consumers, by lock. A record without a lock is left out."""
         peers: dict[str, list[KeyValue]] = {}
         for item in roster:
             if _is_consumer(item.key) and item.key.endswith(f"/{item.lease:016x}"):  # bound to its own member lease

@@ -56,7 +56,7 @@ async def channel_letters(
 
 
 async def configure(context: ClientContext, queue: Queue, options: Mapping[str, Any]) -> None:
-    """Change the settings of both, because processes of release 0.2.0 read the channel's."""
+    """Change the settings of both, because they appear as one channel."""
     settings, record = ChannelSettings.of(options), await queue.record()
     settings.check_ttl(context.control.limits)
     for name, asked in stated(settings, FIXED_SETTINGS).items():

@@ -56,7 +56,7 @@ def stored_settings(queue: QueueRecord) -> dict[str, Any]:
 
 
 def queue_settings(queue: QueueRecord, channel: ChannelSettings | None = None) -> ChannelSettings:
-    """Return a queue's settings. Those that it lacks come from its real `channel`, or are 0.2.0's defaults for jobs."""
+    """Return a queue's settings. Those that it lacks come from its real `channel`, or are the defaults for jobs."""
     if channel is None:
         channel = ChannelSettings(
             kind=MPSC if queue.name.startswith(CRON_PREFIX) else MPMC,

@@ -17,7 +17,6 @@ from transport.link import Identity, Lane, Links, Why
 from transport.wire import Refused
 
 from ._error_codec import pack
-from ._inbound import read_oversized
 from ._session import PeerSession, close_reason
 
 if TYPE_CHECKING:
@@ -169,19 +168,14 @@ class SessionManager:
             session = None
         fresh = id_random().getrandbits(62) + 1
         self._negotiating[link] = session, fresh
-        link.skip_oversized_(self._receive_oversized)
         link.press(Frame(Operation.SESSION, meta=pack(SessionOffer(session.id if session else 0, fresh))))
 
-    def _receive_oversized(self, link: Link, start: bytes, size: int) -> None:
-        """Fail one message of an older peer, which ignores this node's limit and would lose its refs with the link."""
-        self._receive(link, start, Lane.BULK, size)
-
-    def _receive(self, link: Link, data: bytes, priority: Lane, oversize: int = 0) -> None:
+    def _receive(self, link: Link, data: bytes, priority: Lane) -> None:
         try:
             came = link.sent_at
             if came > self._until and self.gate is not None:
                 self._until = self.gate.check()
-            frame = read_oversized(data, oversize, came) if oversize else read_frame(data, came)
+            frame = read_frame(data, came)
             if frame is None:
                 return
             session = self._by_link.get(link)

@@ -105,9 +105,9 @@ async def test_entities_move_between_apps(shop, tenure):
     assert (await tenure("entities show shop:moved Cart ada --json"))["state"] == 1
 
 
-@pytest.mark.parametrize("command", ["migrate", "entities migrate", "entities import"])
+@pytest.mark.parametrize("command", ["migrate", "entities import"])
 async def test_a_new_store_has_the_partitions_that_the_app_needs(shop, tenure, command):
-    await tenure("entities migrate sqlite:old.db")
+    await tenure("migrate sqlite:old.db")
     await tenure("entities export sqlite:old.db all.jsonl")
     await tenure(f"{command} shop:app {'all.jsonl' if 'import' in command else ''}")
     async with shop.app.open():

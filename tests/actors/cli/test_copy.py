@@ -21,7 +21,7 @@ from actors.mq import ChannelWorker, channels, open_channels
 from leases import open_store
 from tests.actors.app._support import failed_jobs, until
 from tests.actors.mq.processes import _released_member
-from tests.actors.mq.processes.test_upgrade import release as release
+from tests.actors.mq.processes.test_upgrade import writer as writer
 from tests.leases._etcd import EtcdServer
 from tests.leases.payload._redis import RedisServer
 
@@ -152,10 +152,10 @@ async def test_a_killed_copy_of_a_killed_application_can_be_repeated(tenure, pos
 
 
 @pytest.mark.system
-async def test_a_channel_of_the_first_release_is_copied(tenure, release, etcd, redis, postgres_schema):
+async def test_a_channel_of_the_first_release_is_copied(tenure, writer, etcd, redis, postgres_schema):
     url = etcd.url("released")
     write = [sys.executable, _released_member.__file__, url, redis.url, "write"]
-    await trio.run_process(write, cwd=release, env=os.environ | {"PYTHONPATH": str(release)})
+    await trio.run_process(write, cwd=writer, env=os.environ | {"PYTHONPATH": str(writer)})
     output = await tenure(url, "--payload", redis.url, "--copy-to", postgres_schema)
     assert "has no retention" in output
     found = await work(postgres_schema, None, 299)

@@ -18,6 +18,7 @@ import trio
 from actors import InvalidSetting
 from actors.app import App, EnqueueFailed
 from actors.cli import main
+from actors.entities._admin._transfer import migrate_store
 from leases import NO_LEASE, PermissionRefused, StoreUnavailable, open_store
 from tests._polling import wait_for
 from tests._postgres import sql
@@ -185,11 +186,11 @@ def test_no_index_is_built_while_pg_restore_is_connected(tenure, database):
     assert "tenure_entity_states_pkey" in tenure("migrate", database)
 
 
-def test_entities_are_repaired_in_a_later_schema_of_the_search_path(tenure, database):
+def test_entities_are_repaired_in_a_later_schema_of_the_search_path(database):
     complete = objects(database)
     drop(database, "tenure_entity_load", "tenure_entity_reminders")
     sql(database, "CREATE SCHEMA first")
-    tenure("entities", "migrate", f"{database}&options=-csearch_path=first,public")
+    migrate_store(f"{database}&options=-csearch_path=first,public", None)
     assert objects(database) == complete
 
 

@@ -1,6 +1,7 @@
 """One node of the rolling-upgrade test of groups. Its arguments and output are those of `_upgrade_peer`.
 
-The client has more memberships than a released node accepts, and the server broadcasts to each group.
+The client has more memberships than a node assumes of a peer that states no limit,
+and the server broadcasts to each group.
 """
 
 from __future__ import annotations

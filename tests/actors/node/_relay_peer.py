@@ -1,6 +1,6 @@
 """One of three nodes: the owner of two workers, a registry that passes their refs on, or its client.
 
-The arguments are the addresses of the earlier ones. It uses only the public API of 0.3.0.
+The arguments are the addresses of the earlier ones. It uses only the public API of the last release.
 """
 
 from __future__ import annotations

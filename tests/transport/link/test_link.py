@@ -154,7 +154,7 @@ async def test_silence_makes_a_link_suspect_and_any_byte_ends_the_suspicion(
 
 
 async def test_a_frame_over_the_limit_ends_the_link_that_brought_it(autojump_clock, monkeypatch) -> None:
-    monkeypatch.setattr("transport.link._handshake.Handshake.peer_limit", 0)  # An older sender ignores it.
+    monkeypatch.setattr("transport.link._handshake.Handshake.peer_limit", 0)  # A faulty sender ignores it.
     ours, theirs = trio.testing.memory_stream_pair()
     dialer = LinkEnd(ours, "a", dials=True)
     acceptor = LinkEnd(theirs, "b", dials=False, settings=LinkSettings(bulk_frame=100_000))

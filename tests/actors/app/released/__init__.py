@@ -1,8 +1,6 @@
-"""The stores in `tests/formats/app-89f4a21d`, which an `App` of that release wrote.
+"""Rolling deploys from the last release, and the stores in `tests/formats/app-*`, which earlier code wrote.
 
-`_shop` has the app and lists every stored job. `_stores` loads a fixture into a new store, and `_write` is the script
-that wrote them. tests/README.md describes the files.
-
-`_crm` and `_write_crm` are the app and the script of `app-6c548342`, and `_billing` and `_write_billing` are those of
-`app-182ee1da`. `conftest` loads the stores of both.
+`_shop` has the app of `app-89f4a21d` and lists every stored job, and `_stores` loads it into a new store. `_crm` is the
+app of `app-6c548342` and `_billing` that of `app-182ee1da`, whose stores `conftest` loads. tests/README.md describes
+the files.
 """

@@ -1,4 +1,4 @@
-"""The app that wrote `tests/formats/app-182ee1da`. It must keep running on that release."""
+"""The app that wrote `tests/formats/app-182ee1da`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The app that wrote `tests/formats/app-6c548342`. It must keep running on that release."""
+"""The app that wrote `tests/formats/app-6c548342`."""
 
 from __future__ import annotations
 

@@ -1,10 +1,9 @@
-"""An app with every kind of work and default settings, which runs on this version and on 0.3.0.
+"""An app with every kind of work and default settings, which runs on this version and on the last release.
 
 Workers run it with `tenure run`. As a script, it is a producer, whose arguments are its kind and its first number.
 A `web` producer runs the app without serving jobs, and a `script` makes blocking calls without running it. Either
 submits one piece of each kind of work for every second number, until SIGTERM. With the argument `read`, the script
 prints the states of the entities instead, and with `cards` it prints those of the cards whose numbers follow.
-Producers use cards only if `WITH_CARDS` is set.
 
 Processes print the ledger as JSON. A turn can be rolled back, so entities keep their part of it in their state.
 """
@@ -28,7 +27,6 @@ from actors.entities import Entity
 
 ACCOUNTS = 7
 STEPS = ("placed", "reminded", "charged")
-WITH_CARDS = bool(os.environ.get("WITH_CARDS"))
 
 app = App("bank")
 
@@ -57,7 +55,7 @@ async def locked(number: int):
     report(ran=current_job().id, locked=[number, began, time.monotonic()])
 
 
-@app.job(keep_result=600)  # Workers of 0.3.0 need it for `JobEnded.result`.
+@app.job
 async def charge(number: int) -> int:
     await trio.sleep(0.05)
     report(charged=number)
@@ -121,6 +119,7 @@ class Use(Request[tuple[str, int, int]]):
     times: int
 
 
+@app.entity
 class Card(Entity[Use, CardState]):
     @handles(Use)
     def use(self, msg):
@@ -128,16 +127,11 @@ class Card(Entity[Use, CardState]):
         return self.state.issued.isoformat(), self.state.issuer, self.state.uses
 
 
-if WITH_CARDS:
-    app.entity(Card)
-
-
 def card_requests(number):
     """Yield a request that only reads a new card, and for every third number, one that changes an earlier card."""
-    if WITH_CARDS:
-        yield number, Use(0)
-        if number >= 10 and number % 3 == 0:
-            yield number - 10, Use(1)
+    yield number, Use(0)
+    if number >= 10 and number % 3 == 0:
+        yield number - 10, Use(1)
 
 
 def calls(number):

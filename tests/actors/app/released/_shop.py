@@ -1,4 +1,4 @@
-"""The app that wrote the fixtures, and the jobs that they hold. It must keep running on release 0.2.0.
+"""The app that wrote the fixtures, and the jobs that they hold.
 
 Never change a name, a signature, a type or a row of `JOBS`: they describe stored data.
 """

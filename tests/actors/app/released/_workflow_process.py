@@ -1,4 +1,4 @@
-"""A process with workflows, which runs on this version and on release 0.3.0.
+"""A process with workflows, which runs on this version and on every commit since 6c548342.
 
 Its arguments are the store's URL and the jobs to serve. It prints each run of a job as JSON. A line `FIRST END` on
 stdin starts those orders, `FIRST END read` prints their steps, and EOF stops it.

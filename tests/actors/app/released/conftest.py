@@ -1,4 +1,4 @@
-"""Open the files that `_write.write_databases` wrote. A test module names their folder with the fixture `folder`."""
+"""Open the stores of a fixture. A test module names their folder with the fixture `folder`."""
 
 from __future__ import annotations
 

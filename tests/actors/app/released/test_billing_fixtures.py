@@ -1,4 +1,4 @@
-"""The stores and exports that release 0.4.0 wrote open whole. `_write_billing` describes them."""
+"""The stores and exports that release 0.4.0 wrote open whole. tests/README.md describes them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A deploy that adds a `rate_limit`, and its rollback, beside the processes of earlier releases."""
+"""A `rate_limit` holds through a deploy and its rollback."""
 
 from __future__ import annotations
 
@@ -6,7 +6,6 @@ import signal
 
 import pytest
 
-from tests._polling import wait_for
 from tests._releases import RELEASES, extract_release
 from tests._subprocess import ROOT, Child, environment
 
@@ -18,7 +17,7 @@ from actors.app import App
 
 app = App("shop")
 
-@app.job(**({"rate_limit": "1/h"} if os.environ["VERSION"] == "new" else {}))
+@app.job(rate_limit="1/h")
 def send(number: int) -> None:
     os.write(1, b"%d\\n" % number)
 
@@ -28,13 +27,14 @@ def ping() -> None:
 """
 
 
-@pytest.mark.parametrize("release", RELEASES[RELEASES.index("47c0d468") :])
-def test_old_workers_ignore_the_limit_and_a_rollback_needs_no_step(url, tmp_path, release):
+@pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.parametrize(("first", "second"), [("old", "new"), ("new", "old")])
+def test_a_start_counts_against_the_limit_of_the_other_version(url, tmp_path, release, first, second):
     code = {"old": extract_release(release, tmp_path / "release"), "new": ROOT}
     (tmp_path / "shop.py").write_text(SHOP)
 
     def spawn(version, *arguments):
-        variables = environment() | {"PYTHONPATH": str(code[version]), "TENURE_STORE": url, "VERSION": version}
+        variables = environment() | {"PYTHONPATH": str(code[version]), "TENURE_STORE": url}
         return Child(*arguments, cwd=tmp_path, env=variables)
 
     def run_old(*arguments):
@@ -54,18 +54,10 @@ def test_old_workers_ignore_the_limit_and_a_rollback_needs_no_step(url, tmp_path
 
     serve = "-m", "actors.cli", "run", "shop:app"
     enqueue(1, 2, 3)
-    with spawn("new", *serve) as new:
-        new.expect("1")
-        with spawn("old", *serve) as old:
-            wait_for(lambda: len(old.lines) == 2)
-            assert stop(new) == ["1"]
-            enqueue(4)
-            wait_for(lambda: len(old.lines) == 3)
-            assert stop(old) == ["2", "3", "4"]
-    assert "rate:" not in run_old("-m", "actors.cli", "jobs", "shop:app")
-
-    enqueue(5)
-    with spawn("new", *serve) as new:  # The start from before the rollback still counts.
+    with spawn(first, *serve) as worker:
+        worker.expect("1")
+        assert stop(worker) == ["1"]
+    with spawn(second, *serve) as worker:
         run_old("-c", "from shop import *; ping.enqueue_sync()")
-        new.expect("ping")
-        assert stop(new) == ["ping"]
+        worker.expect("ping")
+        assert stop(worker) == ["ping"]

@@ -1,29 +1,26 @@
-"""Workflows in real processes of release 0.3.0, whose entities put jobs into an outbox, and in new ones."""
+"""Workflows in real processes of a release and of this version."""
 
 from __future__ import annotations
 
 import json
+import secrets
 
 import pytest
 
 from actors.cli import main
 from tests._polling import wait_for
-from tests._releases import extract_release
+from tests._postgres import sql
+from tests._releases import RELEASES, extract_release
 
 from . import _workflow_process
-from .test_rolling_deploy import Deployment, values
+from ._deployment import Deployment, values
 
 pytestmark = pytest.mark.system
 
 
-@pytest.fixture(scope="module")
-def release(tmp_path_factory):
-    return extract_release("6c548342", tmp_path_factory.mktemp("release"))
-
-
-@pytest.fixture
-def deployment(url, release):
-    with Deployment(url, release, _workflow_process) as deployment:
+@pytest.fixture(params=RELEASES)
+def deployment(request, url, tmp_path):
+    with Deployment(url, extract_release(request.param, tmp_path / "release"), _workflow_process) as deployment:
         yield deployment
 
 
@@ -37,7 +34,7 @@ def finish(deployment, process, orders):
 @pytest.mark.parametrize("is_killed", [False, True])
 def test_a_rolling_deploy_and_its_rollback_run_each_job_once(deployment, is_killed):
     old = deployment.start("old", "none")
-    deployment.enqueue(old, 0, 30)  # All but five wait in the outbox.
+    deployment.enqueue(old, 0, 30)
     new = deployment.start("new", "none")
     deployment.enqueue(new, 30, 50)
     old_worker = deployment.start("old")
@@ -67,11 +64,25 @@ def test_the_old_release_runs_on_a_store_that_the_new_one_has_created(deployment
     finish(deployment, old, 20)
 
 
-def test_a_new_process_alone_empties_the_outbox_of_a_killed_one(deployment, capsys):
-    old = deployment.start("old", "none")
-    deployment.enqueue(old, 0, 30)
-    old.process.kill()
-    assert main(["entities", "export", deployment.url, "-"]) == 0
-    records = [json.loads(line) for line in capsys.readouterr().out.splitlines()]
-    assert sum("channel:shop jobs" in each.values() for each in records) >= 25
-    finish(deployment, deployment.start("new"), 30)
+@pytest.mark.parametrize("release", RELEASES)
+def test_the_release_runs_with_data_privileges_on_a_database_that_this_version_has_created(postgres, tmp_path, release):
+    owner, role = postgres.create_database(), f"app_{secrets.token_hex(4)}"
+    assert main(["migrate", owner]) == 0
+    sql(owner, f"CREATE ROLE {role} LOGIN PASSWORD 'secret'; REVOKE CREATE ON SCHEMA public FROM PUBLIC")
+    sql(owner, f"GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA public TO {role}")
+    url = owner.replace("tenure@", f"{role}:secret@")
+    with Deployment(url, extract_release(release, tmp_path / "release"), _workflow_process) as deployment:
+        old = deployment.start("old")
+        deployment.enqueue(old, 0, 10)
+        finish(deployment, old, 10)
+
+
+def test_a_process_empties_an_outbox_with_stored_jobs(url, tmp_path, capsys):
+    with Deployment(url, extract_release("6c548342", tmp_path / "writer"), _workflow_process) as deployment:
+        writer = deployment.start("old", "none")
+        deployment.enqueue(writer, 0, 30)  # All but five wait in the outbox.
+        writer.process.kill()
+        assert main(["entities", "export", url, "-"]) == 0
+        records = [json.loads(line) for line in capsys.readouterr().out.splitlines()]
+        assert sum("channel:shop jobs" in each.values() for each in records) >= 25
+        finish(deployment, deployment.start("new"), 30)

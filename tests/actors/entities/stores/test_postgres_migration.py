@@ -57,7 +57,7 @@ async def test_owners_and_privileges_carry_over(url, mock_clock):
         GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA public TO "old; app" """,
     )
     application = url.replace("tenure@", "old%3B%20app:secret@")
-    await fails(PermissionRefused, "run `tenure entities migrate URL` as their owner", connect, application)
+    await fails(PermissionRefused, "run `tenure migrate URL` as their owner", connect, application)
     await assert_holds_sample(url)
     await write(application, sample(8))
     assert sql(url, "SELECT tableowner FROM pg_tables WHERE tablename = 'tenure_entity_hosts'") == [("old_owner",)]

@@ -1,4 +1,4 @@
-"""A channel member that `test_upgrade` runs on the released code. It must use only that release's API.
+"""A channel member that `test_upgrade` runs on earlier code. `write` runs on commit 859bd7e, with its names.
 
 Arguments: etcd URL, Redis URL, command. It prints one line per event: its name and a message number.
 """
@@ -14,7 +14,8 @@ from pathlib import Path
 import trio
 
 import actors
-from actors.mq import ChannelBroken, ChannelClient, ChannelClosed, DeliveryEnded, Outgoing, open_channels
+from actors import mq
+from actors.mq import ChannelBroken, ChannelClosed, Outgoing
 from leases import StoreLimits
 
 LIMITS = StoreLimits(min_ttl=2)
@@ -63,7 +64,7 @@ async def serve(open_client):
     async def consume(consumer):
         async for message in consumer:
             print("got", number_of(message), flush=True)
-            with suppress(DeliveryEnded):
+            with suppress(mq.DeliveryEnded):
                 await message.ack()
 
     async def keep_open(open_handle, use):
@@ -74,24 +75,15 @@ async def serve(open_client):
             await trio.sleep(0.1)
 
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(keep_open, ChannelClient.producer, produce)
-        nursery.start_soon(keep_open, ChannelClient.consumer, consume)
-
-
-async def drain(open_client):
-    """Acknowledge messages up to the one whose payload is `last`."""
-    async with open_client() as kv, kv.consumer("jobs") as consumer:
-        async for message in consumer:
-            await message.ack()
-            if message.payload == b"last":
-                return
+        nursery.start_soon(keep_open, mq.ChannelClient.producer, produce)
+        nursery.start_soon(keep_open, mq.ChannelClient.consumer, consume)
 
 
 async def main(etcd, redis, command):
     assert Path(actors.__file__).is_relative_to(Path.cwd()), "the released code was not imported"
     importlib.import_module("etcd3")  # the release counts this import against its first call's timeout
-    run = {"write": write, "serve": serve, "drain": drain}[command]
-    await run(partial(open_channels, etcd, payload=redis, limits=LIMITS))
+    run, open_client = (write, mq.open_kv_client) if command == "write" else (serve, mq.open_channels)
+    await run(partial(open_client, etcd, payload=redis, limits=LIMITS))
 
 
 if __name__ == "__main__":

@@ -2,26 +2,34 @@
 
 from __future__ import annotations
 
+import attrs
 import pytest
 import trio
 
-from actors.node import DeliveryUnknown, NotSerializable
+from actors import Actor, Request, handles
+from actors.node import NotSerializable
 from tests.actors.node._pair import Ask, Note, Recorder, open_pair
-from tests.actors.node._size_limit_peer import Exchange, Files
-from transport.link import Link, LinkSettings
+from transport.link import LinkSettings
 
 LOW = LinkSettings(bulk_frame=20_000)
 LARGE = bytes(20_000)
 
 
+@attrs.frozen
+class Exchange(Request[bytes]):
+    data: bytes = b""
+    reply_size: int = 0
+
+
+class Files(Actor[Exchange]):
+    @handles(Exchange)
+    def exchange(self, msg: Exchange) -> bytes:
+        return bytes(msg.reply_size)
+
+
 class Holder(Files):
     def __init__(self, data: bytes) -> None:
         self.data = data
-
-
-@pytest.fixture
-def older_sender(monkeypatch):
-    monkeypatch.setattr("transport.link._handshake.Handshake.peer_limit", 0)
 
 
 async def remote(pair, body, *args):
@@ -53,30 +61,3 @@ async def test_oversized_message_or_reply_fails_alone(autojump_clock, low, conne
             await pair.a.spawn_on("b", Holder, LARGE)
         await recorder.ask(Ask(4))
     assert log == [1, 4]
-
-
-@pytest.mark.parametrize("low", ["a", "b"])
-async def test_oversized_frame_of_an_older_node_fails_alone(autojump_clock, older_sender, low):
-    log = []
-    async with open_pair(**{f"{low}_links": LOW}) as pair:
-        recorder, files = await remote(pair, Recorder, log), await remote(pair, Files)
-        with pytest.raises(NotSerializable, match=f"bulk_frame of node '{low}'"):
-            await files.ask(Exchange(LARGE) if low == "b" else Exchange(reply_size=len(LARGE)))
-        if low == "b":
-            for _ in range(20):  # More than the credit, which must come back.
-                await recorder.send(Note(1, bytes(1 << 20)))
-        await recorder.ask(Ask(2))
-        assert pair.there.dead_letters.count == (20 if low == "b" else 0)
-    assert log == [2]
-
-
-async def test_limit_of_an_older_node_is_learned_when_it_closes_the_link(autojump_clock, older_sender, monkeypatch):
-    monkeypatch.setattr(Link, "skip_oversized_", lambda *_: None)
-    async with open_pair(b_links=LOW) as pair:
-        files = await remote(pair, Files)
-        with pytest.raises(DeliveryUnknown, match="exceeds 20000 bytes"):
-            await files.ask(Exchange(LARGE))
-        pair.cable.plug()
-        with pytest.raises(NotSerializable):
-            await files.ask(Exchange(LARGE))
-        assert await files.ask(Exchange(reply_size=1)) == bytes(1)
