@@ -132,6 +132,17 @@ async def test_read_starts_again_if_its_snapshot_was_overwritten(store, path):
         assert await store.run_sql_("read", read) == [(1,), (1,)]
 
 
+async def test_the_last_store_to_close_leaves_one_file(url, path):
+    async with open_store(url) as last:
+        async with open_store(url) as first:
+            await first.put("a", b"", lease=NO_LEASE)
+        await last.put("b", b"", lease=NO_LEASE)
+    assert os.listdir(path.parent) == ["state.db"]
+    moved = path.rename(path.with_name("moved.db"))
+    async with open_store(f"sqlite:{moved}") as store:
+        assert await store.count("") == 2
+
+
 async def test_no_program_writes_to_a_log_that_is_being_deleted(url, path, monkeypatch):
     class Connection(sqlite3.Connection):
         def close(self):
