@@ -6,7 +6,7 @@ accurately whether any bytes were sent, because that decides whether a write can
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Literal, Protocol
+from typing import TYPE_CHECKING, Final, Literal, Protocol
 
 from .._errors import CallFailed
 
@@ -22,6 +22,16 @@ CallKind = Literal["write", "commit", "read", "keepalive", "admin"]
 Each has its own concurrency limit, so a renewal never waits behind a put. A *commit* is a batched write. Only reads and
 keepalives are always safe to retry.
 """
+
+WATCH_PATH: Final = "/v3/watch"
+
+
+def extra_headers(path: str) -> dict[str, str]:
+    """Return the headers that a transport must add to a request.
+
+    A member that is cut off from its cluster leaves a watch open and silent, unless the request requires a leader.
+    """
+    return {"Grpc-Metadata-hasleader": "true"} if path == WATCH_PATH else {}
 
 
 class HttpStatusError(CallFailed):

@@ -21,9 +21,11 @@ from leases import (
     StoreClosed,
     StoreFull,
     WatchHub,
+    WatchLost,
     open_leases,
 )
 from tests._clocks import real_time
+from tests.leases._etcd import EtcdCluster
 from tests.leases._simulated_processes import running_hub
 
 from ._fake_server import Peer, Request, answer, header
@@ -101,6 +103,20 @@ async def test_silently_dropped_connections_fail_only_one_call(
                 await store.get("a")
             for _ in range(7):
                 assert await store.get("a") is None
+
+
+@pytest.mark.system
+@pytest.mark.parametrize("rpc", ["gateway", "etcd3py"])
+async def test_a_watch_ends_when_its_member_has_lost_the_cluster(rpc: str) -> None:
+    with EtcdCluster(2) as cluster:
+        watched, other = cluster.members
+        async with (
+            EtcdStore(watched.url(timeout=30, rpc=rpc)) as store,
+            store.watch("", after=(await store.status()).revision) as stream,
+        ):
+            other.kill()
+            with trio.fail_after(60), pytest.raises(WatchLost):
+                await stream.receive()
 
 
 @RPC

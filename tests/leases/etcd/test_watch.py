@@ -116,8 +116,15 @@ async def test_changes_come_in_batches_of_whole_revisions(autojump_clock: object
             12,
         )
         assert await watch.receive() == Batch((Changed(KeyValue("\u00e9", b"v", 21, 21, 1)),), 21)
-    request = {"key": b64(b"p/"), "range_end": b64(b"p0"), "start_revision": 11}
+    request = {"key": b64(b"p/"), "range_end": b64(b"p0"), "start_revision": 10}
     assert watcher.created == [{"create_request": request}]
+
+
+@pytest.mark.parametrize(("after", "starts"), [(20, [21]), (19, [20, 19])])
+async def test_a_watch_starts_at_the_next_revision_only_if_that_is_still_to_come(after, starts, autojump_clock):
+    watcher = Watcher(CREATED, revision=after)  # It has reached revision 20 when it creates the watch.
+    async with watching(watcher, named("p/", after)):
+        assert [each["create_request"]["start_revision"] for each in watcher.created] == starts
 
 
 async def test_oversized_message_raises_compacted(autojump_clock: object, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -386,8 +393,8 @@ async def test_compaction_and_lost_data_on_a_real_server() -> None:
                 async with open_watch(calls, named("p/", revisions[0]), ClusterIdTracker()) as watch:
                     await watch.receive()
             assert (caught.value.revision, caught.value.oldest) == (revisions[0] + 1, revisions[3])
-            async with open_watch(calls, named("p/", revisions[2]), ClusterIdTracker()) as watch:
-                assert (await watch.receive()).changes[0].revision == revisions[3]
+            async with open_watch(calls, named("p/", revisions[3]), ClusterIdTracker()) as watch:
+                assert (await watch.receive()).changes[0].revision == revisions[4]
             for same in (False, True):
                 clusters = ClusterIdTracker()
                 async with open_watch(calls, named("p/", await server.revision()), clusters):

@@ -343,11 +343,23 @@ async def test_compacted_revisions_cannot_be_watched(store: CoordinationStore) -
         async with store.watch("", after=first - 1) as stream:
             await stream.receive()
     assert caught.value.oldest in (0, last)
-    async with store.watch("", after=last - 1) as stream:  # the oldest revision that is left
-        assert [change.revision for change in await take(stream, 1)] == [last]
     async with store.watch("", after=last) as stream:
         revision = await store.put("a", b"four", lease=NO_LEASE)
         assert [change.revision for change in await take(stream, 1)] == [revision]
+
+
+async def test_a_deletion_at_the_revision_of_a_compaction_is_not_skipped(store: CoordinationStore) -> None:
+    seen = await store.put("a", b"", lease=NO_LEASE)
+    await store.delete("a")
+    await store.compact(await now(store))
+    await store.put("b", b"", lease=NO_LEASE)
+    try:
+        async with store.watch("", after=seen) as stream:
+            first, *_ = await take(stream, 1)
+    except Compacted:
+        assert store.uid.startswith("etcd")
+    else:
+        assert first.key == "a"
 
 
 async def test_compaction_does_not_disturb_a_watch_that_is_up_to_date(store: CoordinationStore) -> None:
