@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from ._listener import CHANNEL
 from ._sequences import IdentityColumn
-from ._settings import PLANNER_CLAUSE, SET_PLANNER, lock_timeout_domain, placeholders, write_procedure
+from ._settings import PLANNER_CLAUSE, SET_PLANNER, call_procedure, lock_timeout_domain, placeholders, write_procedure
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -75,7 +75,7 @@ def _write(name: str, parameters: str, variables: str, body: str) -> str:
     name, parameters = f"tenure_{name}_{FORMAT}", f"INOUT result bytea, {parameters}"
     body = f"\n    settings := {SET_PLANNER};{body}"
     ROUTINES[name] = write_procedure(name, parameters, f"{_VARIABLES} {variables}", body, _DOMAIN)
-    return f"CALL {name}(NULL, {placeholders(parameters)})"
+    return call_procedure(name, parameters)
 
 
 def _numbers(*expressions: str) -> str:

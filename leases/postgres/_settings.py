@@ -28,6 +28,11 @@ PLANNER_CLAUSE: Final = " ".join(f"SET {name} = {value}" for name, value in _PLA
 CONFIRM_COMMITS: Final = """set_config('client_min_messages', 'warning', true),
         set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true)"""
 
+# PostgreSQL 17 has added this setting. It is changed only for the transaction, or a pooler's other clients would lose
+# it too. The other two settings save a procedure from starting a second transaction, in which it would apply again.
+_STOP_TRANSACTION_TIMER: Final = f"""CASE WHEN current_setting('transaction_timeout', true) <> '0'
+        THEN concat(set_config('transaction_timeout', '0', true), {CONFIRM_COMMITS}) END"""
+
 HAS_SAFE_DEFAULTS: Final = """current_setting('transaction_isolation') = 'read committed'
         AND current_setting('synchronous_commit') <> 'off' AND current_setting('client_min_messages') <> 'error'"""
 """The condition under which a write needs no other setting than `lock_timeout`."""
@@ -43,7 +48,7 @@ def script_settings(timeout: float, mode: str = "READ COMMITTED") -> str:
     return f"""SET TRANSACTION ISOLATION LEVEL {mode};
         SET LOCAL statement_timeout = 0;
         SET LOCAL lock_timeout = {lock_timeout(timeout)};
-        SELECT {CONFIRM_COMMITS};"""
+        SELECT {CONFIRM_COMMITS}, {_STOP_TRANSACTION_TIMER};"""
 
 
 def lock_timeout_domain(name: str) -> str:
@@ -58,6 +63,17 @@ def lock_timeout_domain(name: str) -> str:
 def placeholders(parameters: str) -> str:
     """Return one numbered placeholder for each of a routine's parameters."""
     return ", ".join(f"${number + 1}" for number in range(parameters.count(",") + 1))
+
+
+def call_procedure(name: str, parameters: str) -> str:
+    """Return the statement that calls a `write_procedure`, whose first parameter is its result.
+
+    The placeholders are for the other parameters and `lock_timeout`. The server evaluates the null result first, which
+    turns `transaction_timeout` off, also for a procedure that an earlier release has created.
+    """
+    result_type = parameters.partition(",")[0].split()[-1]
+    result = f"CASE WHEN {_STOP_TRANSACTION_TIMER} IS NULL THEN NULL::{result_type} END"
+    return f"CALL {name}({result}, {placeholders(parameters)})"
 
 
 def write_procedure(name: str, parameters: str, variables: str, body: str, timeout_type: str) -> str:

@@ -13,7 +13,14 @@ from __future__ import annotations
 from typing import Final
 from zlib import crc32
 
-from leases.postgres._settings import CONFIRM_COMMITS, PLANNER_CLAUSE, SET_PLANNER, placeholders, write_procedure
+from leases.postgres._settings import (
+    CONFIRM_COMMITS,
+    PLANNER_CLAUSE,
+    SET_PLANNER,
+    call_procedure,
+    placeholders,
+    write_procedure,
+)
 
 from .._ends import MESSAGE_TYPE
 from .._values import ISOLATE_AFTER, KEEP_CANCELLED, State
@@ -67,7 +74,7 @@ def procedure(name: str, parameters: str, variables: str, body: str) -> str:
     name, parameters = f"tenure_job_{name}", f"INOUT reply bytea, app_ text, {parameters}"
     body = f"\n    settings := {SET_PLANNER};{body}"
     definition = write_procedure(name, parameters, f"clock float8 := {CLOCK}; {variables}", body, DOMAIN)
-    return f"CALL {define(name, definition)}(NULL, {placeholders(parameters)})"
+    return call_procedure(define(name, definition), parameters)
 
 
 def function(name: str, parameters: str, returns: str, body: str, variables: str = "") -> str:
