@@ -17,6 +17,7 @@ from transport.wire._values import check_size
 
 from ._api import BaseTaskBackend, InvalidTask, exceptions, signals
 from ._project import JOB_PREFIX, bind
+from ._stored_json import loaded_value, stored_call
 from ._tasks import as_json, find_task, new_result, result_of
 
 if TYPE_CHECKING:
@@ -123,7 +124,7 @@ class TaskBackend(BaseTaskBackend):
         job = job.options(priority=int(task.priority), at=after)
         extras, tester = {name: x for name, x in extras.items() if x}, self.app.route_.override
         with nullcontext() if tester is None else tester.deferring_jobs():  # This signal precedes the task's others.
-            id = job.enqueue_sync(task.module_path, args, kwargs, now, **extras)
+            id = job.enqueue_sync(*stored_call(task.module_path, args, kwargs), now, **extras)
             result = new_result(task, id, args, kwargs, now)
             signals.task_enqueued.send(type(self), task_result=result)
         if tester is not None and tester.is_eager:
@@ -145,7 +146,7 @@ class TaskBackend(BaseTaskBackend):
             raise exceptions.TaskResultDoesNotExist(result_id)
         has_value = found.state == "succeeded" and found.result
         value = job.result.codec.decode(found.result) if has_value and job.result is not None else None
-        return result_of(job_info(job, found), value)
+        return result_of(job_info(job, found), loaded_value(value))
 
     def check(self, **kwargs: Any) -> list[checks.CheckMessage]:
         """Return the problems for Django's system checks."""

@@ -14,6 +14,7 @@ from django.core.exceptions import ImproperlyConfigured
 from django.db import connection, transaction
 from django.test import TestCase, override_settings
 from django.utils import timezone
+from msgspec import msgpack
 
 from actors.app import App
 from actors.django import TaskBackend, _tasks
@@ -70,6 +71,18 @@ class Contract(TestCase):
         assert json.dumps(self.finished(tasks.echo.enqueue(*values)).return_value[0]) == json.dumps(values)
         with pytest.raises(TypeError, match=r"Unsupported type.*datetime.*as with str\(\)"):
             tasks.echo.enqueue(timezone.now())
+
+    def test_json_that_messagepack_lacks_arrives(self):
+        for value in 2**64, -(2**63) - 1, {"deep": [10**400]}, "\udc80", {"\ud800": 1}:
+            result = self.finished(tasks.echo.enqueue(value, key=value))
+            assert result.return_value == [result.args, result.kwargs] == [[value], {"key": value}]
+
+    def test_only_such_json_is_stored_as_text(self):
+        path, store = tasks.echo.module_path, backend.app.route_
+        for value, stored in (2**64 - 1, path), (2**64, f"json:{path}"):
+            arguments = store.find_blocking("get", tasks.echo.enqueue(value).id).job.arguments
+            assert msgpack.encode(stored) in arguments
+        assert b"[[18446744073709551616],{}]" in arguments
 
     async def test_the_async_methods(self):
         result = await tasks.echo_async.aenqueue()
