@@ -56,7 +56,7 @@ async def test_ctrl_c_can_interrupt_the_constructor_and_handler_of_an_inline_tur
         ref = entities.ref(Observed, "a")
         with pytest.raises(ActorCrashed):  # The next turn needs a new instance.
             await ref.ask(Write("bad"))
-        await trio.sleep(1)
+        await trio.sleep(0.1)  # After a whole second, an idle host stops renewing, and no turn can start at once.
         protected.clear()
         await ref.ask(Write("x"))
     assert tasks[-1] is trio.lowlevel.current_task()

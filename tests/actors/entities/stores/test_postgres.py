@@ -12,11 +12,12 @@ import psycopg
 import pytest
 import trio
 from msgspec.structs import replace
+from trio.testing import wait_all_tasks_blocked
 
 from actors.cli import main
 from actors.entities._stores._open import open_entity_store
 from leases import NewerFormat, NotAStore, OutcomeUnknown, StoreFull, StoreUnavailable
-from leases.postgres._pool import MAX_CONNECTIONS
+from leases.postgres._pool import MAX_CONNECTIONS, REPLY_GRACE
 from tests._postgres import PostgresServer, sql, until
 from tests.actors.entities.stores._data import (
     ALICE,
@@ -34,6 +35,7 @@ from tests.actors.entities.stores._postgres import both_commit_paths, fails, loc
 from tests.leases._proxy import open_proxy
 
 LARGE = b"tea" * 1000
+WAITING_FOR_A_LOCK = "SELECT 1 FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'"
 SYNC = b"S\0\0\0\4"
 
 
@@ -72,14 +74,24 @@ async def test_a_lost_reply_is_unknown_for_a_write_and_retried_for_a_read(postgr
 @both_commit_paths
 @pytest.mark.parametrize("end", ["timeout", "cancel"])
 async def test_an_abandoned_commit_is_canceled_on_the_server(postgres_url, mock_clock, put, end):
+    async def commit():
+        with caller:
+            await fails(OutcomeUnknown, "no reply within 60 s", store.commit, epochs, put(b"tea"))
+
+    caller = trio.CancelScope()
     async with open_entity_store(postgres_url, 8) as store:
         epochs = await acquire(store, ["Cart/0"])
         await store.commit(epochs, put(b"old"))
         with locked(postgres_url):
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(fails, OutcomeUnknown, "no reply within 60 s", store.commit, epochs, put(b"tea"))
+                nursery.start_soon(commit)
                 await until_blocked(postgres_url, 1)
-                mock_clock.jump(61) if end == "timeout" else nursery.cancel_scope.cancel()
+                if end == "cancel":
+                    caller.cancel()
+                    await wait_all_tasks_blocked()  # A cancelled call first waits a moment for its reply.
+                mock_clock.jump(61 if end == "timeout" else 2 * REPLY_GRACE)
+            assert caller.cancelled_caught == (end == "cancel")
+            assert not sql(postgres_url, WAITING_FOR_A_LOCK)
             await acquire(store, ["Cart/0"])
         assert await read(store) == b"old"
 
