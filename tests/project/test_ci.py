@@ -94,9 +94,10 @@ def test_a_run_that_passes_reruns_nothing(project):
     assert status == 0
     assert "Rerunning" not in output
     assert re.fullmatch(SUMMARY, output.splitlines()[-1])
-    smoke_tests = ".ci/smoke newest", ".ci/smoke lowest", ".ci/smoke 3.12"
+    names = "newest", "lowest", "3.12", "newest-sqlite", "oldest-sqlite", "newest-postgres"
+    smoke_tests = [f".ci/smoke {name}" for name in names]
     assert stages(output) == {*CHECKS, "make check-slow", *smoke_tests, "make test-all"}
-    assert len(list(project.glob("smoke-*.ran"))) == 3
+    assert len(list(project.glob("smoke-*.ran"))) == len(names)
 
 
 @pytest.mark.parametrize(("arguments", "seed", "smoke"), [("", 2, "3.12"), ("--seed 010", 10, "lowest")])
@@ -107,7 +108,8 @@ def test_the_short_run_takes_its_sample_from_the_seed(project, arguments, seed, 
     status, output = ci(project, arguments)
     assert status == 0
     tests = "make test", f"make test-sample SEED={seed} SKIP_REPEATS=1"
-    assert stages(output) == {*CHECKS, "make check-slow SINCE=newest", f".ci/smoke {smoke}", *tests}
+    smoke_tests = f".ci/smoke {smoke}", ".ci/smoke newest-sqlite"
+    assert stages(output) == {*CHECKS, "make check-slow SINCE=newest", *smoke_tests, *tests}
     assert f"Repeat this run with: .ci/run --seed {seed}\n" in output
     assert {path.stem for path in project.glob("*.ran")} >= {"None-None", f"{seed}-1", "scenario", f"smoke-{smoke}"}
 
