@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sqlite3
 import threading
 from contextlib import AsyncExitStack
 from functools import partial
@@ -149,6 +150,7 @@ async def test_close_fails_queued_writes(url, path):
         assert await store.count("") == 0
 
 
+@pytest.mark.skipif(sqlite3.sqlite_version_info < (3, 27), reason="needs VACUUM INTO")
 async def test_online_backup_and_vacuum_keep_data_and_history(url, path):
     backup = path.with_name("backup.db")
     async with open_store(url) as store:
