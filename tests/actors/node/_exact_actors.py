@@ -1,15 +1,16 @@
-"""Values that their annotations would change, and actors that receive them in a child process."""
+"""Values with more state than their initializers take, and actors that receive them in a child process."""
 
 from __future__ import annotations
 
 import atexit
-import os
+import pickle
 import random
 import threading
 import time
-from dataclasses import dataclass, field
+from collections import UserDict
+from dataclasses import dataclass, field, is_dataclass
 from pathlib import Path
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 import attrs
 import numpy as np
@@ -18,8 +19,6 @@ import requests
 
 from actors import Actor, Call, Ref, Request, handles, method
 from tests.actors.node._pickled_actors import Plain
-
-T = TypeVar("T")
 
 
 @dataclass
@@ -36,13 +35,6 @@ class Tally:
 
     def __attrs_post_init__(self) -> None:
         self.double = 2 * self.hits
-
-
-@dataclass
-class Visit:
-    headers: dict[str, str]
-    query: dict[str, list[str]]
-    size: int = field(init=False, default=0)
 
 
 @dataclass
@@ -74,100 +66,29 @@ class Commit:
 class Topic(pydantic.BaseModel):
     parents: list[Topic]
     extra: Any = None
-
-
-@dataclass
-class Owner:
-    """Its copy would free what the original owns."""
-
-    name: str
-
-    def __post_init__(self) -> None:
-        self._pid = os.getpid()
-
-    def __del__(self) -> None:
-        pass
+    _views: int = pydantic.PrivateAttr(0)
 
 
 @dataclass
 class Sampler:
-    """Each process needs a generator of its own."""
-
-    points: int
-    generator: np.random.Generator = field(init=False, default_factory=np.random.default_rng)
+    generator: random.Random = field(init=False, default_factory=lambda: random.Random(1))
 
 
 @dataclass
-class RepeatableSampler(Sampler):
-    def __getstate__(self) -> dict[str, Any]:
-        return vars(self)
+class Settings:
+    name: str = "default"
+
+    __eq__ = object.__eq__
 
 
-@attrs.define
-class SlottedSampler:
-    generator: Any = attrs.field(init=False, factory=random.Random)
-
-
-@pydantic.dataclasses.dataclass(config={"arbitrary_types_allowed": True})
-class PydanticSampler:
-    generator: Any = pydantic.Field(init=False, default_factory=random.Random)
-
-
-@dataclass
-class Samplers:
-    generators: list[random.Random] = field(init=False, default_factory=lambda: [random.Random()])
-
-    @property
-    def generator(self) -> random.Random:
-        return self.generators[0]
-
-
-@dataclass(slots=True)
-class Output:
-    path: str
-    content: Any = field(init=False, default=None)
-
-    def __post_init__(self) -> None:
-        self.content = np.memmap(self.path, mode="r+")
-
-
-@dataclass
-class Model:
-    learned: Any = field(init=False)
-    history: list[Plain] = field(init=False, default_factory=list)
-
-    def __post_init__(self) -> None:
-        self.learned = "nothing"
-
-
-@dataclass
-class Delegating:
-    text: str
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self.text, name)
-
-
-@dataclass(frozen=True)
-class Slotted:
-    __slots__ = ("number",)
-    number: int
-
-
-@dataclass
-class Failure(Exception):
-    code: int
+MISSING = object()
+SETTINGS = Settings()
 
 
 @dataclass
 class Deposit(Request[Account]):
     account: Account
     note: str = field(init=False, default="")
-
-
-@dataclass
-class Batch(Request[int], Generic[T]):
-    items: list[T]
 
 
 @dataclass
@@ -181,68 +102,36 @@ class Order:
     balance: int = field(init=False, default=0)
 
 
-class Receiver(Actor[Call["Receiver"] | Deposit | Batch[Account] | list]):
-    """Returns what has arrived inside a `Plain`, so that the way back changes nothing."""
+class Receiver(Actor[Call["Receiver"] | Deposit | list]):
+    """Returns a description of what has arrived, so that the way back cannot undo a change."""
 
-    def __init__(self, loose=None, accounts: list[Account] | None = None, rows: list[Cached] | None = None) -> None:
-        self.arguments = loose, accounts, rows
-
-    @method
-    def get_arguments(self) -> Any:
-        return Plain(self.arguments)
+    def __init__(self, loose=MISSING, rows: list[Cached] | None = None, key=lambda: 7) -> None:
+        self.arguments = loose, rows
+        self.defaults = loose is MISSING, key()
 
     @method
-    def take(self, loose=None, accounts: list[Account] | None = None, rows: list[Cached] | None = None) -> Any:
-        return Plain((loose, accounts, rows))
+    def get_arguments(self) -> str:
+        return describe(self.arguments)
 
     @method
-    def take_loose(self, first, second=None) -> Any:
-        return Plain((first, second))
+    def get_defaults(self) -> tuple[bool, int]:
+        return self.defaults
 
     @method
-    def take_rows(self, rows: list[Cached], other=None) -> Any:
-        return Plain((rows, other))
+    def take(self, loose, rows: list[Cached], number: int) -> str:
+        return describe((loose, rows, number))
 
     @method
-    def take_commits(self, head: Commit, other: Commit | None = None) -> Any:
-        return Plain((head, other))
+    def give(self, pickled: bytes) -> list[Cached]:
+        return pickle.loads(pickled)
+
+    @method(raises=ValueError)
+    def fail(self, pickled: bytes) -> None:
+        raise ValueError(pickle.loads(pickled))
 
     @method
-    def take_topic(self, topic: Topic) -> Topic:
-        return topic
-
-    @method
-    def take_tally(self, tally: Tally) -> Tally:
-        return tally
-
-    @method
-    def take_visit(self, visit: Visit) -> Any:
-        return Plain(visit)
-
-    @method
-    def sample(self, sampler) -> float:
-        return sampler.generator.random()
-
-    @method
-    def fill(self, output: Output) -> None:
-        output.content[:] = 1
-        output.content.flush()
-
-    @method
-    def give_loose(self, holder):
-        return holder.content
-
-    @method
-    def give_accounts(self, holder) -> list[Account]:
-        return holder.content
-
-    @method
-    def give_rows(self, holder) -> list[Cached]:
-        return holder.content
-
-    @method
-    def give_commit(self, holder) -> Commit:
-        return holder.content
+    def use_defaults(self, value=MISSING, *, key=lambda: 7, settings=SETTINGS) -> tuple[bool, int, str]:
+        return value is MISSING, key(), settings.name
 
     @method
     def complete(self, order: Order) -> None:
@@ -259,17 +148,39 @@ class Receiver(Actor[Call["Receiver"] | Deposit | Batch[Account] | list]):
         raise RuntimeError(ValueError("bad order", Plain(7)))
 
     @handles(Deposit)
-    def deposit(self, msg: Deposit) -> Account:
-        msg.account.owner = msg.note
-        return msg.account
-
-    @handles(Batch[Account])
-    def total(self, msg: Batch[Account]) -> int:
-        return sum(one.balance for one in msg.items)
+    def deposit(self, msg: Deposit) -> str:
+        return describe(msg)
 
     @handles(list)
     def take_list(self, msg: list[Any]) -> Any:
-        return Plain(msg)
+        return describe(msg)
+
+
+def describe(value: object) -> str:
+    """Return the classes, contents and attributes of a value, and which of its mutable objects are shared."""
+    seen: dict[int, tuple[int, object]] = {}
+
+    def visit(part: Any) -> object:
+        if isinstance(part, np.ndarray):
+            return type(part), part.dtype, part.shape, part.tolist(), part.flags.writeable, part.flags.f_contiguous
+        if isinstance(part, set | frozenset):  # The order differs between processes.
+            return type(part), sorted(map(repr, part))
+        if isinstance(part, tuple):
+            return type(part), [visit(item) for item in part]
+        if isinstance(part, random.Random):
+            return hash(part.getstate()[1])
+        is_record = is_dataclass(part) or isinstance(part, Plain | Tally | Topic | UserDict)
+        if not (is_record or isinstance(part, list | dict)):
+            return type(part), part
+        if id(part) in seen:
+            return "shared", seen[id(part)][0]
+        seen[id(part)] = len(seen), part
+        if is_record:
+            return type(part), visit(part.__getstate__())
+        items = part.items() if isinstance(part, dict) else part
+        return type(part), getattr(part, "default_factory", None), [visit(item) for item in items]
+
+    return repr(visit(value))
 
 
 def _write_later(path: Path, seconds: float) -> None:

@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, Any
 import trio
 
 from actors import Actor, Call, Inbox, Ref, Request, handles, method
-from transport.wire import register_type
 
 if TYPE_CHECKING:
     from fractions import Fraction as OnlyForTypeCheckers
@@ -32,16 +31,6 @@ class Plain:
 class Unloadable:
     def __reduce__(self) -> Any:
         return open, ("/no/such/file",)
-
-
-class Barcode:
-    """A registered type that cannot be pickled."""
-
-    def __init__(self, text: str) -> None:
-        self.text, self.lock = text, threading.Lock()
-
-
-register_type(Barcode, str, unstructure=lambda code: code.text)
 
 
 @dataclass
@@ -93,18 +82,6 @@ class Mirror(Actor[Call["Mirror"] | Measure]):
     @method
     def get_count(self) -> int:
         return self.count
-
-    @method
-    def typed(self, number: int = 0, row: Row | None = None, table: dict | None = None, text: str = "") -> object:
-        return number, row, table, text
-
-    @method
-    def mixed(self, subject: Plain, loose, numbers: list[int], *, number: int = 0) -> object:
-        return subject, loose, numbers, number
-
-    @method
-    def as_numbers(self, subject: Plain) -> list[int]:
-        return subject.content
 
     @method
     def unresolved(self, value: OnlyForTypeCheckers) -> OnlyForTypeCheckers:

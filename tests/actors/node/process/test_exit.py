@@ -52,6 +52,14 @@ async def test_shutdown_that_begins_during_the_exit_shortens_the_wait(tmp_path):
     assert system.report.is_healthy()
 
 
+async def test_virtual_clock_that_skips_the_wait_causes_no_warning(caplog, mock_clock):
+    async with open_system(shutdown_within=LONG) as system:
+        uploader = await system.spawn(in_process(Uploader))
+        mock_clock.autojump_threshold = 0.05
+        await uploader.stop()
+    assert "atexit" not in caplog.text
+
+
 SHARES_MEMORY = """
 import os
 from multiprocessing import resource_tracker
