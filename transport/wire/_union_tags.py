@@ -1,19 +1,16 @@
 """Decode class-valued fields whose sender tagged them differently from what the receiver declares.
 
 A member of a union of several classes is sent as `[class name, fields]`, and a lone class as just its fields. The two
-sides disagree while a field is being widened to a union, and for a value in the earliest form of a union. That form
-omits the tag of a union's first class, and takes "first" from the spelling of the union that was registered first.
+sides disagree while a field is being widened to a union.
 """
 
 from __future__ import annotations
 
-import sys
 from typing import TYPE_CHECKING, Any, final
 
 from ._custom import TYPE_KEY, VALUE_KEY, is_tagged
 from ._type_check import (
     Kind,
-    UnsupportedType,
     arguments_of,
     class_of,
     custom_of,
@@ -25,66 +22,19 @@ from ._type_check import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Set
+    from collections.abc import Set
 
 
-@final
-class UntaggedResolver:
-    """Works out which member of a union an untagged value is, for one registry."""
+def untagged_class(classes: list[Any], fields: Set[str]) -> Any:
+    """Return the member of a union that was sent without a tag, which is the first.
 
-    def __init__(self) -> None:
-        self._registered: list[Kind] = []
-        self._leading: dict[frozenset[Any], set[Any]] = {}
-
-    def register(self, *kinds: Kind) -> None:
-        """Take the unions in these types into account."""
-        self._registered += kinds
-        self._leading.clear()
-
-    def resolve(self, classes: list[Any], fields: Set[str]) -> Any:
-        """Return the member of `classes` that was sent with these field names. Raises `ValueError` if ambiguous."""
-        union = frozenset(classes)
-        if union not in self._leading:
-            self._leading[union] = {order[0] for order in self._spellings(union) if frozenset(order) == union}
-        matching = {cls for cls in classes if fields == set(sent_fields(cls))}
-        # No class matches if the sender has another version of it, with more or fewer fields.
-        candidates = (self._leading[union] | {classes[0]}) & (matching or union)
-        if len(candidates) != 1:
-            names = " | ".join(cls.__name__ for cls in classes)
-            raise ValueError(
-                f"ambiguous untagged member of {names}; upgrade the sender, or write the union in one order everywhere"
-            )
-        return candidates.pop()
-
-    def _spellings(self, union: frozenset[Any]) -> Iterator[list[Any]]:
-        """Yield the classes, in order, of each union that a peer running the same code may have registered.
-
-        The peer may register messages that this node does not, so the search also covers the classes of every loaded
-        module that defines or imports a member of `union`.
-        """
-        pending = list(self._registered)
-        for module in list(sys.modules.values()):
-            # Lazy modules are subclasses, and would be loaded by reading their attributes.
-            names: dict[str, Any] = vars(module) if type(module) is type(sys) else {}
-            if any(names.get(cls.__name__) is cls for cls in union):
-                pending += [value for value in names.values() if issubclass(type(value), type) and class_of(value)]
-        visited: dict[int, Kind] = {}  # By identity, because `A | B == B | A`.
-        expanded: set[Any] = set()
-        while pending:
-            kind = pending.pop()
-            if id(kind) in visited:
-                continue
-            visited[id(kind)] = kind
-            try:
-                kinds = members(kind)
-                classes = [class_of(one) for one in kinds if class_of(one)]
-                pending += [argument for one in kinds for argument in arguments_of(one)]
-                yield classes
-                for cls in set(classes) - expanded:
-                    expanded.add(cls)
-                    pending += [*getattr(cls, "__orig_bases__", ()), *field_kinds(cls).values()]
-            except UnsupportedType:
-                continue  # The peer cannot have registered this type either.
+    Raises `ValueError` if only other members have exactly these field names.
+    """
+    matching = [cls for cls in classes if fields == set(sent_fields(cls))]
+    if matching and classes[0] not in matching:
+        names = " | ".join(cls.__name__ for cls in classes)
+        raise ValueError(f"ambiguous untagged member of {names}; put the class that the sender declares first")
+    return classes[0]
 
 
 @final

@@ -60,6 +60,10 @@ class SerializedObject(Struct, frozen=True):
         return f"<serialized {self.name}; read it with message.decode({self.name})>"
 
 
+class PayloadFieldRenamed(PayloadDamaged):
+    """An intact message has a field under another name. Its dead letter shows the name of this class."""
+
+
 @attrs.frozen
 class _Carrier:
     """The request whose reply type is the class that a `_ClassCodec` serializes."""
@@ -100,7 +104,10 @@ class _ClassCodec:
         try:
             return self._messages.read_answer(_Carrier, stored.fields, stored.body)
         except self._invalid as error:
-            raise PayloadDamaged(self._describe(error.problem)) from error
+            from transport.wire._renames import RenamedField
+
+            cls = PayloadFieldRenamed if isinstance(error.__cause__, RenamedField) else PayloadDamaged
+            raise cls(self._describe(error.problem)) from error
 
     def _describe(self, problem: str, field: str = "") -> str:
         """Remove the parts of a wire error that do not apply to channels."""

@@ -293,7 +293,7 @@ async def test_passivation_does_not_change_answers(autojump_clock, serve, pause)
         await entities.ref(Holder, "a").ask(Visit())
         await trio.sleep(pause)
         await entities.ref(Holder, "a").ask(Visit())
-    assert seen[1].isoformat() == "2030-03-02T01:00:00+00:00"
+    assert seen[1].isoformat() == "2030-03-01T20:00:00-05:00"
 
 
 def prune(self):

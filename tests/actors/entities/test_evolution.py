@@ -42,15 +42,17 @@ class Renamed(Entity[Read | Write, Text]):
         return len(self.state.text)
 
 
-async def test_state_is_upgraded_on_load_and_stored_on_change(autojump_clock, serve):
+async def test_state_is_upgraded_on_load_and_stored_at_its_first_turn(autojump_clock, serve):
     async with serve() as entities:
-        for key in "aabb":
+        for key in "aabbcc":
             await entities.ref(Journal, key).ask(Write("x"))
     async with serve(Renamed) as entities:
         assert await entities.ref(Renamed, "a").ask(Read()) == ["xx"]
         assert await entities.ref(Renamed, "b").ask(Write("y")) == 3
     async with serve() as entities:
-        assert await read(entities, "a") == ["x", "x"]
+        assert await read(entities, "c") == ["x", "x"]
+        with pytest.raises(InvalidState, match=r"Journal\['a'\]: it has version 3"):
+            await read(entities, "a")
         with pytest.raises(InvalidState, match=r"Journal\['b'\]: it has version 3"):
             await entities.ref(Journal, "b").ask(Script(delete=True))
     async with serve(Renamed) as entities:

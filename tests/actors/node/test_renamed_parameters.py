@@ -1,6 +1,8 @@
-"""A node warns once if a peer calls a method with a renamed parameter, but not in a deploy in two steps."""
+"""A node refuses a call with a renamed parameter, but not in a deploy in two steps."""
 
 from __future__ import annotations
+
+from contextlib import nullcontext
 
 import pytest
 
@@ -32,10 +34,14 @@ class New(Actor[Call["New"]]):
 
 
 @pytest.mark.parametrize(
-    ("sender", "receiver", "warnings"),
-    [(Old, New, 1), (New, Old, 1), (Old, Both, 0), (Both, Old, 0), (Both, New, 0), (New, Both, 0)],
+    ("sender", "receiver", "is_refused"),
+    [
+        (Old, New, True),
+        (New, Old, True),
+        *((*pair, False) for one in (Old, New) for pair in ((one, Both), (Both, one))),
+    ],
 )
-async def test_only_a_rename_in_one_step_is_logged(caplog, sender, receiver, warnings):
+async def test_only_a_rename_in_one_step_is_refused(sender, receiver, is_refused):
     async with open_system() as one, open_system() as two:
         server = Node(NodeSettings("server", listen=["tcp://127.0.0.1:0"], token=TOKEN))
         server.export(await one.spawn(receiver), "shop")
@@ -43,7 +49,5 @@ async def test_only_a_rename_in_one_step_is_logged(caplog, sender, receiver, war
         client = Node(NodeSettings("client", seeds=server.addresses, token=TOKEN))
         await two.spawn(NodeActor, client)
         shop = await client.find("shop", sender, at="server")
-        for _ in range(3):
-            await shop.ask(sender.order("tea", 5))
-    logged = [text for text in caplog.messages if "Shop.order" in text]
-    assert ["'count'" in text and "'quantity'" in text for text in logged] == [True] * warnings
+        with pytest.raises(Exception, match="as after a rename") if is_refused else nullcontext():
+            assert await shop.ask(sender.order("tea", 5)) is None

@@ -162,6 +162,8 @@ class NewDeposit:
     amount: int
     currency: str = "EUR"
 
+    removed_fields = ("note",)
+
 
 @attrs.frozen
 class NewPut:
@@ -171,6 +173,16 @@ class NewPut:
     tube: str = ""
     job: bytes = b""
 
+    removed_fields = ("delay", "label")
+
+
+@attrs.frozen
+class OldPut:
+    """An earlier version with only one bytes field."""
+
+    tube: str
+    job: bytes
+
 
 @attrs.frozen
 class StrictDeposit:
@@ -178,6 +190,7 @@ class StrictDeposit:
 
     amount: int
     currency: str
+    note: str = ""
 
 
 def between(old: type[Any], new: type[Any]) -> tuple[Link, Link]:
@@ -187,16 +200,18 @@ def between(old: type[Any], new: type[Any]) -> tuple[Link, Link]:
     )
 
 
-def test_message_versions_are_mutually_compatible() -> None:
+def test_a_field_can_be_replaced_only_if_the_receiver_lists_it_as_removed() -> None:
     forward, back = between(Deposit, NewDeposit)
     assert forward.carry(Deposit(5, "unknown there")) == NewDeposit(5)
-    assert back.carry(NewDeposit(5, "USD")) == Deposit(5)
+    with pytest.raises(MessageRefused, match="as after a rename"):
+        back.carry(NewDeposit(5, "USD"))
 
 
 def test_body_field_survives_schema_change() -> None:
-    forward, back = between(Put, NewPut)
+    forward, _ = between(Put, NewPut)
+    _, back = between(OldPut, NewPut)
     assert forward.carry(Put("a", b"job", b"label")) == NewPut(tube="a", job=b"job")
-    assert back.carry(NewPut(b"thumb", "a", b"job")) == Put("a", b"job")
+    assert back.carry(NewPut(b"thumb", "a", b"job")) == OldPut("a", b"job")
 
 
 def test_missing_required_field_is_named() -> None:

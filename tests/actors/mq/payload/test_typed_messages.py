@@ -113,7 +113,9 @@ async def test_decode_checks_the_class_name_and_fields(a):
     async with a.kv.producer("jobs") as producer, a.kv.consumer("jobs") as consumer:
         await producer.put_many([Line("tea", Decimal(1)), "text"])
         line, text = await take(consumer, 2)
-    newer = dataclasses.make_dataclass("Line", [("sku", str), ("count", int, 1)])
+    newer = dataclasses.make_dataclass(
+        "Line", [("sku", str), ("count", int, 1)], namespace={"removed_fields": ("price",)}
+    )
     assert (line.decode(newer), text.decode(str)) == (newer("tea", 1), "text")
     with pytest.raises(PayloadDamaged, match="sku"):
         line.decode(dataclasses.make_dataclass("Line", [("sku", int)]))
