@@ -31,24 +31,23 @@ async def test_child_of_another_release_asks_for_a_restart(monkeypatch, capfd):
 
 
 @pytest.mark.system
-async def test_messages_that_arrive_throughout_a_restart_are_handled():
-    async with open_test_system(shutdown_within=LONG) as system:
-        child = Child(in_process(Mirror), Plain())
-        mirror = await (await system.supervise(one_for_one())).start(child)
-        with pytest.raises(ActorCrashed):
-            await mirror.ask(Mirror.change_and_crash())
-        # A message in every step of the scheduler would fill the mailbox, so only wake its reader as one does.
-        async with trio.open_nursery() as nursery:
+async def test_messages_that_arrive_throughout_a_restart_are_handled(caplog):
+    async def wake_reader():
+        """A message in every step of the scheduler would fill the mailbox, so only wake its reader as one does."""
+        while True:
+            mirror.mailbox_.wake()
+            await trio.lowlevel.checkpoint()
 
-            async def wake():
-                while True:
-                    mirror.mailbox_.wake()
-                    await trio.lowlevel.checkpoint()
-
-            nursery.start_soon(wake)
+    async with open_test_system(shutdown_within=LONG) as system, trio.open_nursery() as nursery:
+        supervisor = await system.supervise(one_for_one(max_restarts=100))
+        mirror = await supervisor.start(Child(in_process(Mirror), Plain()))
+        nursery.start_soon(wake_reader)
+        for _ in range(6):  # The race depends on the order of two tasks.
+            with pytest.raises(ActorCrashed):
+                await mirror.ask(Mirror.change_and_crash())
             assert await mirror.ask(Mirror.echo(1)) == 1
-            nursery.cancel_scope.cancel()
-        assert mirror.generation == 2
+        nursery.cancel_scope.cancel()
+    assert "BusyResourceError" not in caplog.text
 
 
 SCRIPT = """
