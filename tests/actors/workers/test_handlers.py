@@ -53,7 +53,6 @@ def handler_forms(note):
         return coroutine(job)
 
     def undeclared(job):
-        trio.current_time()
         return coroutine(job)
 
     class AsyncCallable:
@@ -87,6 +86,20 @@ async def test_every_form_of_handler_runs_each_job_once(queue, form):
     await trio.sleep(30)
     assert runs == [("a", on_loop), ("b", on_loop)]
     assert await queue.outcome() == (0, [])
+
+
+async def test_a_def_handler_that_uses_trio_fails_instead_of_running_again(queue):
+    runs = []
+
+    def handle(job):
+        runs.append(text_of(job))
+        trio.current_time()
+
+    await queue.put("a")
+    await queue.start(handle, max_deliveries=1)
+    await trio.sleep(30)
+    assert runs == ["a"]
+    assert await queue.outcome() == (0, ["a"])
 
 
 async def test_threads_are_limited_only_by_the_concurrency(queue):
