@@ -183,3 +183,11 @@ def sqlite_steps(monkeypatch):
 
     monkeypatch.setattr(sqlite3, "connect", counting_connect)
     return lambda: steps_per_tick * len(ticks)
+
+
+@pytest.fixture
+def umask():
+    """Set the usual umask, under which every user can read new files. Yields the function that changes it."""
+    previous = os.umask(0o022)
+    yield os.umask
+    os.umask(previous)

@@ -13,8 +13,11 @@ from lifecycle import (
     GenerationConflict,
     LoadedMetadata,
     MetadataClosed,
+    MetadataSettings,
+    MetadataTargets,
     MetadataTargetTaken,
     MetadataWrite,
+    MetadataWriter,
 )
 from tests.lifecycle._metadata import (
     Store,
@@ -99,3 +102,12 @@ async def test_stale_temporaries_are_swept_before_a_directory_is_first_used(tmp_
             await accepted(one.submit(MetadataWrite("state", 1, tmp_path / "state", b""))).durable()
         assert not stale.exists()
         assert other.exists()
+
+
+@pytest.mark.usefixtures("umask")
+@pytest.mark.parametrize(("options", "mode"), [({}, 0o600), ({"file_mode": None}, 0o644)])
+async def test_new_file_is_private_by_default(tmp_path: Path, options: dict[str, None], mode: int) -> None:
+    one = MetadataWriter("state", MetadataTargets(), settings=MetadataSettings(**options))
+    async with running(one):
+        await accepted(one.submit(MetadataWrite("state", 1, tmp_path / "state", b""))).durable()
+    assert (tmp_path / "state").stat().st_mode & 0o777 == mode
