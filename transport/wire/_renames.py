@@ -57,6 +57,8 @@ def _check(data: Any, value: Any) -> None:
             return None
         parts = [(name, item, getattr(value, name, None)) for name, item in fields.items() if name in names.sent]
     elif data.__class__ is dict and issubclass(cls, dict) and len(data) == len(value):
+        if _CONTAINERS.isdisjoint(map(type, data.values())):
+            return None
         # A key may have been converted, and Pydantic loads a `TypedDict` in the order of its class.
         pairs = zip(data.items(), value.values(), strict=True)
         parts = [(Key(key), item, value.get(key, in_place)) for (key, item), in_place in pairs]
