@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import doctest
+import pickle
 import sys
 from functools import update_wrapper, wraps
 from types import ModuleType
@@ -10,7 +11,7 @@ from unittest import mock
 
 import pytest
 
-from actors import Actor, method
+from actors import Actor, StartFailed, handles, method
 
 
 class Named:
@@ -55,28 +56,56 @@ async def test_a_descriptor_that_replaces_itself_leaves_the_message(system):
     assert (Rates.registered, await (await system.spawn(Rates)).ask(Rates.rate("EUR"))) == ("rate", 3)
 
 
-async def test_a_decorator_gets_every_argument_by_position_unless_it_is_keyword_only(system):
-    def showing(fn):
-        return wraps(fn)(lambda _self, *args, **kwargs: (args, kwargs))
-
-    class Files(Actor):
-        @method
-        @showing
-        def remove(self, path: str, force: bool = False, *, dry_run: bool = False): ...
-
-    assert await (await system.spawn(Files)).ask(Files.remove(path="a")) == (("a", False), {"dry_run": False})
+def showing(fn):
+    return wraps(fn)(lambda _self, *args, **kwargs: (args, kwargs))
 
 
-async def test_a_message_ignores_a_mock_on_the_instance(system):
-    class Rates(Actor):
-        def __init__(self):
-            self.rate = mock.Mock(return_value=0)
+class Files(Actor):
+    @method
+    @showing
+    def remove(self, path: str, force: bool = False, *, owner: str, reason: str = "no longer used"): ...
 
-        @method
-        def rate(self) -> int:
-            return 7
+    @method
+    @showing
+    def count(self, depth: int = 1, /): ...
 
-    assert await (await system.spawn(Rates)).ask(Rates.rate()) == 7
+
+@pytest.mark.parametrize(
+    ("msg", "args", "kwargs"),
+    [
+        (Files.remove(path="a", owner="o"), ("a",), {"owner": "o"}),
+        (Files.remove("a", True, owner="o", reason="r"), ("a",), {"force": True, "owner": "o", "reason": "r"}),
+        (Files.remove("a", 0, owner="o"), ("a",), {"force": 0, "owner": "o"}),
+        (pickle.loads(pickle.dumps(Files.remove("a", owner="o"))), ("a",), {"owner": "o"}),
+        (Files.count(), (1,), {}),
+    ],
+    ids=["defaults", "given", "another type", "copied defaults", "positional only"],
+)
+async def test_a_decorator_gets_optional_arguments_by_keyword_and_no_defaults(system, msg, args, kwargs):
+    assert await (await system.spawn(Files)).ask(msg) == (args, kwargs)
+
+
+class Rates(Actor):
+    def __init__(self, **attributes):
+        vars(self).update(attributes)
+
+    @method
+    def rate(self) -> int:
+        return 7
+
+    @handles(str)
+    def note(self, text): ...
+
+
+@pytest.mark.parametrize("name", ["rate", "note"])
+async def test_an_actor_with_a_mock_on_its_instance_does_not_start(system, name):
+    for body in Rates(**{name: mock.Mock()}), lambda: Rates(**{name: mock.Mock()}):
+        with pytest.raises(StartFailed, match=f"has its own attribute {name}, which a message would ignore"):
+            await system.spawn(body)
+
+
+async def test_an_attribute_that_is_no_function_can_have_the_name_of_a_method(system):
+    assert await (await system.spawn(Rates(rate=3))).ask(Rates.rate()) == 7
 
 
 def module_with(monkeypatch, source):

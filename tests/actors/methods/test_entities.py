@@ -133,7 +133,7 @@ async def test_turns_of_a_class_that_is_defined_in_a_function(system, autojump_c
             await alarm.ask(Changed.list())
 
 
-async def test_an_abstract_method_without_an_override_runs_and_warns(system, autojump_clock, caplog):
+async def test_an_abstract_method_without_an_override_fails(system, autojump_clock):
     class Archive(Entity[Call["Archive"], int], ABC):
         @method
         @abstractmethod
@@ -146,8 +146,9 @@ async def test_an_abstract_method_without_an_override_runs_and_warns(system, aut
     class Forgetful(Archive): ...
 
     async with open_entities(system, Forgetful, store="embedded:") as entities:
-        assert await entities.ref(Forgetful, "a").ask(Archive.save()) is None
-        assert "Forgetful does not implement the abstract method" in caplog.text
+        with pytest.raises(ActorCrashed) as crash:
+            await entities.ref(Forgetful, "a").ask(Archive.save())
+        assert "Forgetful does not implement the abstract method" in str(crash.value.cause)
         assert await entities.ref(Forgetful, "a").ask(Archive.size()) == 0
 
 

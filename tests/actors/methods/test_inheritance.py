@@ -235,15 +235,13 @@ class Storing(ABC):
 class Forgetful(Storing, Actor[Call[Storing]]): ...
 
 
-@pytest.mark.parametrize(
-    ("msg", "reply"), [(Storing.save("row"), None), (Storing.load(), "default")], ids=["below", "above"]
-)
-async def test_an_abstract_method_without_an_override_runs_and_warns_once(system, caplog, msg, reply):
-    class Fake(Storing, Actor[Call[Storing]]): ...
-
-    store = await system.spawn(Fake)
-    assert [await store.ask(msg), await store.ask(msg)] == [reply, reply]
-    assert caplog.text.count("Fake does not implement the abstract method Storing.") == 1
+@pytest.mark.parametrize("msg", [Storing.save("row"), Storing.load()], ids=["below", "above"])
+async def test_an_abstract_method_without_an_override_fails(system, msg):
+    store = await (await system.supervise(one_for_one())).start(Child(Forgetful))
+    with pytest.raises(ActorCrashed) as crash:
+        await store.ask(msg)
+    assert type(crash.value.cause) is NotImplementedError
+    assert "Forgetful does not implement the abstract method Storing." in str(crash.value.cause)
 
 
 async def test_an_abstract_method_is_implemented_by_a_subclass_or_a_mixin(system):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import functools
 import inspect
 import re
+from dataclasses import dataclass
 from typing import Protocol, runtime_checkable
 from unittest import mock
 
@@ -217,13 +218,18 @@ def test_classes_that_cannot_work():
         handles(int)(method(lambda self, msg: 1))
 
 
-def test_an_override_that_calls_its_base_by_name():
-    with raises(TypeError, "calls Meter.record(self, ...)", "super().record(...)"):
+def test_a_call_of_a_method_through_its_class():
+    @dataclass(slots=True)
+    class Slotted(Actor):
+        @method
+        def record(self, amount: int, unit: str = "kWh") -> None: ...
 
-        class Wrong(Meter):
-            @method
-            def record(self, amount: int = 1) -> None:
-                Meter.record(self)
+    class Derived(Meter): ...
+
+    with raises(TypeError, "Meter.record(self, ...) only creates a message", "super().record(...)"):
+        Meter.record(Derived())
+    with raises(TypeError, "Slotted.record(self, ...) only creates a message"):
+        Slotted.record(Slotted(), 5)
 
 
 async def test_a_header_without_any_method(system):
