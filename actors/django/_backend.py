@@ -82,9 +82,9 @@ class TaskBackend(BaseTaskBackend):
         If the store cannot join the transaction, the task is *held* for up to 20 seconds. These rules apply to held
         tasks and jobs alike:
 
-        * An `atomic` block on an alias other than `default` holds a task too, until all open blocks have ended. If that
-          alias leads to the store's PostgreSQL database, a job can join its transaction instead, with
-          `job.options(connection=connections["other"])`.
+        * An `atomic` block on an alias other than `default` holds a task too, until all open blocks have ended. It is
+          kept if one of them commits. If that alias leads to the store's PostgreSQL database, a job can join its
+          transaction instead, with `job.options(connection=connections["other"])`.
         * A task with a delay of 20 seconds or more gets no hold, so *Run now* in the dashboard can start it before the
           commit.
         * A held job keeps its place among the jobs with its `lock=` key, so later jobs with that key wait for it. After
@@ -92,6 +92,8 @@ class TaskBackend(BaseTaskBackend):
         * A call with `unique=` can be merged into an earlier call, which your transaction does not hold. If that call
           starts before your commit, it misses your changes, so the job runs again afterward. A crash, or a transaction
           of over 20 seconds, also causes one extra run.
+        * A rollback does not delete a job with `unique=`, because another transaction's call may have been merged
+          into it.
 
         Raises `InvalidTask`, `TypeError` for arguments that are too large or not JSON, and the errors of
         `Job.enqueue_sync`.

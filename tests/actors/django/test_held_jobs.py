@@ -54,22 +54,10 @@ with suppress(ZeroDivisionError), atomic():
 assert [each.arguments["label"] for each in note.list_sync("waiting")] == ["callback", "third", "second", "first"]
 assert elsewhere(jobs.app.route_.find_blocking, "get", task.id).state == "waiting"
 
-# A rollback deletes nothing, and releases it.
-with atomic():
-    id = note.enqueue_sync()
-    transaction.set_rollback(True)
-assert not is_held(id)
-
-# So does a commit whose hook was dropped.
+# A commit whose hook was dropped releases it.
 with suppress(ZeroDivisionError), atomic():
     transaction.on_commit(lambda: 1 / 0)
     id = note.enqueue_sync()
-assert not is_held(id)
-with atomic():
-    with suppress(ZeroDivisionError), atomic():
-        id = note.enqueue_sync()
-        1 / 0
-    assert is_held(id)
 assert not is_held(id)
 
 # Looking at another job, or cancelling one, releases nothing.
@@ -115,7 +103,7 @@ with atomic():
     transaction.set_rollback(True)
 assert is_held(id)
 contextvars.Context().run(request_finished.send, None)  # as under ASGI
-assert not is_held(id)
+assert note.get_sync(id) is None
 
 # A commit is reported although the store is not there.
 with atomic():
@@ -123,6 +111,54 @@ with atomic():
     os.environ["TENURE_STORE"], url = "embedded:", os.environ["TENURE_STORE"]
 os.environ["TENURE_STORE"] = url
 assert is_held(id)
+"""
+
+ROLLBACKS = """
+from django.db import IntegrityError, OperationalError, connection
+
+def states(*ids):
+    return [found and found.state for found in map(note.get_sync, ids)]
+
+# A commit whose outcome is unknown keeps the job.
+def commit_and_fail(commit=connection._commit):
+    commit()
+    raise OperationalError("the connection was lost")
+
+connection._commit = commit_and_fail
+with suppress(OperationalError), atomic():
+    id = note.enqueue_sync()
+del connection._commit
+assert states(id) == ["waiting"]
+
+# A rollback deletes every kind of job, except one that other transactions may share.
+with atomic():
+    ids = [note.options(**options).enqueue_sync() for options in ({}, {"delay": 5}, {"delay": 600}, {"lock": "k"})]
+    ids += app.enqueue_many_sync([note.prepare(), note.prepare()])
+    shared = note.options(unique="u").enqueue_sync()
+    transaction.set_rollback(True)
+assert states(*ids, shared) == [None] * 6 + ["waiting"]
+assert states(note.options(lock="k").enqueue_sync()) == ["waiting"]
+with atomic():
+    id = note.options(delay=600).enqueue_sync()
+    transaction.set_rollback(True)
+assert states(id) == [None]
+
+# A savepoint deletes only its own.
+with atomic():
+    before = note.enqueue_sync()
+    with suppress(ZeroDivisionError), atomic():
+        inner = note.enqueue_sync()
+        1 / 0
+    after = note.options(delay=600).enqueue_sync()
+assert states(before, inner, after) == ["waiting", None, "scheduled"]
+
+# A deferred constraint that fails at the commit is a rollback.
+cursor = connection.cursor()
+cursor.execute("CREATE TABLE tree (id int PRIMARY KEY, parent int REFERENCES tree (id) DEFERRABLE INITIALLY DEFERRED)")
+with suppress(IntegrityError), atomic():
+    id = note.enqueue_sync()
+    cursor.execute("INSERT INTO tree VALUES (1, 2)")
+assert states(id) == [None]
 """
 
 WITH_A_WORKER = """
@@ -222,6 +258,10 @@ def run(project, code, *, with_worker=False, status=0):
 
 def test_a_job_waits_for_the_end_of_its_block(apart):
     run(apart, WITHOUT_A_WORKER)
+
+
+def test_a_rollback_deletes_the_jobs_of_its_block(apart):
+    run(apart, ROLLBACKS)
 
 
 @pytest.mark.system
