@@ -86,7 +86,8 @@ def _listen() -> float:
     """Start the tube server and kill it as soon as a client can connect."""
     with tempfile.TemporaryDirectory(prefix="tenure-") as place:
         address = f"{place}/socket"
-        child = subprocess.Popen([_TENURE, "tubes", "-l", f"unix:{address}"], cwd=ROOT, env=_environment())
+        command = [_TENURE, "tubes", "--in-memory", "-l", f"unix:{address}"]
+        child = subprocess.Popen(command, cwd=ROOT, env=_environment())
         deadline = time.monotonic() + TIMEOUT
         with socket.socket(socket.AF_UNIX) as client:
             while client.connect_ex(address) and time.monotonic() < deadline:

@@ -46,14 +46,14 @@ FIGURES: Final = (
     ),
     Figure(
         "logged_sequential",
-        "one client, with a log and the default fsync interval / beanstalkd",
+        "one client, with a log and an fsync within 50 ms / beanstalkd",
         "tenure.logged",
         "beanstalkd.logged",
         0.45,
     ),
     Figure(
         "logged_16",
-        "16 clients, with a log and the default fsync interval / beanstalkd",
+        "16 clients, with a log and an fsync within 50 ms / beanstalkd",
         "tenure.logged16",
         "beanstalkd.logged16",
         0.7,

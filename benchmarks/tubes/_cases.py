@@ -30,8 +30,9 @@ MANY: Final = 1000
 """Waiting clients in the `many_idle` case."""
 
 _ADDRESS: Final = ("-l", "127.0.0.1", "-p", "{port}")
-_LOGGED: Final = ("-b", "{store}")
-_SYNCED: Final = (*_LOGGED, "-f", "0")
+# The servers have different defaults for -f, so both get it.
+_LOGGED: Final = ("-b", "{store}", "-f", "50")
+_SYNCED: Final = ("-b", "{store}", "-f", "0")
 
 
 def beanstalkd() -> list[str]:
@@ -69,6 +70,8 @@ class Target:
 
         def run(wanted: int) -> Sample:
             server = [*self.command(), *self.flags]
+            if self.command is tenure and "-b" not in self.flags:
+                server.append("--in-memory")  # beanstalkd's default
             answer = send_command(self.worker, do, server=server, n=wanted, **more)
             n = int(answer["n"])
             extra = {"clients": answer["load"] / n} | {key: answer.get(key, 0.0) for key in ("bytes_each", "stall_ms")}

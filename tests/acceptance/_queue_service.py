@@ -68,7 +68,7 @@ class QueueService:
         roles, addresses = self._config.roles, self._addresses
         if "tubes" in roles:
             listen = [(addresses.host, int(addresses.tubes.rpartition(":")[2]))]
-            server = Child(partial(TubeServer, TubeSettings(), listen=listen), name="tubes")
+            server = Child(partial(TubeServer, TubeSettings(directory=None), listen=listen), name="tubes")
             self._application.needs.append((await self._system.supervise(one_for_one(), server)).ref)
         if "web" in roles or "worker" in roles:
             client = open_channels(addresses.channels, payload=addresses.payloads, system=self._system)

@@ -182,7 +182,7 @@ async def test_entity_key_and_error_are_stored_and_shown(tmp_path, capsys, log_f
 @pytest.mark.parametrize("name", ["jobs\r\ndelete 1", "jobs\ud83d"], ids=["command", "surrogate"])
 async def test_tube_name_cannot_start_another_command(name):
     async with open_system() as system:
-        server = await system.spawn(lambda: TubeServer(TubeSettings(), listen=[("127.0.0.1", 0)]))
+        server = await system.spawn(TubeServer, TubeSettings(directory=None), "127.0.0.1:0")
         (address,) = await server.ask(GetAddresses())
         async with await TubeClient.connect(address) as client:
             job = await client.put(b"job")

@@ -29,7 +29,7 @@ from actors import (
 from actors.entities import Entity, open_entities
 from actors.mq import ChannelWorker, open_channels
 from actors.scheduled import ScheduledTask
-from actors.tubes import TubeClient, TubeServer, TubeWorker
+from actors.tubes import TubeClient, TubeServer, TubeSettings, TubeWorker
 from lifecycle import FixedDelay, RuntimeConfig, Schedule, open_runtime
 
 JOBS = 5
@@ -133,7 +133,7 @@ async def test_channel_worker(handler):
 async def test_tube_worker(handler, tmp_path):
     address = f"unix:{tmp_path}/s"
     async with open_system() as system:
-        server = await system.spawn(lambda: TubeServer(listen=[(address, 0)]))
+        server = await system.spawn(lambda: TubeServer(TubeSettings(directory=None), listen=[(address, 0)]))
         worker = TubeWorker(address, "default", handler, backoff=Backoff(60))
         await system.supervise(one_for_one(), Child(worker), needs=[server])
         async with await TubeClient.connect(address) as client:

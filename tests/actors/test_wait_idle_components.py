@@ -22,7 +22,7 @@ from actors.net import Connection, listen
 from actors.node import Node, NodeActor, NodeSettings, in_process
 from actors.scheduled import ScheduledTask
 from actors.testing import eventually, open_probe
-from actors.tubes import TubeClient, TubeServer, TubeWorker
+from actors.tubes import TubeClient, TubeServer, TubeSettings, TubeWorker
 from leases import LeaseManager
 from lifecycle import FixedRate, MetadataWriter, Schedule
 from tests._subprocess import ROOT, TIMEOUT
@@ -61,7 +61,7 @@ async def test_running_jobs_of_the_components_count_and_their_loops_do_not(simul
             Child(LeaseKeepalive, LeaseManager()),
             Child(MetadataIo, MetadataWriter.of(system.service, "state")),
             Child(NodeActor, Node(NodeSettings("east"))),
-            Child(partial(TubeServer, listen=[("127.0.0.1", 11300)])),
+            Child(partial(TubeServer, TubeSettings(directory=None), listen=[("127.0.0.1", 11300)])),
             Child(TubeWorker("127.0.0.1:11300", "default", work)),
             Child(ChannelWorker(client, "orders", work)),
             Child(ScheduledTask, Schedule("work", work, FixedRate(3600))),

@@ -20,7 +20,7 @@ from tools.conformance import ROOT
 
 
 @contextmanager
-def tube_server(command: Sequence[str] = ("tubes", "-l", "127.0.0.1")) -> Generator[int]:
+def tube_server(command: Sequence[str] = ("tubes", "--in-memory")) -> Generator[int]:
     """Run `tenure tubes` on a free port, and yield the port."""
     port = free_port()
     with start("-m", "actors.cli", *command, "-p", str(port)) as process:

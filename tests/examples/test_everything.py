@@ -57,7 +57,7 @@ async def test_check_fails_if_the_tube_server_has_no_log(tmp_path, monkeypatch, 
         monkeypatch.setattr(everything, "PATIENCE", everything.TTL)  # enough for a renewal
         return actor
 
-    monkeypatch.setattr(everything, "TubeSettings", lambda directory: TubeSettings())
+    monkeypatch.setattr(everything, "TubeSettings", lambda directory: TubeSettings(directory=None))
     monkeypatch.setattr(everything, "COMPONENTS", {"lease keepalive": "LeaseKeepalive"})
     monkeypatch.setattr(everything, "crash_and_recover", then_be_impatient)
     with pytest.raises((AssertionError, ExceptionGroup)) as caught:

@@ -125,7 +125,7 @@ def test_the_wheel_works_without_extras(installed_wheel: Path, tmp_path: Path) -
 
 async def test_the_tube_server_of_the_wheel_answers(installed_wheel: Path, tmp_path: Path) -> None:
     place = tmp_path / "socket"
-    async with running([str(installed_wheel / "tenure"), "tubes", "-l", f"unix:{place}"]) as server:
+    async with running([str(installed_wheel / "tenure"), "tubes", "--in-memory", "-l", f"unix:{place}"]) as server:
         while not place.exists():
             assert server.poll() is None
             await trio.sleep(0.01)

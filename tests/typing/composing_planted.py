@@ -31,7 +31,7 @@ async def serve(system: System) -> None:
     await system.supervise(
         keep_restarting(on={KeyError: "stop"}),
         Child(LeaseKeepalive, leases),
-        Child(TubeServer, TubeSettings(), "127.0.0.1:11300"),
+        Child(TubeServer, TubeSettings(directory=None), "127.0.0.1:11300"),
         as_leader(leases.claim("intake"), Child(worker, recent)),
     )
     await system.enter(leases)  # BAD
@@ -40,4 +40,4 @@ async def serve(system: System) -> None:
     as_leader("intake", Child(worker, recent))  # BAD
     as_leader(leases.claim("intake"), worker)  # BAD
     Child(worker, count)  # BAD
-    Child(TubeServer, TubeSettings(), 11300)  # BAD
+    Child(TubeServer, TubeSettings(directory=None), 11300)  # BAD

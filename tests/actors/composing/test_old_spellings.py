@@ -87,7 +87,9 @@ async def test_put_messages_refuses_a_single_payload(autojump_clock, payload):
 async def test_a_tube_server_takes_the_address_that_its_clients_take(listen, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     async with open_system() as system:
-        server = await (await system.supervise(one_for_one())).start(Child(TubeServer, TubeSettings(), listen))
+        server = await (await system.supervise(one_for_one())).start(
+            Child(TubeServer, TubeSettings(directory=None), listen)
+        )
         (address,) = await server.ask(GetAddresses())
         async with await TubeClient.connect(address) as client:
             assert await client.put(b"job") == 1
@@ -97,4 +99,4 @@ async def test_a_tube_server_takes_the_address_that_its_clients_take(listen, tmp
 async def test_an_invalid_address_of_a_tube_server_is_refused(listen):
     async with open_system() as system:
         with pytest.raises(StartFailed, match="listen must be 'HOST:PORT' or 'unix:PATH'"):
-            await system.spawn(TubeServer, TubeSettings(), listen)
+            await system.spawn(TubeServer, TubeSettings(directory=None), listen)

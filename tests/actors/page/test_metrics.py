@@ -11,7 +11,7 @@ from actors.mq import open_channels
 from actors.node import Node, NodeActor, NodeSettings
 from actors.page._metrics import start_metrics
 from actors.scheduled import ScheduledTask
-from actors.tubes import GetAddresses, TubeServer
+from actors.tubes import GetAddresses, TubeServer, TubeSettings
 from leases import LeaseManager, MemoryStore
 from lifecycle import FixedRate, MetadataWriter, Schedule, ServiceLifecycle
 
@@ -35,7 +35,7 @@ async def test_writer_node_and_tube_server_are_discovered(tmp_path):
 
         class Server(TubeServer):
             def __init__(self):
-                super().__init__(listen=[("127.0.0.1", 0)])
+                super().__init__(TubeSettings(directory=None), "127.0.0.1:0")
 
         (address,) = await (await system.spawn(Server)).ask(GetAddresses())
         expected = {

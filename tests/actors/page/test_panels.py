@@ -15,7 +15,7 @@ from actors.keepalive import LeaseKeepalive
 from actors.mq import ChannelWorker, open_channels
 from actors.page import PageSources
 from actors.scheduled import ScheduledTask
-from actors.tubes import GetAddresses, TubeClient, TubeServer
+from actors.tubes import GetAddresses, TubeClient, TubeServer, TubeSettings
 from leases import LeaseManager, MemoryStore
 from lifecycle import FixedRate, Schedule
 
@@ -120,7 +120,7 @@ class LocalTubes(TubeServer):
     """A tube server on a free loopback port."""
 
     def __init__(self) -> None:
-        super().__init__(listen=[("127.0.0.1", 0)])
+        super().__init__(TubeSettings(directory=None), "127.0.0.1:0")
 
 
 async def test_nodes_panel_shows_links(actor_system: System) -> None:

@@ -16,7 +16,7 @@ from actors.keepalive import LeaseKeepalive
 from actors.metadata_io import MetadataIo
 from actors.mq import ChannelWorker, open_channels
 from actors.scheduled import ScheduledTask
-from actors.tubes import TubeClient, TubeServer, TubeWorker
+from actors.tubes import TubeClient, TubeServer, TubeSettings, TubeWorker
 from leases import Leases
 from lifecycle import FixedRate, MetadataClosed, MetadataWriter, RuntimeConfig, Schedule, open_runtime
 from tests._subprocess import TIMEOUT, environment
@@ -25,7 +25,7 @@ from tests.actors.workers.conftest import text_of
 pytestmark = pytest.mark.tenure_simulation(seeds=1)
 
 URL = "etcd://store/shop"
-SERVER = partial(TubeServer, listen=[("0.0.0.0", 11300)])
+SERVER = partial(TubeServer, TubeSettings(directory=None), listen=[("0.0.0.0", 11300)])
 
 
 async def tube_server():

@@ -23,7 +23,7 @@ import trio
 from actors import Actor, Child, Request, System, aio, handles, one_for_one, open_system
 from actors.mq import ChannelWorker, open_channels
 from actors.node import Node, NodeActor, NodeSettings, in_process
-from actors.tubes import TubeServer
+from actors.tubes import TubeServer, TubeSettings
 from leases import open_leases
 from lifecycle import LanePolicy, LocalFiles, Runtime, lock_directory
 from transport import HttpServer, HttpSettings
@@ -209,7 +209,7 @@ async def leave_child(context):
     async with open_system(context) as system:
         node = Node(NodeSettings("a", listen=["tcp://127.0.0.1:0"], token=b"at least sixteen bytes"))
         await system.spawn(NodeActor, node)
-        await system.spawn(lambda: TubeServer(listen=[("unix:tubes", 0)]))
+        await system.spawn(lambda: TubeServer(TubeSettings(directory=None), listen=[("unix:tubes", 0)]))
         surface = HttpServer(HttpSettings(port=0))
         await surface.bind()
         actor_pid, exit_code = await (await system.spawn(in_process(Converter))).ask(Terminate())

@@ -79,7 +79,9 @@ async def running(
     max_files: int | None = None,
     variables: Mapping[str, str] | None = None,
 ) -> AsyncIterator[Program]:
-    """Run `tenure tubes` for the block, by default on a free loopback port."""
+    """Run `tenure tubes` for the block, by default on a free loopback port and in memory."""
+    if "-b" not in arguments:
+        arguments += ("--in-memory",)
     where: list[str] = []
     if address is None:
         address = f"127.0.0.1:{free_port()}"

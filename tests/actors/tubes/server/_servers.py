@@ -19,6 +19,7 @@ from tests.actors.tubes._invariants import check
 if TYPE_CHECKING:
     import socket
     from collections.abc import AsyncIterator, Awaitable, Iterator
+    from pathlib import Path
 
     from actors import Ref, System
     from actors.testing import FaultPlan
@@ -143,9 +144,12 @@ async def serving(
     listen: tuple[tuple[str, int], ...] = (),
     listeners: tuple[socket.socket, ...] = (),
     standalone: bool = False,
+    directory: Path | None = None,
     **settings: Any,
 ) -> AsyncIterator[Served]:
-    """Run a tube server for the block, with fault plans for its actors. `tenure tubes` is `standalone`."""
+    """Run a tube server for the block, with fault plans for its actors. `tenure tubes -f 50` is `standalone`."""
+    if standalone:
+        settings.setdefault("sync", 0.05)
     served = Served(slots)
 
     class SeenOwner(Owner):
@@ -171,7 +175,7 @@ async def serving(
 
     served.ref = await system.spawn(
         lambda: TubeServer(
-            TubeSettings(slots=slots, **settings),
+            TubeSettings(slots=slots, directory=directory, **settings),
             listen=listen,
             listeners=listeners,
             owner=SeenOwner if owners is None else owners.wrap(SeenOwner),

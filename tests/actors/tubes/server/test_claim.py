@@ -128,7 +128,7 @@ async def test_writes_after_claim_expiry_do_not_reach_the_log(tmp_path: Path, sl
 async def test_claim_requires_a_directory() -> None:
     async with open_leases("embedded:") as leases:
         with pytest.raises(TubeSettingsInvalid):
-            async with claim_slots(leases, TubeSettings()):
+            async with claim_slots(leases, TubeSettings(directory=None)):
                 pass
 
 

@@ -15,7 +15,7 @@ from hypothesis import example, given, settings, strategies as st
 from trio.testing import memory_stream_pair
 
 from actors.testing import open_test_system
-from actors.tubes import GetAddresses, TubeClient, TubeJob, TubeRefused, TubeServer
+from actors.tubes import GetAddresses, TubeClient, TubeJob, TubeRefused, TubeServer, TubeSettings
 from tests._scale import scaled
 from tests.actors.tubes._oracle import Beanstalkd
 
@@ -50,7 +50,7 @@ async def connected(server):
                 yield client
     else:
         async with open_test_system() as system:
-            ref = await system.spawn(lambda: TubeServer(listen=[("127.0.0.1", 0)]))
+            ref = await system.spawn(TubeServer, TubeSettings(directory=None), "127.0.0.1:0")
             (address,) = await ref.ask(GetAddresses())
             async with await TubeClient.connect(address) as client:
                 yield client

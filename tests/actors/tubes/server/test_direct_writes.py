@@ -131,11 +131,11 @@ async def test_failed_direct_write_is_not_acknowledged_and_restarts_the_owner(da
 @pytest.mark.parametrize(
     ("flags", "expected"),
     [
-        ("", "direct"),
+        ("-f50", "direct"),
         ("-F", "direct"),
-        ("-f0", "threaded"),
-        ("--claim-in embedded:", "threaded"),
-        ("--claim-in embedded: --processes", "direct"),
+        ("", "threaded"),
+        ("-f50 --claim-in embedded:", "threaded"),
+        ("-f50 --claim-in embedded: --processes", "direct"),
     ],
 )
 async def test_server_writes_directly_unless_it_must_fsync_or_renew_a_claim(data, disk, flags, expected):
@@ -150,7 +150,10 @@ async def test_server_writes_directly_unless_it_must_fsync_or_renew_a_claim(data
 @pytest.mark.system
 @ARRANGEMENTS
 async def test_sigkill_during_a_direct_write_loses_no_acknowledged_change(data, disk, flags):
-    async with running("-b", data, *flags, variables=disk.variables()) as program, await program.connect() as client:
+    async with (
+        running("-b", data, "-f50", *flags, variables=disk.variables()) as program,
+        await program.connect() as client,
+    ):
         await start_segment(client, disk)
         deleted, kept = await client.put(b"deleted"), await client.put(b"kept")
         await client.delete(deleted)
@@ -168,7 +171,10 @@ async def test_sigkill_during_a_direct_write_loses_no_acknowledged_change(data, 
 @pytest.mark.system
 async def test_blocked_server_does_not_shorten_the_time_to_run(data, disk):
     """The workers finish in time, in the slot that writes and in others, but the server cannot read their commands."""
-    async with running("-b", data, "--slots", 4, variables=disk.variables()) as program, trio.open_nursery() as nursery:
+    async with (
+        running("-b", data, "-f50", "--slots", 4, variables=disk.variables()) as program,
+        trio.open_nursery() as nursery,
+    ):
         producer, *workers = [await program.connect() for _ in range(9)]
         await start_segment(producer, disk)
         jobs = []
@@ -197,7 +203,10 @@ async def test_blocked_server_does_not_shorten_the_time_to_run(data, disk):
 @pytest.mark.system
 @ARRANGEMENTS
 async def test_sigterm_ends_a_server_whose_disk_hangs(data, disk, flags):
-    async with running("-b", data, *flags, variables=disk.variables()) as program, await program.connect() as client:
+    async with (
+        running("-b", data, "-f50", *flags, variables=disk.variables()) as program,
+        await program.connect() as client,
+    ):
         await start_segment(client, disk)
         disk.hang()
         async with waiting(client.put(b"unwritten")) as put:

@@ -82,7 +82,7 @@ async def test_a_restart_keeps_poison_jobs_buried_and_loads_jobs_over_max_memory
 @pytest.mark.parametrize("name", ["max_memory", "max_reserves", "verbosity"])
 def test_invalid_limits_are_refused(name):
     with pytest.raises(TubeSettingsInvalid, match=name):
-        TubeSettings(**{name: -1})
+        TubeSettings(directory=None, **{name: -1})
 
 
 @real_clock

@@ -10,7 +10,7 @@ from prometheus_client import generate_latest
 
 from actors import ActorError
 from actors.testing import eventually
-from actors.tubes import GetAddresses, TubeClient, TubeMetrics, TubeServer, TubeSettingsInvalid, _metrics
+from actors.tubes import GetAddresses, TubeClient, TubeMetrics, TubeServer, TubeSettings, TubeSettingsInvalid, _metrics
 from lifecycle._metrics._label_limit import REST
 from tests._prometheus import Numbers, numbers_of
 
@@ -39,7 +39,9 @@ async def test_metrics_match_server_stats(
     actor_system: System, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(_metrics, "MAX_NAMES", 3)
-    server: Ref[GetAddresses] = await actor_system.spawn(lambda: TubeServer(listen=[(f"unix:{tmp_path}/tubes", 0)]))
+    server: Ref[GetAddresses] = await actor_system.spawn(
+        lambda: TubeServer(TubeSettings(directory=None), listen=[(f"unix:{tmp_path}/tubes", 0)])
+    )
     (address,) = await server.ask(GetAddresses())
     metrics = TubeMetrics(address)
     assert parsed(metrics) == {("up",): 0}
@@ -61,7 +63,7 @@ async def test_metrics_match_server_stats(
         assert found["clients", "worker"] == 1
         await server.stop()
         await eventually(lambda: parsed(metrics) == {("up",): 0})
-        server = await actor_system.spawn(lambda: TubeServer(listen=[(address, 0)]))
+        server = await actor_system.spawn(lambda: TubeServer(TubeSettings(directory=None), listen=[(address, 0)]))
         await eventually(lambda: parsed(metrics).get(("up",)) == 1)
         assert parsed(metrics)["commands_total", "put"] == 5  # a counter never goes down
         nursery.cancel_scope.cancel()

@@ -162,7 +162,9 @@ async def test_beanstalkd_flags_are_accepted() -> None:
     assert "secret" not in log
 
 
-@pytest.mark.parametrize(("flags", "sync"), [("", 0.05), ("-f0 -F", "never"), ("-F -f0", "always"), ("-F -f 9", 0.009)])
+@pytest.mark.parametrize(
+    ("flags", "sync"), [("", "always"), ("-f0 -F", "never"), ("-F -f0", "always"), ("-F -f 9", 0.009)]
+)
 def test_the_last_fsync_flag_wins(flags: str, sync: object) -> None:
     assert _settings(parser().parse_args(flags.split())).sync == sync
 

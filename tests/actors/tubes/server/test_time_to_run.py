@@ -9,7 +9,7 @@ import pytest
 import trio
 
 from actors.testing import eventually
-from actors.tubes import GetAddresses, TubeClient, TubeServer, TubeTimedOut
+from actors.tubes import GetAddresses, TubeClient, TubeServer, TubeSettings, TubeTimedOut
 from actors.tubes._frontend._connection import StreamConnection
 from actors.tubes._wal._log import SlotLog
 
@@ -47,7 +47,9 @@ async def test_a_slow_disk_does_not_shorten_the_time_to_run(actor_system, tmp_pa
 @pytest.mark.actor_system(real_clock=True)
 async def test_connecting_during_startup_does_not_shorten_a_later_delay(actor_system, tmp_path):
     arrivals = deque([time.monotonic() - 1000])
-    server = await actor_system.spawn(lambda: TubeServer(listen=[(f"unix:{tmp_path}/s", 0)], arrivals=arrivals))
+    server = await actor_system.spawn(
+        lambda: TubeServer(TubeSettings(directory=None), listen=[(f"unix:{tmp_path}/s", 0)], arrivals=arrivals)
+    )
     async with await TubeClient.connect(*await server.ask(GetAddresses())) as client:
         await eventually(lambda: not arrivals)
         assert (await client.stats_job(await client.put(b"", delay=500)))["state"] == "delayed"

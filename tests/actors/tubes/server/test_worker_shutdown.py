@@ -7,7 +7,7 @@ import trio
 from trio.testing import memory_stream_pair
 
 from actors import Child, Request, one_for_one, open_system
-from actors.tubes import Connect, TubeClient, TubeServer, TubeWorker
+from actors.tubes import Connect, TubeClient, TubeServer, TubeSettings, TubeWorker
 
 
 async def spawned(system, server, worker):
@@ -48,7 +48,9 @@ def shut_down(monkeypatch):
             patch.setattr(TubeClient, "connect", connect)
             patch.setattr(TubeClient, "delete", record)
             async with open_system(shutdown_within=within) as system:
-                server = await system.supervise(one_for_one(), Child(TubeServer, name="server"))
+                server = await system.supervise(
+                    one_for_one(), Child(TubeServer, TubeSettings(directory=None), name="server")
+                )
                 job = await (await connect(None)).put(b"", ttr=ttr)
                 await start(system, server, TubeWorker("127.0.0.1:1", "default", handle))
                 await trio.sleep(0.1)
@@ -110,7 +112,7 @@ async def test_job_that_an_actor_refuses_in_a_shutdown_is_not_buried(autojump_cl
 
     monkeypatch.setattr(TubeClient, "connect", connect)
     async with open_system(name="server") as outer:
-        server = await outer.spawn(TubeServer)
+        server = await outer.spawn(TubeServer, TubeSettings(directory=None))
         client = await connect(None)
         job = await client.put(b"")
         async with open_system() as system:

@@ -37,7 +37,7 @@ def fivebeans(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.mark.parametrize(("slots", "has_log"), [("1", False), ("4", False), ("1", True)])
 def test_pystalkd(pystalkd: Path, slots: str, has_log: bool, tmp_path: Path) -> None:
-    with server("--slots", slots, *(("-b", str(tmp_path)) if has_log else ())):
+    with server("--slots", slots, *(("-b", str(tmp_path)) if has_log else ("--in-memory",))):
         done = subprocess.run(
             [sys.executable, "test.py"], cwd=pystalkd, capture_output=True, text=True, check=False, timeout=100
         )
@@ -47,7 +47,7 @@ def test_pystalkd(pystalkd: Path, slots: str, has_log: bool, tmp_path: Path) -> 
 
 def test_fivebeans(fivebeans: Path) -> None:
     suite = fivebeans / "node_modules" / "fivebeans"
-    with server("--slots", "4"):
+    with server("--slots", "4", "--in-memory"):
         done = subprocess.run(
             ["node", fivebeans / "node_modules/mocha/bin/_mocha", "-t", "8000", "-R", "json", "test/"],
             cwd=suite,
