@@ -1,4 +1,4 @@
-"""Let a component tell which of its work dates from before the calling actor last restarted, or became the leader."""
+"""Let a component tell which of its work dates from before the calling actor last restarted."""
 
 from __future__ import annotations
 
@@ -10,7 +10,6 @@ next_serial: Final = count(1).__next__
 """Return a number that orders an event among the restarts. A clock would not, because virtual time can stand still."""
 
 _LAST_RESTART: Final = ContextVar("tenure_last_restart", default=0)
-_TERM: Final = ContextVar("tenure_term", default=0)
 
 
 def note_restart() -> None:
@@ -21,13 +20,3 @@ def note_restart() -> None:
 def precedes_restart(serial: int) -> bool:
     """Return whether `serial` was taken before the current task's last restart, or False if it has had none."""
     return serial < _LAST_RESTART.get()
-
-
-def begin_term() -> None:
-    """Record that the current task has become the leader. The tasks and actors that it starts inherit the record."""
-    _TERM.set(next_serial())
-
-
-def current_term() -> int:
-    """Return a number that identifies the current task's term as a leader, or 0 if it is none."""
-    return _TERM.get()

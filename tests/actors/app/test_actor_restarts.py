@@ -9,7 +9,7 @@ import trio
 
 from actors import Actor, ActorCrashed, Child, handles
 from actors.app import App
-from actors.app._singleton import KEEP_RESTARTING
+from actors.app._running import KEEP_RESTARTING
 from tests.actors._systems import Ask, AskSlowly, Break, BreakSlowly, Crash, Note, Recorder, outcome_of
 from tests.actors.node._declaring import Count, Raise, Shop
 from tests.actors.node._pair import open_pair

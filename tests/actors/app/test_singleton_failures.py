@@ -1,4 +1,4 @@
-"""A singleton that keeps failing stays in its process, with its queued messages and the state in its arguments."""
+"""A singleton that keeps failing moves to another process, unless that would lose its queued messages."""
 
 from __future__ import annotations
 
@@ -48,13 +48,22 @@ async def hosts(simulation, *names):
     return importers
 
 
-@pytest.mark.parametrize(("place", "seconds"), [("start", 180), ("task", 40), ("timer", 40)])
-async def test_singleton_stays_and_keeps_its_queued_messages_through_an_outage(simulation, place, seconds):
+@pytest.mark.parametrize("place", ["start", "task", "timer"])
+async def test_singleton_that_keeps_failing_moves_to_a_standby(simulation, place):
     east, west = await hosts(simulation, "east", "west")
     east.failing = place
-    await trio.sleep(seconds / 2)
+    await trio.sleep(15)
+    west.ref.tell("1")
+    await trio.sleep(60)
+    assert (east.ref.alive, west.ref.alive, west.handled) == (False, True, [1])
+
+
+async def test_singleton_stays_and_keeps_its_queued_messages_through_an_outage(simulation):
+    east, west = await hosts(simulation, "east", "west")
+    east.failing = "start"
+    east.ref.tell("bad")
     east.ref.tell("1")
-    await trio.sleep(seconds / 2)
+    await trio.sleep(180)
     east.failing = None
     await trio.sleep(40)
     assert (east.handled, west.ref) == ([1], None)

@@ -44,6 +44,8 @@ class Settings:
     ttl: int | None = None
     """The TTL of the lock and of the channel's members, in seconds."""
     takes_orders: bool = True
+    interval: float = 0.001
+    """Seconds between two runs of the leader."""
     loops: bool = False
     """Whether the main function ends in a loop that the shutdown must cancel."""
 
@@ -92,6 +94,7 @@ def leading():
         except trio.Cancelled:
             report("leader cancelled")
             raise
+    report("led")
 
 
 @asynccontextmanager
@@ -146,7 +149,7 @@ async def serve(system: System) -> None:
                 await submit(uuid4().hex)
             await trio.sleep(0.05)
 
-    intake = Schedule("intake", take_order, FixedDelay(0.001))
+    intake = Schedule("intake", take_order, FixedDelay(SETTINGS.interval))
     shop = await system.supervise(
         keep_restarting(),
         Child(LeaseKeepalive, leases),

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 import trio
 
-from actors import Child, InvalidStrategy, Supervisor, one_for_one, open_system
+from actors import Actor, Child, InvalidStrategy, StartFailed, Supervisor, handles, one_for_one, open_system
 from actors.keepalive import LeaseKeepalive, as_leader
 from actors.scheduled import ScheduledTask
 from leases import Leases, MemoryStore, open_leases
@@ -133,6 +133,119 @@ async def test_a_keepalive_of_leases_serves_a_leader_and_its_standby_through_a_s
         await east.stop()
         await trio.sleep(1)
     assert events == ["east starts", "east finishes", "west starts", "west finishes"]
+
+
+async def test_a_child_that_fails_every_few_seconds_passes_the_lock_on(autojump_clock):
+    async def cut_off(inbox):
+        inbox.ready()
+        await trio.sleep(3)
+        raise TimeoutError
+
+    store, events = MemoryStore(), []
+    async with open_system() as system:
+        await join(system, store.client("east"), Child(cut_off))
+        await join(system, store.client("west"), Child(worker, "west", events))
+        await trio.sleep(15)
+        assert events == ["west starts"]
+
+
+async def test_bad_messages_do_not_cost_the_rest_of_the_mailbox(autojump_clock):
+    async def parser(inbox):
+        if inbox.context.ref.generation == 1:
+            for text in [*["bad"] * 10, "7"]:
+                inbox.context.ref.tell(text)
+        async for text in inbox:
+            numbers.append(int(text))  # noqa: PERF401
+
+    store, events, numbers = MemoryStore(), [], []
+    async with open_system() as system:
+        await join(system, store.client("east"), Child(parser))
+        await join(system, store.client("west"), Child(worker, "west", events))
+        await trio.sleep(60)
+        assert (numbers, events) == ([7], [])
+
+
+async def test_a_child_that_was_stopped_passes_the_lock_on_for_good(autojump_clock):
+    store, events = MemoryStore(), []
+    async with open_system() as system:
+        await join(system, store.client("east"), Child(worker, "east", events, name="east"))
+        west = await join(system, store.client("west"), Child(worker, "west", events))
+        await system.find("/east leader/east", worker).stop()
+        await trio.sleep(1)
+        await west.stop()
+        await trio.sleep(60)
+        assert events == ["east starts", "east finishes", "west starts", "west finishes"]
+
+
+async def test_wait_idle_waits_for_the_lock_of_a_child_that_is_meant_to_finish(autojump_clock):
+    async def report(inbox):
+        inbox.ready()
+        runs.append(trio.current_time())
+
+    async def hold_for_a_minute(task_status):
+        async with other.claim("leader"):
+            task_status.started()
+            await trio.sleep(60)
+
+    store, runs = MemoryStore(), []
+    async with open_leases(store) as other, trio.open_nursery() as nursery, open_system() as system:
+        await nursery.start(hold_for_a_minute)
+        await join(system, store.client("west"), Child(report, restart="transient"))
+        await system.wait_idle()
+        assert runs == [60]
+
+
+async def test_a_second_child_with_the_same_claim_does_not_start(autojump_clock):
+    async with open_system() as system:
+        claim = (await system.enter(open_leases("embedded:"))).claim("leader")
+        with pytest.raises(StartFailed, match="children have the same claim of lock 'leader'"):
+            await system.supervise(one_for_one(), *(as_leader(claim, Child(worker, name, [])) for name in "ab"))
+        await system.supervise(one_for_one(), as_leader(claim, Child(worker, "c", events := [])))
+        await trio.sleep(1)
+        assert events == ["c starts"]
+
+
+def timer_of_a_class(work):
+    class Ticker(Actor):
+        async def started(self):
+            self.context.send_every(1, "tick")
+
+        @handles(str)
+        def tick(self, _):
+            work()
+
+    return Child(Ticker)
+
+
+def timer_of_a_function(work):
+    async def ticker(inbox):
+        inbox.context.send_every(1, "tick")
+        async for _ in inbox:
+            work()
+
+    return Child(Supervisor, one_for_one(), Child(ticker))
+
+
+def schedule(work):
+    async def run():
+        work()
+
+    return Child(ScheduledTask, Schedule("work", run, FixedRate(1)))
+
+
+@pytest.mark.parametrize("child", [timer_of_a_class, timer_of_a_function, schedule])
+async def test_no_work_begins_after_a_pause_that_has_outlasted_the_lock(autojump_clock, child):
+    async with open_system() as system:
+        connection, runs = MemoryStore().client("east"), []
+        await join(system, connection, child(lambda: runs.append(trio.current_time())))
+        for _ in range(10):  # The order of Trio's tasks is random.
+            await trio.sleep(30.5)
+            assert runs
+            runs.clear()
+            connection.partition(lasting=70)
+            autojump_clock.jump(60)
+            await trio.sleep(5)
+            assert runs == []
 
 
 async def test_wrong_arguments_are_refused_at_the_call():

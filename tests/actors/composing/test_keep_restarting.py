@@ -8,7 +8,7 @@ import pytest
 import trio
 
 from actors import Child, InvalidStrategy, StartFailed, keep_restarting, open_system
-from actors.app._singleton import KEEP_RESTARTING
+from actors.app._running import KEEP_RESTARTING
 
 
 class Server:

@@ -121,6 +121,21 @@ def test_standby_takes_over_after_sigkill_and_no_confirmed_order_is_lost(deploym
     deployment.check_no_order_is_lost()
 
 
+@pytest.mark.parametrize("store", ["postgres", "etcd"])  # On SQLite, a paused process may hold the write lock.
+def test_leader_that_was_paused_past_its_lock_starts_no_other_run(deployment):
+    deployment.ttl = SHORT_TTL
+    leader, standby = deployment.start_leader_and_standby(interval=3)
+    leader.wait_for_more("led")
+    leader.signal(signal.SIGSTOP)
+    standby.wait_for_event("confirmed")
+    leader.signal(signal.SIGCONT)
+    leader.wait_until(lambda: deployment.count_contenders() == 2)
+    leader.stop()
+    standby.stop()
+    assert deployment.leaders() == [leader, standby]
+    deployment.check_no_order_is_lost()
+
+
 # A second copy
 
 
