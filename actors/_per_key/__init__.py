@@ -10,15 +10,12 @@ Invariants:
 - An actor expires by a drain, which closes its mailbox in the same step that finds it idle. So a message either reaches
   that actor and is handled, or starts the next one.
 
-Design: The actors are children of an ordinary idle actor, so a shutdown needs no rule for them. That parent stays open
-while others have work, can spawn meanwhile, and then drains all its children at once. Messages do not pass through it.
+Design: The actors are children of an ordinary idle actor, so a shutdown needs no rule for them. That parent can spawn
+until its own step. Messages do not pass through it.
 
 Rejected:
 
-- A `Supervisor` as the parent. It never stays open, so a sender's backlog could start no actor in a shutdown.
 - A `Ref` for each key. Timers, topics, watches and nodes bind to a ref's cell, and would lose the key when it expires.
 - Evicting a key at `max_keys`. Outside input could then erase the state of the other keys.
 - The key in the actor's name. It may be a session token, and the dashboard shows names without a login.
-- Giving `needs` to the children, so that the parent stays open for senders that do not list it. Any other work would
-  then use up the time for which the needed actor waits, and every hook's message would be lost.
 """

@@ -1,0 +1,53 @@
+"""Recognize a loop of messages, which would keep a shutdown from ever finishing its work. Sans-I/O."""
+
+from __future__ import annotations
+
+from math import inf
+from typing import TYPE_CHECKING, Final, final
+
+import attrs
+
+if TYPE_CHECKING:
+    from collections.abc import Hashable
+
+MIN_REPEATS: Final = 3
+"""Fewer repetitions are a retry, which may have waited behind a long backlog."""
+
+MAX_REPEATS_IN_NO_TIME: Final = 5000
+"""Ends a loop that lets no time pass, which would hang a virtual clock."""
+
+MAX_HOPS: Final = 64
+"""The senders and deliveries that a chain remembers. A loop that begins after these runs until the cutoff."""
+
+
+@final
+@attrs.frozen
+class Chain:
+    """The history of a message, each of whose predecessors was being handled when the next was sent."""
+
+    began: float
+    is_input: bool
+    """Whether a timer or a background task has begun it."""
+    senders: frozenset[Hashable] = frozenset()
+    deliveries: frozenset[Hashable] = frozenset()
+    repeats: int = 0
+    repeated_at: float = -inf
+    repeats_at_once: int = 0
+
+    def extended(self, sender: Hashable, delivery: Hashable, now: float) -> Chain:
+        """Return the history of the next message. `delivery` stands for its recipient and its class."""
+        senders = _remembering(self.senders, sender)
+        if delivery not in self.deliveries:
+            return attrs.evolve(self, senders=senders, deliveries=_remembering(self.deliveries, delivery))
+        at_once = self.repeats_at_once + 1 if now == self.repeated_at else 1
+        return Chain(self.began, self.is_input, senders, self.deliveries, self.repeats + 1, now, at_once)
+
+    def is_endless(self, now: float, patience: float) -> bool:
+        """Return whether the latest message continues a loop that has had `patience` seconds."""
+        if self.repeats < MIN_REPEATS:
+            return False
+        return now - self.began >= patience or self.repeats_at_once > MAX_REPEATS_IN_NO_TIME
+
+
+def _remembering(known: frozenset[Hashable], item: Hashable) -> frozenset[Hashable]:
+    return known if item in known or len(known) >= MAX_HOPS else known | {item}

@@ -1,0 +1,59 @@
+"""Find the actors that an actor holds refs to, and so may use when it stops. No code of the application runs."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from itertools import islice
+from types import FunctionType, MethodType
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
+
+from actors._core._ref import Ref
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from actors._core._cell import Cell
+
+MAX_SEARCHED: Final = 32
+"""The items of a collection that are searched. It may hold millions of rows, and many actors may share it."""
+
+Handle: TypeAlias = Any
+"""An object with a method `recipients_` that returns refs, such as a topic. Many actors may share one."""
+
+
+def references_of(cell: Cell) -> frozenset[Cell | Handle]:
+    """Return the actors and handles in the actor's arguments and attributes, and in the variables of its stop code."""
+    values: list[Any] = list(cell.body.args)
+    actor = cell.original_instance
+    if actor is None:
+        values.append(cell.body.factory)
+    else:
+        values += vars(actor).values()
+        if "stopping" in actor.hooks_:
+            values.append(type(actor).stopping)
+    found: set[Cell | Handle] = set()
+    searched: set[int] = set()
+    for value in values:  # The list grows during the loop.
+        kind: type[Any] = type(value)  # Unlike `isinstance`, this evaluates no lazy proxy.
+        if issubclass(kind, Ref):
+            found.add(value.mailbox_.cell.stop_target)
+        elif hasattr(kind, "recipients_"):
+            found.add(value)
+        elif kind in (list, tuple, set, frozenset, dict):
+            items = [*islice(value, MAX_SEARCHED), *islice(value.values() if kind is dict else (), MAX_SEARCHED)]
+            values += [each for each in items if issubclass(type(each), Ref)]
+        elif kind is MethodType:  # such as `store.tell`
+            values.append(value.__self__)
+        elif kind is FunctionType and id(value) not in searched and len(searched) < MAX_SEARCHED:
+            searched.add(id(value))
+            values += _variables_of(value)
+    return frozenset(found)
+
+
+def _variables_of(function: FunctionType) -> Iterable[object]:
+    """Return the globals and the variables of enclosing functions that `function` names."""
+    values = [function.__globals__[name] for name in function.__code__.co_names if name in function.__globals__]
+    for variable in function.__closure__ or ():
+        with suppress(ValueError):  # It has not been assigned.
+            values.append(variable.cell_contents)
+    return values
