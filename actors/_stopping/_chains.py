@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from math import inf
-from typing import TYPE_CHECKING, Final, final
+from typing import TYPE_CHECKING, Final, Generic, TypeVar, final
 
 import attrs
 
 if TYPE_CHECKING:
     from collections.abc import Hashable
+
+S = TypeVar("S")
 
 MIN_REPEATS: Final = 3
 """Fewer repetitions are a retry, which may have waited behind a long backlog."""
@@ -22,25 +24,28 @@ MAX_HOPS: Final = 64
 
 @final
 @attrs.frozen
-class Chain:
+class Chain(Generic[S]):
     """The history of a message, each of whose predecessors was being handled when the next was sent."""
 
     began: float
-    is_input: bool
-    """Whether a timer or a background task has begun it."""
+    source: S | None
+    """The timer or background task that has begun it, if one has."""
     senders: frozenset[Hashable] = frozenset()
     deliveries: frozenset[Hashable] = frozenset()
     repeats: int = 0
     repeated_at: float = -inf
     repeats_at_once: int = 0
 
-    def extended(self, sender: Hashable, delivery: Hashable, now: float) -> Chain:
+    def extended(self, sender: Hashable, delivery: Hashable, now: float) -> Chain[S]:
         """Return the history of the next message. `delivery` stands for its recipient and its class."""
         senders = _remembering(self.senders, sender)
         if delivery not in self.deliveries:
-            return attrs.evolve(self, senders=senders, deliveries=_remembering(self.deliveries, delivery))
+            deliveries = _remembering(self.deliveries, delivery)
+            return Chain(
+                self.began, self.source, senders, deliveries, self.repeats, self.repeated_at, self.repeats_at_once
+            )
         at_once = self.repeats_at_once + 1 if now == self.repeated_at else 1
-        return Chain(self.began, self.is_input, senders, self.deliveries, self.repeats + 1, now, at_once)
+        return Chain(self.began, self.source, senders, self.deliveries, self.repeats + 1, now, at_once)
 
     def is_endless(self, now: float, patience: float) -> bool:
         """Return whether the latest message continues a loop that has had `patience` seconds."""

@@ -3,7 +3,7 @@
 - An actor without stop code is a member of no step. It stays open until all others have stopped.
 - Consecutive siblings of one class that use the same actors share a step, unless a supervisor orders them.
 - A function may use its children after its loop, so it leaves that first. Only the children that report to it from
-  their own stop code come earlier.
+  their own stop code come earlier. The same holds for a parent that is about to finish its backlog.
 """
 
 from __future__ import annotations
@@ -25,9 +25,10 @@ CellStep: TypeAlias = "Step[Cell]"
 
 @final
 class Plan:
-    """The steps for the trees at `roots`."""
+    """The steps for the trees at `roots`, in which the parents in `finishing` still have backlogs."""
 
-    def __init__(self, roots: list[Cell]) -> None:
+    def __init__(self, roots: list[Cell], finishing: set[Cell]) -> None:
+        self._finishing = finishing
         self.root: CellStep = Step()
         self.step_of: dict[Cell | Handle, CellStep] = {}
         self.loop_steps: set[CellStep] = set()
@@ -50,7 +51,7 @@ class Plan:
         for cell in self.cells:  # The list grows during the loop.
             parent = cell.namespace.cell
             if parent is None or parent in self.last:
-                if not has_stop_code(cell):
+                if not (has_stop_code(cell) or cell in self._finishing):
                     self.last[cell] = None
                 elif is_infrastructure(cell):
                     self.detached.add(cell)
@@ -67,7 +68,7 @@ class Plan:
         for cell, children in self._children.items():
             step = self.step_of[cell]
             below = self._add_siblings(step, children)
-            if cell.reads_own_inbox and cell not in self.last:
+            if (cell.reads_own_inbox or cell in self._finishing) and cell not in self.last:
                 self._add_loop_step(cell, step, below)
 
     def _add_siblings(self, parent: CellStep, siblings: list[Cell]) -> list[CellStep]:
@@ -101,11 +102,11 @@ class Plan:
             step.precede(ordered[-1], Tie.SUPERVISOR)
         return steps
 
-    def _add_loop_step(self, function: Cell, step: CellStep, below: list[CellStep]) -> None:
+    def _add_loop_step(self, parent: Cell, step: CellStep, below: list[CellStep]) -> None:
         loop: CellStep = Step(step)
-        loop.members.append(function)
+        loop.members.append(parent)
         self.loop_steps.add(loop)
-        reporters = {self.step_of[each] for each in self._children[function] if self._reports_to(each, function)}
+        reporters = {self.step_of[each] for each in self._children[parent] if self._reports_to(each, parent)}
         for each in below:
             if each in reporters:
                 each.precede(loop, Tie.NEEDS)

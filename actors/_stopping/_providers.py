@@ -2,12 +2,12 @@
 
 A *provider*, such as one that renews a session, *serves* while one of its *users* has work. Its users are its parent,
 its later siblings under a supervisor, and the actors that need it. It stops serving for good when they are all idle, or
-when its timer or task sends them a message, because their work would then never end.
+when it gives them new work, because their work would then never end. If a periodic timer does that, only that pauses.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, final
+from typing import TYPE_CHECKING, Final, NamedTuple, final
 
 from ._work import has_work
 
@@ -22,6 +22,13 @@ SECONDS_PER_BUSY_ACTOR: Final = 1e-5
 """Lengthens the interval, so that the checks of a large system do not use up its shutdown."""
 
 
+class Source(NamedTuple):
+    """What begins new work: a periodic timer of an actor, or else its tasks, jobs and other timers."""
+
+    actor: Cell
+    timer: object | None = None
+
+
 @final
 class Providers:
     """The providers of one shutdown. Each stands for its descendants too."""
@@ -33,6 +40,9 @@ class Providers:
         self._needed: dict[Cell, list[Cell]] = {}
         """For each actor at or below one in `needs=`, the nearest such actors."""
         self._feeders: set[Cell] = set()
+        self._feeding_timers: set[object] = set()
+        self._positions: dict[Cell, int] = {}
+        """The start order of the children of the supervisors that `_is_earlier_sibling` has examined."""
         self._stuck: set[Cell] = set()
         """The needed actors whose running code may be waiting for `context.stopping`."""
         self._postponed: list[tuple[Cell, Callable[[], None]]] = []
@@ -77,13 +87,50 @@ class Providers:
         else:
             call()
 
-    def note_input(self, sender: Cell, recipient: Cell) -> None:
-        """End the service of `sender` if this message, which a timer or task has caused, is for one of its users."""
-        if sender is recipient or not (sender in self._serving or sender in self._needed):
+    def feeds_users(self, timer: object) -> bool:
+        """Return whether a periodic timer has given work to a user of its actor."""
+        return timer in self._feeding_timers
+
+    def note_input(self, source: Source, recipient: Cell) -> None:
+        """End the service of `source` if a message that it has caused is for one of its users."""
+        actor, timer = source
+        is_provider = actor in self._serving or actor in self._needed
+        if actor is recipient or not is_provider or not self._is_user(recipient, actor):
             return
-        if sender in _providers_of([recipient]):
-            self._serving.discard(sender)
-            self._feeders.add(sender)
+        if timer is None:
+            self._serving.discard(actor)
+            self._feeders.add(actor)
+        else:
+            self._feeding_timers.add(timer)
+
+    def _is_user(self, cell: Cell, provider: Cell) -> bool:
+        """Like `provider in _providers_of([cell])`, but without a visit to each sibling for each message."""
+        child_towards_provider = {each.namespace.cell: each for each in provider.lineage()}
+        if cell in child_towards_provider:
+            return True
+        needed: list[Cell] = []
+        for each in cell.lineage():
+            needed += () if each.needs is None else each.needs.needed
+            sibling = child_towards_provider.get(each.namespace.cell)
+            if sibling is not None and self._is_earlier_sibling(sibling, each):
+                return True
+        seen = set(needed)
+        for each in needed:  # The list grows during the loop.
+            further = [one for one in (() if each.needs is None else each.needs.needed) if one not in seen]
+            needed += further
+            seen.update(further)
+        return not seen.isdisjoint(provider.lineage())
+
+    def _is_earlier_sibling(self, one: Cell, other: Cell) -> bool:
+        parent = one.namespace.cell
+        supervisor = None if parent is None else parent.as_supervisor
+        if parent is None or supervisor is None or one is other or one.exit or other.exit:
+            return False
+        if supervisor.is_independent_(one) or supervisor.is_independent_(other):
+            return not supervisor.is_independent_(one)
+        if one not in self._positions or other not in self._positions:
+            self._positions.update((child, index) for index, child in enumerate(parent.child_actors()))
+        return self._positions[one] < self._positions[other]
 
     def _check(self, *, is_first: bool = False) -> None:
         if self._is_over:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 import trio
 
-from actors import Actor, ActorStopped, Child, handles, one_for_one, open_system
+from actors import Actor, Child, handles, one_for_one, open_system
 
 
 class Importer(Actor[int]):
@@ -81,13 +81,14 @@ async def test_backlog_of_a_refused_child_is_reported(autojump_clock):
             child.tell(1)
 
     async with open_system() as system:
-        await system.spawn(Importer, start_child, [])
+        ref = await system.spawn(Importer, start_child, [])
         await trio.sleep(2.5)
+        await ref.drain()
     assert "/feeder lost 2 unprocessed messages" in str(system.report).splitlines()[0]
     assert not system.report.is_healthy()
 
 
-async def test_timer_of_a_child_adds_nothing_to_the_backlog(autojump_clock):
+async def test_timer_of_a_child_adds_only_one_tick_to_the_backlog(autojump_clock):
     async def ticker(inbox, parent):
         inbox.context.send_every(0.08, "tick")
         async for _ in inbox:
@@ -97,45 +98,37 @@ async def test_timer_of_a_child_adds_nothing_to_the_backlog(autojump_clock):
         ref = await system.spawn(Importer, lambda context, me: context.spawn(ticker, me), stored := [])
         await trio.sleep(16.01)
         expected = len(stored) + 1 + ref.depth
-    assert len(stored) == expected
+    assert len(stored) == expected + 1
     assert system.report.is_healthy()
 
 
-@pytest.mark.parametrize("is_fixed", [False, True])
-async def test_refused_result_of_a_childs_handler_is_reported_with_its_remedy(autojump_clock, caplog, is_fixed):
+@pytest.mark.parametrize("has_needs", [False, True])
+async def test_result_of_a_slow_child_reaches_its_parent(autojump_clock, caplog, has_needs):
     async def slow(inbox, parent):
         async for row in inbox:
             await trio.sleep(9)
             await parent.send(row)
 
     async def start_child(context, parent):
-        (await context.spawn(slow, parent, name="slow", needs=[parent] * is_fixed)).tell(7)
+        (await context.spawn(slow, parent, name="slow", needs=[parent] * has_needs)).tell(7)
 
     async with open_system() as system:
         await system.spawn(Importer, start_child, stored := [])
-    assert (stored == [7], system.report.is_healthy()) == (is_fixed, is_fixed)
-    assert ("slow with needs=[context.ref]" in caplog.text) != is_fixed
+    assert (stored, system.report.is_healthy(), caplog.text) == ([7], True, "")
 
 
 @pytest.mark.parametrize("how", ["tell", "send"])
-@pytest.mark.parametrize("is_fixed", [False, True])
-async def test_remedy_for_a_feeding_task_is_to_stop_sending(autojump_clock, caplog, how, is_fixed):
+async def test_feeding_task_is_ended_and_loses_nothing(autojump_clock, caplog, how):
     class Reader(Feeder):
         async def feed(self):
-            while not (is_fixed and how == "tell" and self.context.system.stopping.is_set()):
-                try:
-                    self.parent.tell(0) if how == "tell" else await self.parent.send(0)
-                except ActorStopped:
-                    if is_fixed:
-                        return
-                    raise
+            while True:
                 self.accepted.append(0)
+                self.parent.tell(0) if how == "tell" else await self.parent.send(0)
                 await trio.sleep(0.03)
 
     accepted = []
     async with open_system() as system:
         await system.spawn(Importer, lambda context, me: context.spawn(Reader, me, accepted), stored := [])
         await trio.sleep(2)
-    remedy = "stop taking new input when context.system.stopping" if how == "tell" else "Catch ActorStopped and stop"
-    assert (remedy in caplog.text, "needs=" in caplog.text) == (not is_fixed, False)
-    assert not is_fixed or (stored, caplog.text) == (accepted, "")
+    assert (stored, system.report.is_healthy(), caplog.text) == (accepted, True, "")
+    assert trio.current_time() < 12

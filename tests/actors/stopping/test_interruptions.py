@@ -100,9 +100,24 @@ async def test_transaction_rolls_back_if_the_stop_refuses_the_work_of_a_service(
 
     outcomes = []
     async with open_system() as system:
-        await (await system.spawn(Doer)).ask(DoNow(lambda actor: actor.context.start_service(serve, actor.context)))
+        ref = await system.spawn(Doer)
+        await ref.ask(DoNow(lambda actor: actor.context.start_service(serve, actor.context)))
+        await ref.drain()
     assert outcomes == [outcome]
     assert ("has not finished" in caplog.text) == (outcome is ActorStopped)
+
+
+@pytest.mark.parametrize("call", LATE_CALLS)
+async def test_shutdown_lets_a_service_finish_its_work(autojump_clock, caplog, call):
+    async def serve(context):
+        await context.enter(transaction(outcomes))
+        await trio.sleep(1)
+        await LATE_CALLS[call][0](context)
+
+    outcomes = []
+    async with open_system() as system:
+        await (await system.spawn(Doer)).ask(DoNow(lambda actor: actor.context.start_service(serve, actor.context)))
+    assert (outcomes, caplog.text) == (["commit"], "")
 
 
 @pytest.mark.parametrize("call", ["spawn", "task", "lane"])
@@ -163,7 +178,9 @@ async def test_transaction_rolls_back_if_a_job_of_a_child_is_interrupted(autojum
 
 @pytest.mark.parametrize("holder", ["list", "task"])
 @pytest.mark.parametrize("how", ["shutdown", "stop", "kill"])
-async def test_unanswered_requests_are_counted_and_do_not_delay_the_stop(autojump_clock, caplog, holder, how):
+async def test_unanswered_requests_are_counted_and_awaited_only_if_a_task_may_answer(
+    autojump_clock, caplog, holder, how
+):
     class Feed(Actor[Ask]):
         @handles(Ask)
         def poll(self, msg):
@@ -186,7 +203,8 @@ async def test_unanswered_requests_are_counted_and_do_not_delay_the_stop(autojum
             await poll()
         if how != "shutdown":
             await getattr(feed, how)()
-    assert (errors, trio.current_time(), system.report.is_healthy()) == ([NoReply] * 3, 1, True)
+    stopped_at = 1 + 7.25 * ((how, holder) == ("shutdown", "task"))
+    assert (errors, trio.current_time(), system.report.is_healthy()) == ([NoReply] * 3, stopped_at, True)
     assert caplog.text.count("left without a reply: 3") == 1
     assert ("requests to /feed left without a reply: 3" in str(system.report)) == (how == "shutdown")
 

@@ -1,4 +1,4 @@
-"""A shutdown that loses a message of a handler or hook is unhealthy, and names the cause and the remedy."""
+"""A shutdown that loses a message is unhealthy, and names the cause and the remedy."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from actors.metadata_io import MetadataIo, SubmitNext
 from actors.testing import UncleanSystem, eventually, open_test_system
 from lifecycle import MetadataWriter, ShutdownReport
 
-from ._actors import Save, Store, Worker, idle
+from ._actors import Save, Store, Worker
 
 
 async def forward(inbox, deliver, seconds):
@@ -31,65 +31,49 @@ class Flusher(Actor):
         self.store.tell(Save("last"))
 
 
-async def slow_handler(system, disk, is_fixed):
-    store = await system.spawn(Store, disk, name="store")
-    await system.spawn(Worker, 1, 10, name="sender", needs=[store] if is_fixed else [])
+class Finder(Actor):
+    """Holds no ref to its recipient, so only the start order says which must stop first."""
+
+    def __init__(self, deliver):
+        self.deliver = deliver
+
+    async def stopping(self, reason):
+        await trio.sleep(0.1)
+        if (result := self.deliver[0](Save("last"))) is not None:
+            await result
 
 
-async def final_flush(system, disk, is_fixed):
-    store = await system.spawn(Store, disk, name="store")
-    await system.spawn(Flusher, store, name="sender", needs=[store] if is_fixed else [])
+async def flush_to_a_later_store(system, disk):
+    await system.spawn(Finder, deliver := [], name="sender")
+    deliver.append((await system.spawn(Store, disk, name="store")).tell)
 
 
-async def wrong_order(system, disk, is_fixed):
-    def deliver(msg):
-        store.tell(msg)
-
-    children = [Child(forward, deliver, 1, name="sender"), Child(Store, disk, name="store")]
-    await system.supervise(one_for_one(), *(children[::-1] if is_fixed else children))
-    store = system.find("/store", Store)
-    system.find("/sender", forward).tell(0)
-
-
-async def slow_sibling(system, disk, is_fixed):
-    sender = Child(Worker, 1, 10, name="sender", shutdown=11 if is_fixed else None)
-    await system.supervise(one_for_one(), Child(Store, disk, name="store"), *idle(4), sender)
-
-
-async def slow_child(system, disk, is_fixed):
-    class Parent(Store):
-        async def started(self):
-            me = self.context.ref
-            (await self.context.spawn(forward, me.tell, 10, name="sender", needs=[me] if is_fixed else [])).tell(0)
-
-    await system.spawn(Parent, disk, name="store")
-
-
-async def refused_ask(system, disk, is_fixed):
-    store = await system.spawn(Store, disk, name="store")
-    supervision = await system.supervise(one_for_one(), name="pool", needs=[store] if is_fixed else [])
-    (await supervision.start(Child(forward, store.ask, 10, name="sender"))).tell(0)
-
-
-@pytest.mark.parametrize(
-    ("build", "remedy"),
-    [
-        (slow_handler, "start /sender with needs=[the recipient]"),
-        (final_flush, "start /sender with needs=[the recipient]"),
-        (wrong_order, "start /store before /sender"),
-        (slow_sibling, "give /sender more time with Child(shutdown=)"),
-        (slow_child, "start /store/sender with needs=[context.ref]"),
-        (refused_ask, "start /pool with needs=[the recipient]"),
-    ],
-)
-@pytest.mark.parametrize("is_fixed", [False, True])
-async def test_loss_is_unhealthy_and_its_remedy_works(autojump_clock, caplog, build, remedy, is_fixed):
-    disk = []
+async def test_loss_is_unhealthy_and_names_its_remedy(autojump_clock, caplog):
     async with open_system() as system:
-        await build(system, disk, is_fixed)
+        await flush_to_a_later_store(system, disk := [])
     report = ShutdownReport.from_json(system.report.to_json())
-    assert (bool(disk), report.is_healthy(), remedy not in caplog.text) == (is_fixed, is_fixed, is_fixed)
-    assert str(report).splitlines()[0].endswith("/sender lost 1 message to /store, which had stopped") != is_fixed
+    assert (disk, report.is_healthy()) == ([], False)
+    assert str(report).splitlines()[0].endswith("/sender lost 1 message to /store, which had stopped")
+    assert "start the recipient first" in caplog.text
+
+
+async def test_loss_after_the_cutoff_advises_more_time(autojump_clock, caplog):
+    async with open_system() as system:
+        await system.spawn(Store, [], name="store")
+        await system.spawn(Worker, 1, 25, name="sender")
+    assert str(system.report).splitlines()[0].endswith("/sender lost 1 message to /store, which had stopped")
+    assert "raise shutdown_within" in caplog.text
+
+
+async def test_tell_from_outside_to_a_stopped_actor_is_unhealthy(autojump_clock, caplog):
+    async with open_system() as system:
+        await system.spawn(Store, [], 5)
+        store = await system.spawn(Worker, 0, 0, None, name="store", needs=[await system.spawn(Store, [], 5)])
+        system.drain()
+        await store.wait_stopped()
+        store.tell(0)
+    assert not system.report.is_healthy()
+    assert "stop sending when system.stopping is set" in caplog.text
 
 
 @pytest.mark.parametrize("recipient", ["pool", "group"])
@@ -98,14 +82,14 @@ async def test_crash_on_a_router_without_members_is_unhealthy(autojump_clock, re
         pool, group = await system.pool(Store, [], size=2), Group("stores")
         group.join(pool.members[0])
         deliver = pool.ask if recipient == "pool" else group.round_robin().tell
-        (await system.pool(forward, deliver, 10, size=1)).tell(0)
+        (await system.pool(forward, deliver, 25, size=1)).tell(0)
     assert "lost 1 message to a member of" in str(system.report).splitlines()[0]
 
 
 async def test_test_kit_fails_a_test_that_loses_a_message(autojump_clock):
     with pytest.raises(UncleanSystem, match="/sender lost 1 message to /store"):
         async with open_test_system() as system:
-            await final_flush(system, [], False)
+            await flush_to_a_later_store(system, [])
 
 
 async def timer(system, store):
@@ -153,7 +137,7 @@ async def farewell_to_parent(system, store):
     await system.spawn(Parent, [])
 
 
-@pytest.mark.parametrize("build", [timer, background_task, stopped_recipient, stopped_system, farewell_to_parent])
+@pytest.mark.parametrize("build", [stopped_recipient, stopped_system])
 async def test_expected_loss_is_only_noted(autojump_clock, build):
     async with open_system() as system:
         await build(system, await system.spawn(Store, []))
@@ -161,8 +145,17 @@ async def test_expected_loss_is_only_noted(autojump_clock, build):
     assert any("dropped" in note for note in system.report.annotations)
 
 
+@pytest.mark.parametrize("build", [timer, background_task, farewell_to_parent])
+async def test_messages_of_timers_tasks_and_hooks_are_not_dropped(autojump_clock, build):
+    async with open_system() as system:
+        await build(system, await system.spawn(Store, []))
+    assert (system.report.is_healthy(), system.report.annotations) == (True, ())
+
+
 @pytest.mark.parametrize("how", ["return", "stop", "drain"])
-async def test_recipient_that_stops_itself_raises_no_alarm(autojump_clock, caplog, how):
+async def test_recipient_that_stops_itself_raises_no_alarm_unless_it_just_returns(autojump_clock, how):
+    """A function may return because it has seen `context.stopping`, so the shutdown may be the cause of that loss."""
+
     async def first_wins(inbox):
         async for _ in inbox:
             if how == "return":
@@ -177,7 +170,7 @@ async def test_recipient_that_stops_itself_raises_no_alarm(autojump_clock, caplo
         collector, pool = await system.spawn(first_wins), await system.pool(forward, deliver, 1, size=1)
         for number in range(3):
             pool.tell(number)
-    assert (system.report.is_healthy(), "needs=" in caplog.text) == (True, False)
+    assert system.report.is_healthy() == (how != "return")
 
 
 async def test_group_that_never_had_members_is_no_loss_of_the_shutdown(autojump_clock):
@@ -186,18 +179,18 @@ async def test_group_that_never_had_members_is_no_loss_of_the_shutdown(autojump_
     assert (system.crashes, system.report.is_healthy()) == (1, True)
 
 
-async def test_remedy_for_a_subscriber_depends_on_its_position(autojump_clock, caplog):
+async def test_later_sibling_gets_what_an_earlier_one_publishes(autojump_clock):
     topic = Topic("rows")
 
     def publish(msg):
         topic.publish(msg)
 
     async with open_system() as system:
-        children = Child(forward, publish, 1, name="sender"), Child(Store, [], name="store")
+        children = Child(forward, publish, 1, name="sender"), Child(Store, disk := [], name="store")
         sender, store = (await system.supervise(one_for_one(), *children)).children()
         topic.subscribe(store)
         sender.tell(0)
-    assert (system.report.is_healthy(), "start /store before /sender" in caplog.text) == (False, True)
+    assert (disk, system.report.is_healthy()) == ([0], True)
 
 
 async def test_log_says_that_an_exchange_was_cut_off(autojump_clock, caplog):
@@ -208,7 +201,8 @@ async def test_log_says_that_an_exchange_was_cut_off(autojump_clock, caplog):
 
     async with open_system() as system:
         (await system.spawn(play)).tell(await system.spawn(play))
-    assert (system.report.is_healthy(), "looked endless and was cut off" in caplog.text) == (True, True)
+    assert "lost 1 message of a loop that did not end" in str(system.report).splitlines()[0]
+    assert "end the loop when context.stopping is true" in caplog.text
 
 
 @pytest.mark.parametrize("when", ["before", "during"])

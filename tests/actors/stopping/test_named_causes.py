@@ -36,11 +36,14 @@ async def send(ref, page):
 
 
 @pytest.mark.parametrize("deliver", [tell, send])
-async def test_dropped_result_of_a_service_task_has_a_remedy(autojump_clock, caplog, deliver):
+@pytest.mark.parametrize(("start", "backlog"), [("start_service", []), ("start_soon", [b"backlog"])])
+async def test_result_of_a_task_reaches_its_own_actor(autojump_clock, caplog, deliver, start, backlog):
     async with open_system() as system:
-        (await system.spawn(Downloads, "start_service", deliver)).tell("page")
-    assert "let that task store its result or send it to an actor in needs=): 1" in caplog.text
-    assert system.report.is_healthy()
+        downloads = await system.spawn(Downloads, start, deliver)
+        for msg in "page", *backlog:
+            downloads.tell(msg)
+    assert trio.current_time() == (4 if backlog else 3)  # the end of the handler that saves the page
+    assert (system.report.is_healthy(), caplog.text) == (True, "")
 
 
 async def test_result_of_a_service_task_reaches_an_actor_in_needs(autojump_clock, caplog):
@@ -53,15 +56,6 @@ async def test_result_of_a_service_task_reaches_an_actor_in_needs(autojump_clock
         downloads = await system.spawn(Downloads, "start_service", lambda _, page: output.send(page), needs=[output])
         downloads.tell("page")
     assert (saved, caplog.messages) == ([b"page"], [])
-
-
-@pytest.mark.parametrize("deliver", [tell, send])
-async def test_message_of_another_task_does_not_get_that_remedy(autojump_clock, caplog, deliver):
-    async with open_system() as system:
-        downloads = await system.spawn(Downloads, "start_soon", deliver, name="downloads")
-        downloads.tell("page")
-        downloads.tell(b"backlog")
-    assert "messages to /downloads dropped: 1" in caplog.text
 
 
 def failing_schedules():

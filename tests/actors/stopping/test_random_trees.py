@@ -62,8 +62,6 @@ class Tree:
         self.names = (f"actor{number}" for number in itertools.count())
         self.stores, self.ledgers, self.disk, self.expected = [], [], [], set()
         self.has_stuck_actor = False
-        self.careful_senders = set()
-        """The workers that catch the refusal of a result, which the report then does not count."""
         self.children = [self.store(""), *self.level("", (), 3)]
 
     def store(self, path):
@@ -85,8 +83,6 @@ class Tree:
                     count = self.random.randint(1, int(20 / seconds))
                     self.expected.update((name, number) for number in range(count))
                     how = choice(["tell", "send", "ask"])
-                    if how != "tell":
-                        self.careful_senders.add(name)
                     children.append(Child(Accountant, ledgers, count, seconds, choice(self.stores), how, name=name))
                 case "stuck":
                     self.has_stuck_actor = True
@@ -137,14 +133,9 @@ SLOW = (0.1, 0.7, 2.5, 6, 10, 18)
 """The durations of handlers. No rule can tell the longest from stuck ones."""
 
 
-LOSING_SEED = 80
-"""One of the few trees that are unhealthy only because a shutdown loses the result of a `tell`."""
-
-
-# `make test` runs only four parameter sets, so a larger number of seeds could leave out the losing one.
-@pytest.mark.parametrize("seed", scaled([4, LOSING_SEED], SEEDS))
+@pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize("how", ["shutdown", "drain"])
-async def test_slow_handlers_finish_and_any_loss_is_reported(autojump_clock, how, seed):
+async def test_slow_handlers_deliver_their_results(autojump_clock, how, seed):
     tree = Tree(seed, durations=SLOW)
     async with open_system() as system:
         supervision = await system.supervise(one_for_one(), *tree.children)
@@ -152,13 +143,8 @@ async def test_slow_handlers_finish_and_any_loss_is_reported(autojump_clock, how
             await supervision.ref.drain()
     tree.check_transactions()
     senders_with_losses = {name for name, _ in tree.expected - set(tree.disk)}
-    must_report = bool(senders_with_losses - tree.careful_senders)
-    assert not (senders_with_losses and how == "drain")
-    assert not (must_report and system.report.is_healthy())
-    assert senders_with_losses or tree.has_stuck_actor or system.report.is_healthy()
-    if (how, seed) == ("shutdown", LOSING_SEED):
-        is_only_fault = must_report and not tree.has_stuck_actor
-        assert is_only_fault, "this tree no longer tests the report, so choose another seed"
+    assert not senders_with_losses
+    assert tree.has_stuck_actor or system.report.is_healthy()
 
 
 async def stage(inbox, recipient, seconds, how):
@@ -168,8 +154,8 @@ async def stage(inbox, recipient, seconds, how):
 
 
 @pytest.mark.parametrize("seed", range(scaled(40, 300)))
-async def test_separately_started_actors_deliver_their_results_or_report_the_loss(autojump_clock, seed):
-    rng, disk, expected, slowest = random.Random(seed), [], set(), 0
+async def test_separately_started_actors_deliver_their_results(autojump_clock, seed):
+    rng, disk, expected = random.Random(seed), [], set()
 
     async def start(*args):
         match rng.choice(["spawn", "pool", "supervise"]):
@@ -190,12 +176,9 @@ async def test_separately_started_actors_deliver_their_results_or_report_the_los
             for number in range(rng.randint(1, max(1, int(5 / (seconds + latency))))):
                 ref.tell(Save((source, number)))
                 expected.add((source, number))
-            slowest = max(slowest, seconds + latency)
             if seconds < 1:
                 recipients.append((ref, latency + seconds))
-    assert system.report.is_healthy() == (set(disk) == expected)
-    assert set(disk) == expected or slowest > 7
-    assert len(disk) == len(set(disk))
+    assert (sorted(disk), system.report.is_healthy()) == (sorted(expected), True)
 
 
 @pytest.mark.parametrize("seed", SEEDS)

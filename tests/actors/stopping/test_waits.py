@@ -85,10 +85,14 @@ async def test_overloaded_worker_leaves_its_store_the_last_quarter(autojump_cloc
     assert disk == list(range(21))
 
 
-@pytest.mark.parametrize("last", [Child(Store, [], 16), Child(Worker, 25, 1, None)], ids=["hook", "messages"])
-async def test_slow_actors_that_do_not_use_each_other_overlap(autojump_clock, last):
-    _, is_healthy = await shut_down(*idle(4), Child(Store, [], 16), last)
+async def test_slow_hooks_that_do_not_use_each_other_overlap(autojump_clock):
+    _, is_healthy = await shut_down(*idle(4), Child(Store, [], 16), Child(Store, [], 16))
     assert is_healthy
+
+
+async def test_hook_that_does_not_fit_after_a_backlog_is_reported(autojump_clock):
+    _, is_healthy = await shut_down(Child(Store, [], 16), Child(Worker, 20, 1, None))
+    assert not is_healthy
 
 
 async def test_stuck_actor_at_each_level_leaves_time_for_every_hook(autojump_clock):
@@ -101,7 +105,7 @@ async def test_stuck_actor_at_each_level_leaves_time_for_every_hook(autojump_clo
     assert len(disk) == 5
 
 
-async def test_caller_that_polls_until_it_is_refused_does_not_delay_the_shutdown(autojump_clock):
+async def test_caller_that_polls_until_it_is_refused_ends_at_the_cutoff(autojump_clock):
     async def poller(inbox):
         inbox.ready()
         store = inbox.context.system.find("/store", Store)
@@ -111,11 +115,11 @@ async def test_caller_that_polls_until_it_is_refused_does_not_delay_the_shutdown
                 await trio.sleep(0.7)
 
     seconds, is_healthy = await shut_down(Child(Store, [], name="store"), *idle(8), Child(poller))
-    assert seconds < 6
+    assert seconds < 23
     assert is_healthy
 
 
-@pytest.mark.parametrize(("count", "seconds", "saved"), [(20, 1, 20), (100, 1, 21), (1, 1e6, 0)])
+@pytest.mark.parametrize(("count", "seconds", "saved"), [(20, 1, 20), (100, 1, 22), (1, 1e6, 0)])
 async def test_chain_of_needs_stops_in_order(autojump_clock, count, seconds, saved):
     disk = []
     async with open_system() as system:

@@ -1,4 +1,4 @@
-"""An idle actor stays open in a shutdown for the messages that handlers still send, and for nothing else."""
+"""In a shutdown, every actor stays open until all have finished their work, and what could never end is ended."""
 
 from __future__ import annotations
 
@@ -179,30 +179,26 @@ class Timed(Store):
         self.disk.append(trio.current_time())
 
 
-@pytest.mark.parametrize(("messages", "stops_at"), [(0, 7.25), (1, 21.75)], ids=["unused", "used"])
-async def test_stuck_handler_delays_an_idle_actor_by_one_or_three_quarters(autojump_clock, messages, stops_at):
+@pytest.mark.parametrize("messages", [0, 1])
+async def test_stuck_handler_delays_an_idle_actor_by_three_quarters(autojump_clock, messages):
     times = []
     async with open_system() as system:
         await system.spawn(Timed, times, name="store")
         await system.spawn(Worker, messages, 1)
         await system.spawn(Worker, 1, 1e6, None)
-    assert times == [stops_at]
+    assert times == [21.75]
 
 
-async def test_sibling_that_has_finished_does_not_tie_its_store_to_unrelated_work(autojump_clock):
-    disk = []
-    async with open_system() as system:
-        await system.supervise(one_for_one(), Child(Store, disk, 16, name="store"), Child(Worker, 2, 1))
-        await system.spawn(Worker, 1, 20, None)
-    assert (disk, system.report.is_healthy()) == ([0, 1], True)
+async def test_actor_that_takes_no_messages_waits_only_a_quarter_for_unrelated_work(autojump_clock):
+    class Closing(Actor):
+        async def stopping(self, reason):
+            times.append(trio.current_time())
 
-
-async def test_later_sibling_does_not_wait_for_unrelated_work(autojump_clock):
     times = []
     async with open_system() as system:
-        await system.supervise(one_for_one(), *idle(1), Child(Timed, times))
+        await system.supervise(one_for_one(), *idle(1), Child(Closing))
         await system.supervise(one_for_one(), stuck())
-    assert times == [0]
+    assert times == [7.25]
 
 
 async def test_explicit_child_timeout_ends_the_wait_of_its_store(autojump_clock):
@@ -230,10 +226,10 @@ async def test_handler_that_waits_for_a_stop_does_not_delay_it(autojump_clock):
     assert trio.current_time() < 0.1
 
 
-# -- what stops as before
+# -- what does not continue
 
 
-async def test_timers_and_outside_senders_are_refused(autojump_clock):
+async def test_unused_timers_pause_and_outside_senders_are_refused(autojump_clock):
     class Ticking(Store):
         async def started(self):
             self.context.send_every(1, Save("tick"))
@@ -245,7 +241,7 @@ async def test_timers_and_outside_senders_are_refused(autojump_clock):
         system.drain()
         await trio.sleep(2)
         assert store.alive
-        with pytest.raises(ActorStopped, match="needs="):
+        with pytest.raises(ActorStopped, match="shutting down"):
             await store.send(Save("outside"))
     assert (disk, system.report.is_healthy()) == ([], True)
 
@@ -262,48 +258,28 @@ class Player(Actor[Ref]):
 
 @pytest.mark.parametrize("balls", [1, 5])
 @pytest.mark.parametrize("seconds", [0, 0.1, 0.3])
-async def test_endless_exchange_ends_promptly_and_healthily(autojump_clock, balls, seconds):
+async def test_endless_exchange_ends_after_a_quarter_and_is_reported(autojump_clock, balls, seconds):
     async with open_system() as system:
         one, other = await system.spawn(Player, seconds), await system.spawn(Player, seconds)
         for _ in range(balls):
             one.tell(other)
-    assert trio.current_time() <= 0.5 + 5 * balls * seconds
-    assert system.report.is_healthy()
+    assert trio.current_time() <= 7.25 + 2 * balls * seconds
+    assert "of a loop that did not end" in str(system.report).splitlines()[0]
 
 
-async def counts_forever(inbox, seen):
-    async for number in inbox:
-        seen.append(number)
-        await trio.sleep(0.1)
-        inbox.context.ref.tell(number + 1)
+@pytest.mark.parametrize("last", [50, 1000])
+async def test_job_that_continues_by_messages_to_itself_finishes_or_is_reported(autojump_clock, last):
+    async def count(inbox):
+        async for number in inbox:
+            seen.append(number)
+            await trio.sleep(0.1)
+            if number < last:
+                inbox.context.ref.tell(number + 1)
 
-
-async def test_open_actor_refuses_the_messages_of_its_own_handler(autojump_clock):
     seen = []
     async with open_system() as system:
-        await system.spawn(Worker, 1, 5, None)
-        (await system.spawn(counts_forever, seen)).tell(0)
-    assert seen == [0]
-
-
-async def test_nobody_stays_open_for_a_loop_of_messages_to_itself(autojump_clock):
-    stopped_at = []
-
-    async def listener(inbox):
-        async for _ in inbox:
-            pass
-        stopped_at.append(trio.current_time())
-
-    async def slow_to_stop(inbox):
-        async for _ in inbox:
-            pass
-        await trio.sleep(5)
-
-    async with open_system() as system:
-        await system.spawn(listener)
-        children = await system.supervise(one_for_one(), Child(counts_forever, []), Child(slow_to_stop))
-        children.children()[0].tell(0)
-    assert stopped_at[0] < 0.3
+        (await system.spawn(count)).tell(0)
+    assert (seen[-1], system.report.is_healthy()) == ((50, True) if last == 50 else (72, False))
 
 
 async def polls(inbox, parent):
@@ -336,9 +312,9 @@ async def ticks(inbox, parent):
         parent.tell(Save("tick"))
 
 
-@pytest.mark.parametrize("child", [polls, streams, loops, ticks])
+@pytest.mark.parametrize(("child", "seconds"), [(polls, 1), (ticks, 1), (loops, 7.5), (streams, 23)])
 @pytest.mark.parametrize("is_supervised", [False, True])
-async def test_child_that_never_finishes_does_not_keep_its_parent(autojump_clock, child, is_supervised):
+async def test_child_that_never_finishes_does_not_keep_its_parent(autojump_clock, child, seconds, is_supervised):
     class Parent(Store):
         async def started(self):
             (await self.context.spawn(child, self.context.ref)).tell("begin")
@@ -349,7 +325,7 @@ async def test_child_that_never_finishes_does_not_keep_its_parent(autojump_clock
         else:
             await system.spawn(Parent, [])
         await trio.sleep(1.03)
-    assert trio.current_time() < 2.1
+    assert trio.current_time() < 1.03 + seconds
     assert system.report.is_healthy()
 
 
@@ -384,7 +360,7 @@ async def test_task_of_an_open_actor_loses_nothing_that_it_takes(autojump_clock,
         await trio.sleep(1)
         await system.spawn(Worker, 1, seconds, None)
     assert (disk, system.report.is_healthy()) == (taken, True)
-    assert len(taken) <= (12 if is_child else 9)
+    assert trio.current_time() < 1 + seconds + 0.5
 
 
 @pytest.mark.parametrize("own_work", [0, 10])
@@ -403,28 +379,23 @@ async def test_task_does_not_refill_a_draining_mailbox(autojump_clock, own_work)
         slow = await system.spawn(Worker, 0, 0.18, None, mailbox=Mailbox(limit=100))
         await system.spawn(Producer, own_work, 1, None)
         await trio.sleep(1)
-    assert trio.current_time() < 20
+    assert trio.current_time() < 1 + 1.45 + 103 * 0.18  # after the task's grace period
     assert system.report.is_healthy()
 
 
 # -- code that runs only because an actor stays open
 
 
-async def use_closed_file(context, peer):
-    raise ValueError("I/O operation on closed file")
-
-
 USES = {
     "ask": lambda context, peer: peer.ask(Save("poll")),
     "spawn": lambda context, peer: context.system.spawn(Store, []),
     "find": lambda context, peer: context.system.find("/peer", Store).ask(Save("poll")),
-    "closed file": use_closed_file,
 }
 
 
 @pytest.mark.parametrize("use", USES)
 @pytest.mark.parametrize("place", ["task", "child's task", "child's timer", "polling child", "child's nursery"])
-async def test_idle_actor_does_not_crash_on_what_has_stopped_before_it(autojump_clock, use, place):
+async def test_background_code_of_an_idle_actor_costs_nobody_a_backlog(autojump_clock, use, place):
     async def poll(context):
         while True:
             await trio.sleep(1)
@@ -464,7 +435,46 @@ async def test_idle_actor_does_not_crash_on_what_has_stopped_before_it(autojump_
         await system.spawn(Store, disk, name="store")
         await system.spawn(Worker, 5, 1)
         await trio.sleep(0.5)
-    assert (disk, system.crashes, system.report.is_healthy()) == (list(range(5)), 0, True)
+    assert (disk, system.report.is_healthy()) == (list(range(5)), True)
+
+
+async def test_task_that_fails_in_an_idle_actor_is_reported_and_costs_nobody_a_backlog(autojump_clock):
+    class Poller(Store):
+        async def started(self):
+            self.context.start_soon(self.poll)
+
+        async def poll(self):
+            await trio.sleep(1)
+            raise ValueError("I/O operation on closed file")
+
+    async with open_system() as system:
+        await system.spawn(Poller, [], name="poller")
+        await system.spawn(Store, disk := [], name="store")
+        await system.spawn(Worker, 5, 1)
+    assert disk == list(range(5))
+    assert "/poller lost 1 background task to ValueError" in str(system.report).splitlines()[0]
+
+
+async def test_handler_that_cannot_spawn_is_reported_and_costs_nobody_a_backlog(autojump_clock):
+    async with open_system() as system:
+        await system.spawn(Store, disk := [], name="store")
+        await system.spawn(Worker, 5, 1)
+        feed(await system.spawn(forward, lambda msg: system.spawn(Store, [])), 1)
+    assert disk == list(range(5))
+    assert "lost 1 message whose handler could not spawn an actor" in str(system.report).splitlines()[0]
+
+
+@pytest.mark.parametrize(("count", "saved"), [(25, 25), (100, 22)])
+async def test_children_wait_beyond_the_cutoff_for_a_parent_that_can_finish(autojump_clock, count, saved):
+    class Parent(Worker):
+        async def started(self):
+            await super().started()
+            self.store = await self.context.spawn(Store, disk, 1)
+
+    disk = []
+    async with open_system() as system:
+        await system.spawn(Parent, count, 1, None)
+    assert (disk, system.report.is_healthy()) == (list(range(saved)), count == saved)
 
 
 async def test_task_that_fails_on_a_late_message_still_crashes_its_actor(autojump_clock):
