@@ -274,17 +274,21 @@ async def test_leaked_handle_does_not_delay_shutdown() -> None:
 
 @virtual
 async def test_keepalive_does_not_wait_without_leases() -> None:
+    class SlowToStop(Doer):
+        async def stopping(self, reason: Exit) -> None:
+            await trio.sleep(5)
+
     manager, hub = LeaseManager(), WatchHub(MemoryStore())
     ended: list[float] = []
     async with small_system() as system:
         keepers = [await system.spawn(LeaseKeepalive, manager), await system.spawn(WatchFollower, hub)]
-        (await system.spawn(Doer)).tell(sleeps(5))
+        await system.spawn(SlowToStop)
         await settled()
         system.drain()
         for ref in keepers:
             await ref.wait_stopped()
             ended.append(trio.current_time())
-    assert ended == [0, 0]
+    assert ended == [0.3, 0.3]  # when unrelated hooks begin to overlap
     assert system.report.is_healthy()
 
 

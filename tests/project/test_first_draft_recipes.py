@@ -99,7 +99,7 @@ async def test_an_actor_in_needs_waits_for_three_quarters_of_the_timeout(autojum
         ref = await system.spawn(worker, output, needs=[output])
         for number in range(backlog):
             ref.tell(number)
-    assert (len(saved), system.report.is_healthy()) == (21, is_healthy)
+    assert (len(saved), system.report.is_healthy()) == (min(backlog, 22), is_healthy)
 
 
 async def test_bad_messages_do_not_drop_the_connection(autojump_clock, capsys):

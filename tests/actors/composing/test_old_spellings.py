@@ -54,7 +54,7 @@ async def test_a_producer_that_is_kept_only_by_its_ref_is_logged(autojump_clock,
 
 
 @pytest.mark.parametrize("is_entered", [False, True])
-async def test_accepted_puts_are_stored_or_logged(autojump_clock, caplog, is_entered):
+async def test_accepted_puts_are_stored(autojump_clock, caplog, is_entered):
     async def desk(inbox, orders):
         async for number in inbox:
             await trio.sleep(0.01)
@@ -70,8 +70,8 @@ async def test_accepted_puts_are_stored_or_logged(autojump_clock, caplog, is_ent
         system.drain()
         await system.wait_stopped()
     async with open_channels(store) as client:
-        assert ((await client.channel("orders")).messages == 20) == is_entered
-    assert ("so that a shutdown stores them first" in caplog.text) != is_entered
+        assert (await client.channel("orders")).messages == 20
+    assert caplog.text == ""
 
 
 @pytest.mark.parametrize("payload", [{"item": "tea"}, "tea", b"tea", Outgoing("tea")])

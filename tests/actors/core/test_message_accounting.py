@@ -26,11 +26,7 @@ from actors import (
 )
 from tests.actors._systems import BreakSlowly, Do, Doer, DoNow, Note, Recorder, Urgent, busy, supervised
 
-NEEDS_AND_TIME = (
-    "start /first with needs=[the recipient], and raise shutdown_within; an actor with needs= does not stay open, so"
-    " each earlier stage must list the next one too, or else start all stages under one supervisor, the last stage"
-    " first"
-)
+OUT_OF_TIME = "the work did not end in time, so shrink the backlog or raise shutdown_within"
 
 
 class Collector(Recorder, Doer):
@@ -94,18 +90,23 @@ async def test_restart_removes_queued_ticks_and_keeps_other_messages(system, tic
     assert log == [0, 2]
 
 
+class Closing(Recorder):
+    async def stopping(self, reason):
+        """Make a shutdown stop this actor at its cutoff."""
+
+
 async def test_shutdown_reports_and_logs_dropped_messages(autojump_clock, caplog):
     async def forward(inbox, target):
         async for msg in inbox:
-            await trio.sleep(8)
+            await trio.sleep(0 if msg.n else 25)
             target.tell(msg)
 
     async with open_system() as system:
-        first = await system.spawn(forward, await system.spawn(Recorder, [], name="last"), name="first")
+        first = await system.spawn(forward, await system.spawn(Closing, [], name="last"), name="first")
         for n in range(3):
             first.tell(Note(n))
     reason = "because it stopped before their sender /first"
-    note = f"messages to /last dropped {reason} ({NEEDS_AND_TIME}): 3"
+    note = f"messages to /last dropped {reason} ({OUT_OF_TIME}): 3"
     assert not system.report.is_healthy()
     assert system.report.annotations == (note,)
     slow_handler, summary = [record.getMessage() for record in caplog.records if record.levelname == "WARNING"]
@@ -114,7 +115,7 @@ async def test_shutdown_reports_and_logs_dropped_messages(autojump_clock, caplog
 
 
 @pytest.mark.parametrize(("options", "within"), [({}, 30), ({"shutdown": 28}, 30), ({}, 40)])
-async def test_the_advice_for_a_slow_supervised_sender_prevents_the_loss(autojump_clock, options, within):
+async def test_more_time_for_a_slow_supervised_sender_prevents_the_loss(autojump_clock, options, within):
     async def forward(inbox, target):
         async for msg in inbox:
             await trio.sleep(2)
@@ -123,40 +124,40 @@ async def test_the_advice_for_a_slow_supervised_sender_prevents_the_loss(autojum
     log = []
     async with open_system(shutdown_within=within) as system:
         supervision = await system.supervise(one_for_one())
-        last = await supervision.start(Child(Recorder, log))
+        last = await supervision.start(Child(Closing, log))
         first = await supervision.start(Child(forward, last, **options))
         for n in range(13):
             first.tell(Note(n))
     is_advised = bool(options) or within > 30
     assert (len(log) == 13) == is_advised
-    assert ["Child(shutdown=)" in note for note in system.report.annotations] == ([] if is_advised else [True])
+    assert ["raise shutdown_within" in note for note in system.report.annotations] == ([] if is_advised else [True])
 
 
 @pytest.mark.parametrize("kind", ["topic", "group"])
-@pytest.mark.parametrize("is_needed", [False, True])
-async def test_shutdown_reports_the_broadcasts_that_stopped_actors_miss(autojump_clock, kind, is_needed):
+@pytest.mark.parametrize("fits", [False, True])
+async def test_shutdown_reports_the_broadcasts_that_stopped_actors_miss(autojump_clock, kind, fits):
     async def forward(inbox, send):
         async for msg in inbox:
-            await trio.sleep(8)
+            await trio.sleep(0 if msg.n else 8 if fits else 25)
             send(msg)
 
     topic, group, log = Topic("news"), Group("news"), []
     for _ in range(2):  # The count starts over with each system.
         async with open_system() as system:
-            refs = [await system.spawn(Recorder, log) for _ in range(3)]
+            refs = [await system.spawn(Closing, log) for _ in range(3)]
             for ref in refs:
                 topic.subscribe(ref)
                 group.join(ref)
             await refs.pop().stop()
             send = topic.publish if kind == "topic" else group.broadcast
-            first = await system.spawn(forward, send, name="first", needs=refs if is_needed else [])
+            first = await system.spawn(forward, send, name="first")
             for n in range(2):
                 first.tell(Note(n))
-        reason = f"because it stopped before their sender /first ({NEEDS_AND_TIME})"
+        reason = f"because it stopped before their sender /first ({OUT_OF_TIME})"
         note = f"messages to a recipient of {kind} 'news' dropped {reason}: 4"
-        assert system.report.annotations == (() if is_needed else (note,))
-        assert system.report.is_healthy() == is_needed
-    assert len(log) == (8 if is_needed else 0)
+        assert system.report.annotations == (() if fits else (note,))
+        assert system.report.is_healthy() == fits
+    assert len(log) == (8 if fits else 0)
 
 
 @pytest.mark.parametrize("start", ["start_soon", "start_service"])
@@ -184,9 +185,8 @@ async def test_task_that_sends_to_its_draining_actor_does_not_crash_it(autojump_
         ref = await supervised(system, Connection, restart=restart)
         await trio.sleep(1.05)
     assert (handled, ref.generation, system.report.is_healthy()) == (accepted, 1, True)
-    (note,) = system.report.annotations
-    remedy = r" \(.* its own start_service task, .*\)" if start == "start_service" else ""
-    assert re.fullmatch(f"messages to {ref.path} dropped{remedy}: 1", note)
+    is_awaited = start == "start_service"  # It is work, and so runs until the cutoff.
+    assert system.report.annotations == (f"messages to {ref.path} dropped: 1",) * is_awaited
 
 
 async def test_task_that_sends_to_another_stopped_actor_crashes_its_own(system):
@@ -286,4 +286,7 @@ async def test_independent_children_stop_together_and_declared_ones_in_order(aut
         supervision = await system.supervise(one_for_one(), *declared)
         for name in "cd":
             await supervision.start(Child(Flusher, name=name, restart="temporary"))
-    assert stopped == {"/pool/1": 3, "/pool/2": 3, "/c": 3, "/d": 3, "/b": 6, "/a": 9}
+    overlapping = 3 + 29 / 30
+    assert stopped == pytest.approx(
+        {"/c": 3, "/d": 3, "/b": 6, "/a": 9, "/pool/1": overlapping, "/pool/2": overlapping}
+    )

@@ -258,7 +258,7 @@ async def test_supervised_children_stop_one_at_a_time_in_reverse_order() -> None
 
 @virtual
 async def test_child_that_times_out_does_not_block_the_next() -> None:
-    """Three children share 9 s, so the first gets 3 s. Two then share 6 s, but the next has its own 1 s timeout."""
+    """The work gets three quarters of 9 s. The stuck child then gets a moment, and the next its own 1 s timeout."""
     told: list[tuple[str, float]] = []
 
     class Told(Doer):
@@ -278,7 +278,7 @@ async def test_child_that_times_out_does_not_block_the_next() -> None:
         for name in "bc":
             supervision.child(name, Told).tell(sleeps(100))
         await settled()
-    assert sorted(told) == [("a", 4), ("b", 9), ("c", 9)]
+    assert sorted(told) == [("a", 6.75 + 2.25 / 16 + 1), ("b", 9), ("c", 9)]
     assert kinds(system) == {"completed": 2, "timed_out": 2, "aborted": 2}
 
 
@@ -321,7 +321,7 @@ async def test_dependency_of_a_supervisor_or_pool_stops_after_its_children() -> 
 
 
 @virtual
-async def test_dependency_waits_at_most_half_the_remaining_time() -> None:
+async def test_dependency_waits_at_most_three_quarters_of_the_remaining_time() -> None:
     async with small_system() as system:
         store = await system.spawn(Doer, name="store")
         user = await system.spawn(Doer, name="user", needs=[store])
@@ -332,7 +332,7 @@ async def test_dependency_waits_at_most_half_the_remaining_time() -> None:
             async def look() -> None:
                 with trio.CancelScope(shield=True):
                     await store.wait_stopped()
-                    assert trio.current_time() == 4.5
+                    assert trio.current_time() == 6.75
 
             nursery.start_soon(look)
             system.stop()

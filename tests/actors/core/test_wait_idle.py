@@ -301,4 +301,4 @@ async def test_refusal_does_not_advise_the_start_order_that_the_program_has(auto
         body = (Supervisor, one_for_one(), Child(sender)) if is_nested else (sender,)
         await children.start(Child(*body, name="sender"))
     (error,) = errors
-    assert "give /sender more time" in error
+    assert error.endswith("The system is shutting down. Catch ActorStopped and stop sending.")

@@ -128,6 +128,9 @@ class Progress(Actor[Step]):
     def step(self, message):
         pass
 
+    async def stopping(self, reason):
+        """Make a shutdown stop this actor at its cutoff."""
+
 
 @pytest.mark.parametrize("recipient", ["actor", "supervised", "pool"])
 @pytest.mark.parametrize("is_async", [True, False])
@@ -159,8 +162,6 @@ async def test_job_that_outlasts_an_actor_in_needs_uses_no_delivery(mock_clock, 
             assert await client.dead_letters("exports") == ()
             assert (await consumer.get()).deliveries == 1
     assert "so the job returns to its queue" in caplog.text
-    assert "too long for its timeout" in caplog.text
-    assert "list it in" not in caplog.text
 
 
 @pytest.mark.parametrize("cause", ["stopped before the shutdown", "other error in the shutdown"])

@@ -178,7 +178,7 @@ async def test_key_that_cannot_start_is_unhealthy_only_if_it_loses_messages(auto
     assert system.report.is_healthy() is not has_messages
 
 
-async def test_hook_that_sends_to_a_stopped_key_is_reported(autojump_clock):
+async def test_hook_that_sends_to_a_stopped_key_starts_it_again(autojump_clock):
     class Leaver(Writer):
         async def stopping(self, reason):
             if self.key == "a":
@@ -189,7 +189,8 @@ async def test_hook_that_sends_to_a_stopped_key_is_reported(autojump_clock):
         keys = await system.per_key(Leaver, Ledger())
         for key in "ab":
             await keys.ask(key, Writer.add(0, 0))
-    assert "/Leaver-1 lost 1 message to /Leaver-keys-1/Leaver-2" in str(system.report)
+    assert (system.report.is_healthy(), system.report.annotations) == (True, ())
+    assert trio.current_time() == 2  # The second actor of "b" has waited for the hook of the first.
 
 
 async def test_supervisor_for_each_key_escalates_only_to_its_key(system):
@@ -303,32 +304,6 @@ async def test_stop_also_discards_the_backlog_of_the_draining_actor(system):
     keys.start_soon("a")
     await keys.stop("a")
     assert (trio.current_time(), keys.keys) == (2, ())
-
-
-@pytest.mark.parametrize("kind", ["unordered", "direct", "indirect", "pool", "needed", "key", "owner", "outside"])
-async def test_sender_that_must_need_the_keys_is_warned_once(system, caplog, kind):
-    async def use(_):
-        for key in "ab":
-            await keys.ask(key, Writer.add(0, 0))
-
-    async def create(actor):
-        return await actor.context.per_key(Writer, Ledger(), needs=[store])
-
-    store, other = [await system.spawn(Writer, name, Ledger()) for name in ("store", "other")]
-    if kind == "owner":
-        keys = await (await system.spawn(Writer, "owner", Ledger())).ask(Writer.run(create))
-    else:
-        keys = await system.per_key(Writer, Ledger(), needs=[store])
-    direct = await system.spawn(Writer, "direct", Ledger(), needs=[keys.ref])
-    senders = {
-        "direct": direct,
-        "indirect": await system.spawn(Writer, "indirect", Ledger(), needs=[direct]),
-        "pool": await system.pool(Writer, "member", Ledger(), size=1, needs=[keys.ref]),
-        "needed": store,
-        "key": keys.start_soon("c"),
-    }
-    await (use(None) if kind == "outside" else senders.get(kind, other).ask(Writer.run(use)))
-    assert caplog.text.count("does not stay open") == (kind == "unordered")
 
 
 async def test_keep_restarting_keeps_a_keys_messages_through_an_outage(system):

@@ -76,7 +76,7 @@ async def test_member_cannot_wait_for_its_own_pool(system, method):
 
 
 @pytest.mark.parametrize("is_needed", [True, False])
-async def test_shutdown_stops_a_needed_pool_last_or_reports_the_loss(autojump_clock, caplog, is_needed):
+async def test_shutdown_keeps_a_pool_open_for_a_slow_sender(autojump_clock, caplog, is_needed):
     async def forward(inbox, pool):
         async for n in inbox:
             await trio.sleep(0.1 if n else 8)
@@ -88,8 +88,8 @@ async def test_shutdown_stops_a_needed_pool_last_or_reports_the_loss(autojump_cl
         source = await system.spawn(forward, pool, needs=[pool] if is_needed else [])
         for n in range(5):
             source.tell(n)
-    assert sorted(log) == ([0, 1, 2, 3, 4] if is_needed else [])
-    assert ("messages to /workers dropped" in caplog.text) != is_needed
+    assert sorted(log) == [0, 1, 2, 3, 4]
+    assert "dropped" not in caplog.text
 
 
 @pytest.mark.parametrize("as_", [None, "done"])

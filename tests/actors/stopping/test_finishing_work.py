@@ -326,7 +326,7 @@ async def test_child_that_never_finishes_does_not_keep_its_parent(autojump_clock
             await system.spawn(Parent, [])
         await trio.sleep(1.03)
     assert trio.current_time() < 1.03 + seconds
-    assert system.report.is_healthy()
+    assert system.report.is_healthy() == (child is not streams)  # Its last message comes after the cutoff.
 
 
 @pytest.mark.parametrize("is_child", [False, True])
@@ -464,7 +464,7 @@ async def test_handler_that_cannot_spawn_is_reported_and_costs_nobody_a_backlog(
     assert "lost 1 message whose handler could not spawn an actor" in str(system.report).splitlines()[0]
 
 
-@pytest.mark.parametrize(("count", "saved"), [(25, 25), (100, 22)])
+@pytest.mark.parametrize(("count", "saved"), [(25, 25), (100, 21)])
 async def test_children_wait_beyond_the_cutoff_for_a_parent_that_can_finish(autojump_clock, count, saved):
     class Parent(Worker):
         async def started(self):
@@ -548,3 +548,21 @@ async def test_handler_that_waits_for_its_own_child_is_still_work(autojump_clock
     async with open_system() as system:
         feed(await system.spawn(serve, await system.spawn(Store, disk)), 4)
     assert (disk, system.report.is_healthy()) == (list(range(4)), True)
+
+
+async def test_service_that_waits_for_a_stop_does_not_delay_it_and_still_finishes(autojump_clock):
+    class Room(Actor):
+        async def started(self):
+            self.context.start_service(self.watch)
+
+        async def watch(self):
+            await member.wait_stopped()
+            await trio.sleep(1)
+            events.append("left")
+
+    events = []
+    async with open_system() as system:
+        member = await system.spawn(Store, [])
+        await system.spawn(Room)
+    assert (events, system.report.is_healthy()) == (["left"], True)
+    assert trio.current_time() < 3

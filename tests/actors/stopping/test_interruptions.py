@@ -107,7 +107,7 @@ async def test_transaction_rolls_back_if_the_stop_refuses_the_work_of_a_service(
     assert ("has not finished" in caplog.text) == (outcome is ActorStopped)
 
 
-@pytest.mark.parametrize("call", LATE_CALLS)
+@pytest.mark.parametrize("call", ["spawn", "task", "stopping", "feed"])
 async def test_shutdown_lets_a_service_finish_its_work(autojump_clock, caplog, call):
     async def serve(context):
         await context.enter(transaction(outcomes))

@@ -290,9 +290,15 @@ async def test_a_goodbye_message_that_a_real_actor_misses_still_fails_the_test(a
         async for _ in inbox:
             pass
 
+    class Slow(Member):
+        async def stopping(self, reason):
+            await self.room.wait_stopped()
+            await super().stopping(reason)
+
     with pytest.raises(UncleanSystem, match="lost 1 message"):
         async with open_test_system() as system:
-            await system.spawn(Member, await system.spawn(listener), "tell")
+            room = await system.spawn(listener)
+            await system.spawn(Slow, room, "tell")
 
 
 async def test_a_send_to_a_probe_that_the_test_has_stopped_raises(actor_system):

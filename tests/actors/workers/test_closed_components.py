@@ -138,9 +138,9 @@ async def test_refused_job_does_not_end_a_worker_before_its_turn(queue):
         handled.append(text_of(job))
 
     async def feeder(inbox):
+        inbox.context.ref.tell("work")
         async for _ in inbox:
-            pass
-        await trio.sleep(1)
+            await trio.sleep(2)
 
     process = await queue.start(handle, name="other")
     worker = process.worker("work", handle, max_deliveries=1)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 import trio
 
-from actors import ActorStopped, Child, Inbox, Mailbox, Supervisor, one_for_one
+from actors import ActorStopped, Child, Inbox, Mailbox, Supervisor, one_for_one, open_system
 from actors.node import Node, NodeActor, NodeSettings
 from actors.testing import eventually, open_test_system
 from lifecycle import Budget
@@ -120,13 +120,14 @@ async def test_a_shutdown_reports_remote_tells_to_an_actor_that_it_has_stopped(b
     a, b = Node(NodeSettings("a")), Node(NodeSettings("b"))
     async with trio.open_nursery() as nursery, open_test_system() as here:
         await here.spawn(NodeActor, a)
-        async with open_test_system() as there:
+        async with open_system() as there:
             await there.spawn(NodeActor, b)
             await there.spawn(Lingering, [])  # Keeps the link open.
             b.export(await there.spawn(body, [], name="sink"), "sink")
             ControlledConnection(nursery, a, b, sockets=False).plug(max_delay=0.1)
             (await here.spawn(hub, await a.find("sink", body, at="b"), name="hub")).tell(Note(1))
-    note = "messages to /sink dropped because it stopped before their sender //a/hub: 5"
+    note = "messages to /sink dropped (stop sending when system.stopping is set"
+    assert not there.report.is_healthy()
     assert note in there.report.render()
     assert note in caplog.text
     assert there.dead_letters.count == 5

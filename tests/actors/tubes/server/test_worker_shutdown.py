@@ -59,35 +59,22 @@ def shut_down(monkeypatch):
     return run
 
 
-@pytest.mark.parametrize(
-    ("remedy", "start"),
-    [
-        ("pass needs=[the server] to the spawn()", spawned_with_needs),
-        ("or supervise() call that starts the worker", supervised_with_needs),
-        ("start the worker after the server under one supervisor", after_the_server),
-    ],
-    ids=["spawn", "supervise", "order"],
-)
-async def test_remedy_for_a_server_that_stops_before_its_worker_works(autojump_clock, shut_down, caplog, remedy, start):
-    assert not await shut_down(spawned)
-    assert "could not report the result of job 1" in caplog.messages[0]
-    assert all(remedy in message for message in caplog.messages)
-    assert "Reconnecting" not in caplog.text
-    caplog.clear()
-    assert await shut_down(start)
+@pytest.mark.parametrize("start", [spawned, spawned_with_needs, supervised_with_needs, after_the_server])
+@pytest.mark.parametrize("ttr", [3, 60])
+async def test_server_stays_open_for_the_job_of_a_worker(autojump_clock, shut_down, caplog, start, ttr):
+    assert await shut_down(start, ttr=ttr)
     assert not caplog.messages
 
 
 async def test_remedy_is_also_logged_if_a_touch_notices_the_disconnection(autojump_clock, shut_down, caplog):
-    assert not await shut_down(spawned, ttr=3)
-    assert "lost its reservation" in caplog.messages[0]
-    assert "needs=[the server]" in caplog.messages[1]
+    assert not await shut_down(spawned, seconds=27, ttr=3)
+    assert "lost its reservation" in caplog.text
+    assert "raise shutdown_within" in caplog.text
 
 
-async def test_remedy_for_a_job_that_outlasts_the_wait_of_needs_works(autojump_clock, shut_down, caplog):
+async def test_remedy_for_a_job_that_outlasts_the_cutoff_works(autojump_clock, shut_down, caplog):
     assert not await shut_down(spawned_with_needs, seconds=25)
     assert "keep it open for the whole job: raise shutdown_within" in caplog.text
-    assert "pass needs=" not in caplog.text
     caplog.clear()
     assert await shut_down(spawned_with_needs, seconds=25, within=60)
     assert not caplog.messages
@@ -102,7 +89,7 @@ async def test_job_that_an_actor_refuses_in_a_shutdown_is_not_buried(autojump_cl
             pass
 
     async def handle(job):
-        await trio.sleep(10)
+        await trio.sleep(25)
         await recipient.ask(Step())
 
     async def connect(_):
