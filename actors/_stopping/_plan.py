@@ -78,7 +78,7 @@ class Plan:
         ordered: list[CellStep] = []
         independent: list[CellStep] = []
         previous: object = None
-        for cell in siblings:
+        for position, cell in enumerate(siblings, start=1):
             references = self._references[cell] = references_of(cell)
             is_supervised = supervisor is not None and cell in self._with_stop_code
             is_ordered = is_supervised and supervisor is not None and not supervisor.is_independent_(cell)
@@ -88,17 +88,16 @@ class Plan:
             if key != previous:
                 previous = key
                 steps.append(Step(parent))
-                steps[-1].timeout = timeout
+                steps[-1].timeout, steps[-1].siblings_left = timeout, position
                 if is_supervised:
                     (ordered if is_ordered else independent).append(steps[-1])
             self.step_of[cell] = steps[-1]
             if cell not in self.last:
                 steps[-1].members.append(cell)
-        for position, (earlier, later) in enumerate(pairwise(ordered), start=2):
-            later.siblings_left = position
+        for earlier, later in pairwise(ordered):
             later.precede(earlier, Tie.SUPERVISOR)
         for step in independent if ordered else ():
-            step.siblings_left = len(ordered) + 1
+            step.siblings_left = ordered[-1].siblings_left + 1
             step.precede(ordered[-1], Tie.SUPERVISOR)
         return steps
 

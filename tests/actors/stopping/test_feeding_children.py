@@ -74,7 +74,7 @@ async def test_other_failure_of_the_child_still_crashes_the_parent(autojump_cloc
             await trio.sleep(2)
 
 
-async def test_backlog_of_a_refused_child_is_reported(autojump_clock, caplog):
+async def test_backlog_of_a_refused_child_is_reported(autojump_clock):
     async def start_child(context, parent):
         child = await context.spawn(Feeder, parent, [], name="feeder")
         for _ in range(5):
@@ -83,8 +83,10 @@ async def test_backlog_of_a_refused_child_is_reported(autojump_clock, caplog):
     async with open_system() as system:
         ref = await system.spawn(Importer, start_child, [])
         await trio.sleep(2.5)
-        await ref.drain()
-    assert "/feeder did not finish draining (unprocessed messages: 2)" in caplog.text
+        with trio.move_on_after(0.001):  # A shutdown by itself would keep the parent open.
+            await ref.drain()
+    assert "/feeder lost 2 unprocessed messages" in str(system.report).splitlines()[0]
+    assert not system.report.is_healthy()
 
 
 async def test_timer_of_a_child_adds_only_one_tick_to_the_backlog(autojump_clock):

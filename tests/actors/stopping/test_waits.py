@@ -90,6 +90,16 @@ async def test_slow_hooks_that_do_not_use_each_other_overlap(autojump_clock):
     assert is_healthy
 
 
+async def test_hook_behind_a_stuck_sibling_has_time_for_its_final_write(autojump_clock):
+    class Closing(Actor):
+        async def stopping(self, reason):
+            await trio.sleep(4)
+            self.context.system.find("/store", Store).tell(Save("last"))
+
+    await shut_down(*idle(2), Child(Store, disk := [], name="store"), Child(Closing), stuck())
+    assert disk == ["last"]
+
+
 async def test_hook_that_does_not_fit_after_a_backlog_is_reported(autojump_clock):
     _, is_healthy = await shut_down(Child(Store, [], 16), Child(Worker, 20, 1, None))
     assert not is_healthy

@@ -105,13 +105,18 @@ async def test_a_proxy_drains_more_messages_than_fit_into_the_remote_mailbox(aut
         assert list(range(1100)) == HANDLED
 
 
+class Closing(Recorder):
+    async def stopping(self, reason):
+        pass
+
+
 class Lingering(Recorder):
     async def stopping(self, reason):
         await trio.sleep(1)
 
 
-@pytest.mark.parametrize("body", [Lingering, Recorder], ids=["stopping", "stopped"])
-async def test_a_shutdown_reports_remote_tells_to_an_actor_that_it_has_stopped(body, caplog, autojump_clock):
+@pytest.mark.parametrize("body", [Lingering, Closing, Recorder], ids=["stopping", "stopped", "open"])
+async def test_a_shutdown_delivers_or_reports_remote_tells(body, caplog, autojump_clock):
     async def hub(inbox: Inbox[Note], ref) -> None:
         async for msg in inbox:
             for _ in range(5):
@@ -123,14 +128,13 @@ async def test_a_shutdown_reports_remote_tells_to_an_actor_that_it_has_stopped(b
         async with open_system() as there:
             await there.spawn(NodeActor, b)
             await there.spawn(Lingering, [])  # Keeps the link open.
-            b.export(await there.spawn(body, [], name="sink"), "sink")
+            b.export(await there.spawn(body, log := [], name="sink"), "sink")
             ControlledConnection(nursery, a, b, sockets=False).plug(max_delay=0.1)
             (await here.spawn(hub, await a.find("sink", body, at="b"), name="hub")).tell(Note(1))
     note = "messages to /sink dropped (stop sending when system.stopping is set"
-    assert not there.report.is_healthy()
-    assert note in there.report.render()
-    assert note in caplog.text
-    assert there.dead_letters.count == 5
+    is_lost = body is not Recorder
+    assert (not there.report.is_healthy(), note in there.report.render(), note in caplog.text) == (is_lost,) * 3
+    assert (there.dead_letters.count, len(log)) == ((5, 0) if is_lost else (0, 5))
 
 
 @pytest.mark.parametrize("depth", [1, 2])
