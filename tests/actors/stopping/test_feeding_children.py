@@ -75,14 +75,21 @@ async def test_other_failure_of_the_child_still_crashes_the_parent(autojump_cloc
 
 
 async def test_backlog_of_a_refused_child_is_reported(autojump_clock):
+    async def feeder(inbox, parent):
+        async for seconds in inbox:
+            await trio.sleep(seconds)
+            await parent.send(0)
+
     async def start_child(context, parent):
-        child = await context.spawn(Feeder, parent, [], name="feeder")
+        child = await context.spawn(feeder, parent, name="feeder")
         for _ in range(5):
             child.tell(1)
 
     async with open_system() as system:
         ref = await system.spawn(Importer, start_child, [])
         await trio.sleep(2.5)
+        for row in range(20):
+            ref.tell(row)
         with trio.move_on_after(0.001):  # A shutdown by itself would keep the parent open.
             await ref.drain()
     assert "/feeder lost 2 unprocessed messages" in str(system.report).splitlines()[0]
