@@ -85,8 +85,7 @@ async def main(system: System) -> None:
     # `send` waits while a mailbox is full, so a slow database pauses the earlier stages (backpressure).
     writers = await system.supervise(one_for_one(), name="writers")
     writer = await writers.start(Child(Writer, Database(), name="writer", mailbox=Mailbox(2)))
-    # With `needs=`, a shutdown stops the writer only after the parser has passed on its last row.
-    parsers = await system.supervise(one_for_one(), name="parsers", needs=[writer])
+    parsers = await system.supervise(one_for_one(), name="parsers")
     parser = await parsers.start(Child(Parser, writer, name="parser", mailbox=Mailbox(2)))
     for line in LINES:
         await parser.send(Parser.parse(line))

@@ -47,8 +47,7 @@ async def start(system: System, port: int, max_rooms: int = 10_000) -> Server:
     # A restart would forget the members, so a room resumes after an exception.
     resume = one_for_one(on={Exception: "resume"})
     rooms = await system.per_key(Room, idle_timeout=10, max_keys=max_rooms, strategy=resume)
-    # With `needs=`, a shutdown stops the rooms only after the last request.
-    return await listen(system, port, Member, rooms, name="server", needs=[rooms.ref], idle_timeout=3600)
+    return await listen(system, port, Member, rooms, name="server", idle_timeout=3600)
 
 
 async def serve(system: System) -> None:

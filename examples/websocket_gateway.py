@@ -73,7 +73,7 @@ async def serve(system: System, port: int) -> None:
     port, page_port = listeners[0].socket.getsockname()[1], page_listeners[0].socket.getsockname()[1]
     # Some client libraries send the server's own address as their origin.
     origins = [f"http://{host}:{each}" for host in ("127.0.0.1", "localhost") for each in (page_port, port)]
-    await listen(system, listeners, Client, hub, name="server", needs=[hub], max_frame=MAX_MESSAGE, origins=origins)
+    await listen(system, listeners, Client, hub, name="server", max_frame=MAX_MESSAGE, origins=origins)
     await listen(system, page_listeners, Page, PAGE.replace(b"GATEWAY_PORT", b"%d" % port), name="page")
     print(f"listening on 127.0.0.1:{port}\nchat page: http://127.0.0.1:{page_port}/", flush=True)
     await system.wait_stopped()

@@ -165,7 +165,7 @@ async def test_shutdown_delivers_the_backlog_of_the_hub(autojump_clock):
     streams = [trio.testing.memory_stream_pair() for _ in range(3)]
     async with open_test_system(shutdown_within=30) as system:
         hub = await start_hub(system)
-        server = await listen(system, [], example.Client, hub, needs=[hub])
+        server = await listen(system, [], example.Client, hub)
         for ours, _ in streams:
             server.attach(ours)
         await trio.testing.wait_all_tasks_blocked()

@@ -96,7 +96,7 @@ async def test_an_actor_in_needs_waits_for_three_quarters_of_the_timeout(autojum
 
     async with open_system() as system:
         output = await system.spawn(store)
-        ref = await system.spawn(worker, output, needs=[output])
+        ref = await system.spawn(worker, output)
         for number in range(backlog):
             ref.tell(number)
     assert (len(saved), system.report.is_healthy()) == (min(backlog, 22), is_healthy)
@@ -170,7 +170,7 @@ async def test_a_client_that_connects_on_demand_survives_an_outage_in_a_shutdown
     exec(compile(source, "keep-a-connection.md", "exec", dont_inherit=True), names)
     async with open_system(shutdown_within=60) as system:
         prices = await system.spawn(names["Prices"])
-        ref = await system.spawn(caller, prices, needs=[prices])
+        ref = await system.spawn(caller, prices)
         for item in (b"a", b"b", b"c", b"d", b"e"):
             ref.tell(item)
     assert answers == [ConnectionRefusedError, ConnectionRefusedError, trio.TooSlowError, b"d\n", b"e\n"]
