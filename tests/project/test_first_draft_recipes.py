@@ -96,7 +96,7 @@ async def test_an_actor_in_needs_waits_for_three_quarters_of_the_timeout(autojum
 
     async with open_system() as system:
         output = await system.spawn(store)
-        ref = await system.spawn(worker, output)
+        ref = await system.spawn(worker, output, needs=[output])
         for number in range(backlog):
             ref.tell(number)
     assert (len(saved), system.report.is_healthy()) == (min(backlog, 22), is_healthy)
