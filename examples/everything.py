@@ -17,6 +17,7 @@ import argparse
 import json
 import logging
 import math
+import secrets
 import signal
 import socket
 import sys
@@ -277,6 +278,16 @@ async def cancel_at_signal(scope: trio.CancelScope, task_status: trio.TaskStatus
         scope.cancel()
 
 
+async def serve_dashboard(system: System, port: int, token_file: Path) -> None:
+    """Print a link that signs in. Without the token, the dashboard shows only names and counters."""
+    token = secrets.token_urlsafe()
+    await trio.Path(token_file).touch(0o600)
+    await trio.Path(token_file).write_text(token)
+    page = await system.spawn(LivePage, PageSettings(port=port, admin_token_file=token_file), name="dashboard")
+    host, port = await page.ask(GetAddress())
+    show(f"the dashboard is at http://{host}:{port}/#token={token}")
+
+
 async def open_shop(context: ServiceContext, seconds: float, dashboard: int | None, folder: Path) -> None:
     store, payloads = MemoryStore(), MemoryPayloads()
     crashes, end = Crashes(store), trio.current_time() + seconds
@@ -296,8 +307,7 @@ async def open_shop(context: ServiceContext, seconds: float, dashboard: int | No
                 await store.put(OPEN, b"come in", lease=lease.lease_id)
                 show(f"the shop is open; beanstalkd clients can connect to {shop.address}")
                 if dashboard is not None:
-                    page = await system.spawn(LivePage, PageSettings(port=dashboard), name="dashboard")
-                    show("the dashboard is at http://{}:{}".format(*await page.ask(GetAddress())))
+                    await serve_dashboard(system, dashboard, folder / "admin-token")
                 await crash_all(shop, crashes)
                 await trio.sleep_until(end)
                 running.cancel_scope.cancel()

@@ -20,7 +20,9 @@ TARGET = ROOT / "docs" / "images" / "page.png"
 async def take(address: str, url: str, seconds: float) -> None:
     async with open_tab(address) as tab:
         await tab.resize(1280, 800)
-        await tab.go(f"{url}/#/payments/card-gateway")
+        await tab.go(url)
+        await tab.until("document.body?.dataset.link === 'live'")
+        await tab.run("location.hash = '#/payments/card-gateway'")
         await trio.sleep(seconds)
         await tab.until("document.querySelector('#detail .stack') !== null", within=60)
         await trio.Path(TARGET).write_bytes(await tab.picture())

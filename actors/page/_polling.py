@@ -1,7 +1,7 @@
-"""`/live.json`: the live view over plain HTTP, for an `AdminApp` and behind a proxy that forwards no WebSockets.
+"""`/live.json`: the live view, which a browser polls.
 
-HTTP middleware does not see WebSockets. With polling, each update passes the application's middleware and is authorized
-on its own, so a revoked login ends the view at once.
+A WebSocket would bypass an application's HTTP middleware, and a browser cannot add the token's header to one. With
+polling, each update is authorized on its own, so a revoked login ends the view at once.
 """
 
 from __future__ import annotations

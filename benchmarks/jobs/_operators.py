@@ -18,18 +18,17 @@ from urllib.parse import urlencode
 from urllib.request import ProxyHandler, Request, build_opener
 
 import trio
-from trio_websocket import open_websocket_url
 
 from benchmarks._common._harness import CaseFailed, Sample
 from benchmarks._peers._worker import Stopwatch, free_port
 from benchmarks.jobs import _operated_app
 from benchmarks.jobs._deployment import Library, Store
 from benchmarks.jobs._operated_app import app, charge, sync
+from benchmarks.page._viewer import TOKEN, poll
 from tests._postgres import sql
 
 SHARES: Final = {"failed": 0.1, "succeeded": 0.1, "retrying": 0.05, "scheduled": 0.15, "waiting": 0.6}
 _TEXT: Final = "x" * 100
-_TOKEN: Final = "a-token-that-is-long-enough"
 _MAX_CALLS: Final = 100
 _SCRAPE_INTERVAL: Final = 15
 _LIST_INTERVAL: Final = 2
@@ -131,7 +130,7 @@ def _fill(store: Store, jobs: int, shares: dict[str, float] = SHARES) -> dict[st
 def _dashboard(library: Library, store: Store) -> Iterator[tuple[int, int]]:
     """Run the app without workers, and yield the port and the id of its process."""
     with tempfile.NamedTemporaryFile("w") as token:
-        Path(token.name).write_text(_TOKEN)
+        Path(token.name).write_text(TOKEN)
         port, target = free_port(), f"{_operated_app.__name__}:app"
         options: Sequence[str] = ["--jobs", "none", "--page", str(port), "--admin-token-file", token.name]
         command = [sys.executable, "-m", "actors.cli", "run", target, *options]
@@ -151,7 +150,7 @@ def _dashboard(library: Library, store: Store) -> Iterator[tuple[int, int]]:
 
 
 def _call(port: int, path: str, body: Any = None) -> bytes:
-    headers = {"Authorization": f"Bearer {_TOKEN}", "Content-Type": "application/json"}
+    headers = {"Authorization": f"Bearer {TOKEN}", "Content-Type": "application/json"}
     request = Request(f"http://127.0.0.1:{port}/{path}", body and json.dumps(body).encode(), headers)
     with build_opener(ProxyHandler({})).open(request, timeout=60) as response:
         return bytes(response.read())
@@ -166,14 +165,11 @@ def _watched(store: Store, port: int, pid: int, seconds: float) -> float:
             await trio.sleep(interval)
 
     async def view() -> None:
-        async with open_websocket_url(f"ws://127.0.0.1:{port}/live", subprotocols=["tenure.ui.v1"]) as socket:
-            await socket.send_message(json.dumps({"wish": {"tab": "jobs"}}))
-            async with trio.open_nursery() as nursery:
-                nursery.cancel_scope.relative_deadline = seconds
-                nursery.start_soon(repeat, "metrics", _SCRAPE_INTERVAL)
-                nursery.start_soon(repeat, "jobs/list.json?state=failed", _LIST_INTERVAL)
-                while True:
-                    await socket.send_message(json.dumps({"seen": json.loads(await socket.get_message())["seq"]}))
+        async with trio.open_nursery() as nursery:
+            nursery.cancel_scope.relative_deadline = seconds
+            nursery.start_soon(repeat, "metrics", _SCRAPE_INTERVAL)
+            nursery.start_soon(repeat, "jobs/list.json?state=failed", _LIST_INTERVAL)
+            await poll(f"http://127.0.0.1:{port}", {"tab": "jobs"}, lambda update: None)
 
     watch, own = Stopwatch(), time.process_time()
     watch.others, watch.server = [] if store.is_postgres else [pid], store.server

@@ -21,7 +21,7 @@ from benchmarks._common._processes import ROOT, Worker
 from benchmarks._common._results import Figure, document, table
 from benchmarks.page._browser import NoBrowser, browser
 from benchmarks.page._node import PER_SECOND
-from benchmarks.page._viewer import frames, viewer
+from benchmarks.page._viewer import TOKEN, frames, viewer
 
 ACTORS: Final = 10_000
 SECONDS: Final = 15
@@ -67,7 +67,8 @@ EXTRA_FIGURES: Final = (
 
 def _node(actors: int) -> Worker:
     path = os.pathsep.join(filter(None, [str(ROOT), os.environ.get("PYTHONPATH")]))
-    return Worker([sys.executable, "-m", "benchmarks.page._node", str(actors)], env={**os.environ, "PYTHONPATH": path})
+    command = [sys.executable, "-m", "benchmarks.page._node", str(actors), TOKEN]
+    return Worker(command, env={**os.environ, "PYTHONPATH": path})
 
 
 def _cases(stack: ExitStack, node: Worker, url: str) -> list[Case]:

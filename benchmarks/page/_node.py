@@ -10,13 +10,14 @@ import gc
 import json
 import random
 import sys
+import tempfile
 import time
 from typing import Final
 
 import trio
 
 from actors import Actor, Child, Ref, handles, one_for_one, open_system
-from actors.page import GetAddress, LivePage
+from actors.page import GetAddress, LivePage, PageSettings
 
 GROUP_SIZE: Final = 100
 """Actors per subtree."""
@@ -57,11 +58,13 @@ async def send(refs: list[Ref[Increment]]) -> None:
             ref.tell(job)
 
 
-async def main(actors: int) -> None:
+async def main(actors: int, token: str) -> None:
     async with open_system(name="node") as system, trio.open_nursery() as nursery:
         for number in range(max(1, actors // GROUP_SIZE)):
             await system.spawn(Counter, GROUP_SIZE - 1, name=f"group-{number}")
-        await system.supervise(one_for_one(), Child(LivePage, name="page"))
+        file = await system.enter(tempfile.NamedTemporaryFile("w"))  # noqa: SIM115
+        print(token, file=file, flush=True)
+        await system.supervise(one_for_one(), Child(LivePage, PageSettings(admin_token_file=file.name), name="page"))
         address = await system.find("/page", LivePage).ask(GetAddress())
         nursery.start_soon(
             send, [system.find(actor.path, Counter) for actor in system.dump().actors if "group" in actor.path]
@@ -83,4 +86,4 @@ async def measure(messages: int) -> dict[str, float]:
 
 
 if __name__ == "__main__":
-    trio.run(main, int(sys.argv[1]))
+    trio.run(main, int(sys.argv[1]), sys.argv[2])

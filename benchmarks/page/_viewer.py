@@ -1,18 +1,20 @@
-"""Dashboard clients: a minimal WebSocket viewer, and a browser that records frame times."""
+"""Dashboard clients: a minimal viewer, and a browser that records frame times."""
 
 from __future__ import annotations
 
 import json
 import statistics
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Callable, Mapping
 from contextlib import asynccontextmanager
 from typing import Any, Final
+from urllib.request import ProxyHandler, Request, build_opener
 
 import attrs
 import trio
-from trio_websocket import ConnectionClosed, open_websocket_url
 
 from benchmarks.page._browser import open_tab
+
+TOKEN: Final = "the-token-of-a-benchmark"
 
 SCROLL: Final = """new Promise((resolve) => {
   const frames = [], scroller = document.querySelector(".scroller"), began = performance.now();
@@ -36,27 +38,34 @@ class Viewer:
     """Total message bytes."""
 
 
+async def poll(url: str, wish: Mapping[str, object], receive: Callable[[bytes], None]) -> None:
+    """Fetch an update every second, as a browser that has signed in does. Runs until cancelled."""
+
+    def fetch(seq: int) -> bytes:
+        view = json.dumps({"viewer": "benchmark", "seq": seq, "seen": seq - 1, "wish": wish})
+        request = Request(f"{url}/live.json", headers={"Tenure-View": view, "Tenure-Token": TOKEN})
+        with build_opener(ProxyHandler({})).open(request, timeout=60) as response:
+            return bytes(response.read())
+
+    seq = 1
+    while True:
+        update = await trio.to_thread.run_sync(fetch, seq)
+        receive(update)
+        seq = 1 if update == b"{}" else seq + 1  # The server has forgotten this viewer, so start over.
+        await trio.sleep(1)
+
+
 @asynccontextmanager
 async def viewer(url: str) -> AsyncGenerator[Viewer]:
     """Subscribe to the first 60 rows for the duration of the block. Waits for the first update."""
     seen, begun = Viewer(), trio.Event()
-    async with (
-        trio.open_nursery() as nursery,
-        open_websocket_url(f"ws{url.removeprefix('http')}/live", subprotocols=["tenure.ui.v1"]) as socket,
-    ):
-        await socket.send_message(json.dumps({"wish": {"count": 60}}))
 
-        async def receive() -> None:
-            try:
-                while True:
-                    message = await socket.get_message()
-                    seen.received += len(message)
-                    await socket.send_message(json.dumps({"seen": json.loads(message)["seq"]}))
-                    begun.set()
-            except ConnectionClosed:
-                pass
+    def receive(update: bytes) -> None:
+        seen.received += len(update)
+        begun.set()
 
-        nursery.start_soon(receive)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(poll, url, {"count": 60}, receive)
         await begun.wait()
         yield seen
         nursery.cancel_scope.cancel()
@@ -65,7 +74,7 @@ async def viewer(url: str) -> AsyncGenerator[Viewer]:
 async def frames(browser: str, url: str, seconds: float) -> dict[str, float]:
     """Scroll the table. Return median and p99 frame time, and main thread CPU per second, in milliseconds."""
     async with open_tab(browser) as tab:
-        await tab.go(url)
+        await tab.go(f"{url}/#token={TOKEN}")
         await tab.until("document.querySelectorAll('.line').length > 20")
         await tab.call("Performance.enable", timeDomain="threadTicks")
         before = await _main_thread_cpu(tab.call)

@@ -128,10 +128,10 @@ def test_sigint_during_the_crashes_ends_healthy(recoveries) -> None:
 def test_dashboard_shows_the_actors_until_sigint() -> None:
     with Child("-m", "examples.everything", "--dashboard") as process:
         assert "the shop is open" in process.read_line()
-        port = int(process.read_line().removeprefix("the dashboard is at http://127.0.0.1:"))
+        port, token = process.read_line().removeprefix("the dashboard is at http://127.0.0.1:").split("/#token=")
         assert "lease keepalive crashed and recovered" in process.read_line()
-        connection = HTTPConnection("127.0.0.1", port, timeout=TIMEOUT)
-        connection.request("GET", "/actor.json?path=/shop/keepalive")
+        connection = HTTPConnection("127.0.0.1", int(port), timeout=TIMEOUT)
+        connection.request("GET", "/actor.json?path=/shop/keepalive", headers={"Tenure-Token": token.strip()})
         actor = json.load(connection.getresponse())
         connection.close()
         assert "InjectedCrash" in str(actor)

@@ -38,7 +38,7 @@ def parser() -> Parser:
     add("--under", default="", metavar="PATH", help="Show only this actor and its descendants.")
     add("--filter", default="", metavar="TEXT", help="Show only actors whose path or class contains TEXT.")
     add("--stacks", action="store_true", help="Also show the stack of each running job and message.")
-    add("--admin-token-file", type=Path, metavar="FILE", help="Token that reveals what a mounted dashboard redacts.")
+    add("--admin-token-file", type=Path, metavar="FILE", help="Token that reveals entity keys, errors and stacks.")
     add("--json", dest="as_json", action="store_true", help="Print JSON.")
     return parser
 

@@ -4,7 +4,7 @@ import { byId, el, setText } from "./dom.js";
 import * as format from "./format.js";
 import { get, query } from "./job-requests.js";
 import { capitalized } from "./job-views.js";
-import { token } from "./token.js";
+import { isWellFormed, token } from "./token.js";
 
 const TEXTS = {
   stop: ["Stop", "The actor stops after its current message and is not restarted. Queued messages are discarded."],
@@ -37,8 +37,8 @@ async function send(url, body, accept = () => {}) {
   return [0, 401, 403].includes(answer.status) ? "Not authorized. Reload the dashboard and log in again." : `The server returned HTTP ${answer.status}.`;
 }
 
-async function checkToken(url) {
-  const answer = await fetch(url, { headers: token.headers() });
+async function checkToken() {
+  const answer = await fetch("tree.json?limit=1", { headers: token.headers() });
   if (!answer.ok) return `The server returned HTTP ${answer.status}.`;
   return answer.headers.has("Tenure-Redacted") ? INVALID_TOKEN : null;
 }
@@ -113,11 +113,11 @@ export function confirmRedrive({ type, key, hex }, isAuthorized, done) {
   ask([`Run the failing deliveries of ${type} ${key} now?`], what, go, () => send("entities/redrive", { type, key, hex }).finally(done), isAuthorized);
 }
 
-/** Asks for the token, which the next requests then carry. `url` is a route that is redacted without it. */
-export function signIn(url = "tree.json?limit=1") {
+/** Asks for the token, which the next requests then carry. */
+export function signIn() {
   token.value = "";
-  const what = "The token is in the application's admin_token_file. This tab keeps it until you reload or close it.";
-  ask(["Sign in"], what, el("button", { type: "button" }, "Sign in"), () => checkToken(url));
+  const what = "The token is in the application's admin token file. If tenure run has generated it, it printed the file's path at startup. This tab keeps the token until you close it.";
+  ask(["Sign in"], what, el("button", { type: "button" }, "Sign in"), () => checkToken());
 }
 
 /** Shows a dialog whose button `go` calls `submit(report)`, which returns an error text or null. A login needs no token.
@@ -131,15 +131,15 @@ function ask(title, what, go, submit, isLoggedIn = false) {
   const field = el("p", { hidden: !needsToken() }, el("label", { for: "token" }, "Admin token"), secret);
   const run = async () => {
     if (go.disabled) return;
-    token.value ||= secret.value.trim();
-    if (needsToken()) {
+    const text = token.value || secret.value.trim();
+    if (!isLoggedIn && !text) {
       secret.focus();
       return;
     }
+    token.value = text;
     go.disabled = true;
     try {
-      // A header cannot carry other characters, and no valid token has them.
-      setText(problem, /^[!-~]{0,4096}$/.test(token.value) ? ((await submit((text) => setText(progress, text))) ?? "") : INVALID_TOKEN);
+      setText(problem, isWellFormed(text) ? ((await submit((line) => setText(progress, line))) ?? "") : INVALID_TOKEN);
     } catch {
       setText(problem, "The server is unreachable.");
     }

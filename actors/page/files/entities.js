@@ -1,12 +1,11 @@
 // The stored entities on the Entities tab. The view is in the URL fragment: `#entities` lists the failing ones,
 // `#entities?type=TYPE&key=KEY` is one entity, and `#entities?key=KEY` those of any type.
 
-import { confirmJobAction, confirmRedrive, signIn } from "./admin.js";
+import { confirmJobAction, confirmRedrive } from "./admin.js";
 import { byId, el, setText } from "./dom.js";
 import * as format from "./format.js";
 import { link, query, Resource } from "./job-requests.js";
 import { buttons, entityLink, relative } from "./job-views.js";
-import { isMounted } from "./token.js";
 
 const SECTIONS = [["reminders", "Reminders"], ["pending", "Pending messages"], ["dead_letters", "Dead letters"]];
 
@@ -26,8 +25,6 @@ export class Entities {
         el("kbd", { "aria-hidden": "true" }, "/"),
         el("a", { id: "entity-back", href: "#entities" }, "← Failing entities")),
       el("p", { id: "entity-problem", class: "notice", role: "alert" }),
-      el("p", { id: "entities-redacted", class: "notice", hidden: true }, "Keys, errors and data need the admin token. ",
-        el("button", { type: "button", onclick: () => signIn("entities/failing.json") }, "Sign in…")),
       el("div", { id: "entity-view" }));
   }
 
@@ -43,7 +40,7 @@ export class Entities {
 
   /** Refreshes the view while the tab is open. The arguments are those of `Jobs.show`. */
   show(hasToken, redacted) {
-    const isAuthorized = isMounted && !redacted;
+    const isAuthorized = !redacted;
     this.#access = { hasToken, isAuthorized, canAct: Boolean(hasToken || isAuthorized) };
     this.#update();
   }
@@ -56,11 +53,9 @@ export class Entities {
 
   #update() {
     const { data, problem, redacted } = this.#response;
-    const { hasToken, isAuthorized, canAct } = this.#access ?? {};
+    const { isAuthorized, canAct } = this.#access ?? {};
     if (this.#access) this.#resource.follow(this.#route ? `entities/entity.json${this.#route}` : "entities/failing.json", this.#access);
     setText(byId("entity-problem"), problem ?? "");
-    byId("entities-redacted").hidden = isMounted || !(redacted || problem?.startsWith("Sign in")); // a mounted dashboard says so at the top
-    byId("entities-redacted").lastChild.hidden = !hasToken;
     const button = (entity) => el("button", {
       type: "button", "data-action": "redrive", disabled: !canAct || redacted,
       title: canAct ? null : "Actions need an admin token or a login. Or use tenure entities redrive.",

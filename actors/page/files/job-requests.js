@@ -1,4 +1,4 @@
-// Requests for jobs, which bypass the live connection because they may need the admin token, and links to their views.
+// Requests for jobs, which bypass the live connection because they read the store, and links to their views.
 
 import { el } from "./dom.js";
 import { token } from "./token.js";

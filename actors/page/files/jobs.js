@@ -1,14 +1,13 @@
 // The Jobs tab. Its view is in the URL fragment: `#jobs` is the overview, `#jobs?state=failed&job=NAME&match=TEXT`
 // a list, and `#jobs?id=ID` one job.
 
-import { confirmJobAction, confirmPause, confirmSelection, signIn } from "./admin.js";
+import { confirmJobAction, confirmPause, confirmSelection } from "./admin.js";
 import { byId, el, setText } from "./dom.js";
 import * as format from "./format.js";
 import { link, query, Resource, STATES } from "./job-requests.js";
 import * as views from "./job-views.js";
 import { Panels } from "./panels.js";
 import { Plot } from "./plot.js";
-import { isMounted } from "./token.js";
 
 const MAX_RUNNING = 200;
 const MAX_QUIET_AGE = 6; // seconds after which the counts show their age
@@ -38,7 +37,6 @@ export class Jobs {
 
   constructor() {
     byId("job-plots").append(...this.#plots.map((plot) => plot.root));
-    byId("jobs-sign-in").addEventListener("click", () => signIn("jobs/list.json?state=failed&limit=1"));
     byId("job-name").addEventListener("change", (event) => go({ state: this.#route.state ?? "all", job: event.target.value, match: this.#route.match }));
     byId("job-search").addEventListener("keydown", (event) => event.key === "Enter" && this.#search(event.target.value));
   }
@@ -75,8 +73,7 @@ export class Jobs {
       removed.length && `This version does not define ${removed.join(", ")}, and no process serves that backlog. Restore the job (after a rename, pass the old name as name=), or cancel its calls.`,
       missed.length && `No process has enqueued the last tick of ${missed.join(", ")}.`,
     ].filter(Boolean).join(" "));
-    byId("enable-actions").hidden = this.#access.canAct || isMounted;
-    byId("enable-mounted-actions").hidden = this.#access.canAct || !isMounted;
+    byId("enable-actions").hidden = this.#access.canAct;
     const [{ columns = [], rows = [] } = {}] = tables;
     this.#queues = rows.map((row) => Object.fromEntries(columns.map(({ title }, position) => [title, row[position]])));
     this.#table.show(tables.map(withActions));
@@ -84,7 +81,7 @@ export class Jobs {
   }
 
   #setAccess(hasToken, redacted) {
-    const isAuthorized = isMounted && !redacted;
+    const isAuthorized = !redacted;
     this.#access = { hasToken, isAuthorized, canAct: hasToken || isAuthorized };
   }
 
@@ -134,13 +131,11 @@ export class Jobs {
 
   #update() {
     const { id, state } = this.#route;
-    const { data, problem, redacted } = this.#response;
+    const { data, problem } = this.#response;
     const hooks = { canAct: this.#access.canAct, act: (action, job) => this.#act(action, { job: job.job, id: job.id, state: job.state }) };
     if (this.#summary.sample !== undefined) this.#resource.follow(this.#url(), this.#access);
     this.#showFilters();
     setText(byId("job-problem"), problem ?? "");
-    byId("jobs-redacted").hidden = !redacted || isMounted; // a mounted dashboard says so at the top
-    byId("jobs-sign-in").hidden = !this.#access.hasToken;
     if (id) this.#render("job-page", data, () => (data ? views.page(data, hooks) : []));
     else if (state) this.#showList(data, hooks);
     else this.#showWorkers(data);

@@ -259,7 +259,7 @@ function press(event) {
 }
 
 byId("filter").addEventListener("input", (event) => table.filter(event.target.value.toWellFormed()));
-byId("retry").addEventListener("click", () => link.retry());
+byId("retry").addEventListener("click", () => link.open());
 byId("sign-in").addEventListener("click", () => signIn());
 byId("help").addEventListener("click", showKeys);
 byId("theme").addEventListener("click", () => {

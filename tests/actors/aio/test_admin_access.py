@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import math
 from contextlib import asynccontextmanager
 from functools import partial
 
@@ -196,39 +195,18 @@ async def test_paths_of_remote_actors_are_redacted():
         assert (await client.get("/actor.json?path=/watcher")).json()["watching"] == ["[redacted]"]
 
 
-async def stream(admin, headers=()):
-    """Return the ASGI messages that `/live` sends to a client that acknowledges everything."""
-    sent = []
-    send, receive = trio.open_memory_channel(math.inf)
-    send.send_nowait({"type": "websocket.connect"})
-    send.send_nowait({"type": "websocket.receive", "text": '{"wish": {}}'})
-
-    async def record(message):
-        sent.append(message)
-        await send.send({"type": "websocket.receive", "text": '{"seen": 1000}'})
-
-    headers = [(b"host", b"localhost"), *headers]
-    await admin(
-        {"type": "websocket", "path": "/live", "headers": headers, "subprotocols": ["tenure.ui.v1"]},
-        receive.receive,
-        record,
-    )
-    return sent
-
-
-async def test_websocket_has_no_data_for_anyone_and_closes_by_itself(actor_system, tmp_path):
-    admin = aio.AdminApp(admin_token_file=write_token(tmp_path), authorize=lambda scope: True)
+async def test_websocket_is_rejected_because_it_bypasses_http_middleware(actor_system):
+    admin, sent = aio.AdminApp(authorize=lambda scope: True), []
     await admin.start(actor_system)
-    await actor_system.spawn(Doer, name="payroll")
-    began = trio.current_time()
-    accept, *frames, close = await stream(admin, [(b"authorization", f"Bearer {TOKEN}".encode())])
-    assert (accept["type"], close["code"], trio.current_time() - began) == ("websocket.accept", 1008, 10)
-    async with client_of(admin) as client:
-        usual = (await poll(client)).json()
-    assert frames
-    for frame in (json.loads(each["text"]) for each in frames):
-        assert (frame.keys(), frame["head"].keys()) == (usual.keys(), usual["head"].keys())
-        assert (frame["lines"], frame["head"]["actors"], frame["head"]["system"]) == ([], 0, "[redacted]")
+
+    async def receive():
+        return {"type": "websocket.connect"}
+
+    async def send(message):
+        sent.append(message)
+
+    await admin({"type": "websocket", "path": "/tree.json", "headers": [(b"host", b"localhost")]}, receive, send)
+    assert sent == [{"type": "websocket.close"}]
 
 
 async def accept_later(scope):

@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-import json
-
 import httpx2
 import pytest
 import trio
-from websockets.sync.client import connect
 
 from actors.cli import main
 from benchmarks.page._browser import open_tab
@@ -55,11 +52,6 @@ def test_a_request_from_the_proxy_proves_nothing(url):
     assert KEY in tree(Cookie="user=staff").text
     assert KEY in tree(Authorization=f"Bearer {TOKEN}").text
     assert tree(Cookie="user=banned").status_code == 401
-    headers = {"Cookie": "user=banned", "Authorization": f"Bearer {TOKEN}"}
-    address = url.replace("http", "ws") + "/live"
-    with connect(address, subprotocols=["tenure.ui.v1"], additional_headers=headers, proxy=None) as stream:
-        stream.send('{"wish": {}}')
-        assert json.loads(stream.recv(30))["lines"] == []
 
 
 @pytest.mark.parametrize("command", [["tree"], ["top", "--every", "0.1"]], ids=["tree", "top"])

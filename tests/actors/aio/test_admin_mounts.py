@@ -9,7 +9,6 @@ import trio
 from fastapi import FastAPI
 from starlette.applications import Starlette
 from starlette.routing import Mount
-from websockets.sync.client import connect
 
 from actors import aio
 from actors.app import App
@@ -27,21 +26,21 @@ async def admin(autojump_clock):
         yield app.admin
 
 
-async def request(application, target, root_path="", kind="http"):
+async def request(application, target, root_path=""):
     """Call `application` as a server does, and return the first message of the response."""
     raw_path, _, query = target.partition("?")
-    scope = {"type": kind, "method": "GET", "path": unquote(raw_path), "raw_path": raw_path.encode()}
+    scope = {"type": "http", "method": "GET", "path": unquote(raw_path), "raw_path": raw_path.encode()}
     scope |= {"root_path": root_path, "query_string": query.encode(), "headers": [(b"host", b"localhost")]}
-    sent, received = [], [{"type": "websocket.disconnect"}, {"type": "websocket.connect"}]
+    sent = []
 
     async def receive():
         await trio.lowlevel.checkpoint()
-        return {"type": "http.request"} if kind == "http" else received.pop()
+        return {"type": "http.request"}
 
     async def send(message):
         sent.append(message)
 
-    await application({**scope, "subprotocols": ["tenure.ui.v1"]}, receive, send)
+    await application(scope, receive, send)
     return sent[0]
 
 
@@ -102,7 +101,6 @@ async def test_routes_are_found_below_the_mount_point(admin):
     for name, (build, root_path, prefix) in HOSTS.items():
         host = build(admin)
         assert {route: (await request(host, prefix + route, root_path))["status"] for route in ROUTES} == ROUTES, name
-        assert (await request(host, f"{prefix}/live", root_path, "websocket"))["type"] == "websocket.accept", name
 
 
 @pytest.mark.parametrize(("build", "root_path"), [(starlette(), "/a b"), (litestar("/a b"), "")])
@@ -126,10 +124,6 @@ def test_server_with_a_root_path_behind_a_proxy_that_strips_it(kind, root_path, 
     monkeypatch.setitem(SERVERS, kind, f"{SERVERS[kind]} --root-path {root_path}")
     with serving(kind, "tests.actors.aio._app:app", tmp_path) as server:
         assert {route: server.client.get(f"/admin{route}").status_code for route in ROUTES} == ROUTES
-        url = f"ws://127.0.0.1:{server.client.base_url.port}/admin/live"
-        with connect(url, subprotocols=["tenure.ui.v1"], proxy=None) as socket:
-            socket.send('{"wish": {}}')
-            assert '"seq":1' in socket.recv(30)
 
 
 def test_a_dashboard_without_the_lifespan_says_how_to_start_it():

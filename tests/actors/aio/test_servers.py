@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import contextlib
-import json
 import re
 
 import httpx2
 import pytest
-from websockets.exceptions import ConnectionClosed, InvalidStatus
+from websockets.exceptions import InvalidStatus
 from websockets.sync.client import connect
 
 from tests._polling import wait_for
@@ -37,11 +36,6 @@ def server(start):
         assert "Traceback" not in server.log()
 
 
-def viewer(server, **options):
-    url = f"ws://127.0.0.1:{server.client.base_url.port}/admin/live"
-    return connect(url, subprotocols=["tenure.ui.v1"], proxy=None, **options)
-
-
 def test_admin_app_serves_probes_metrics_and_dashboard(server):
     get = server.client.get
     assert get("/admin/readyz").json() == {"status": "ready", "state": "ready"}
@@ -67,25 +61,14 @@ def test_admin_app_applies_the_dashboard_access_checks(server):
     assert restart({**AUTHORIZED, "Content-Type": "text/plain"}) == 415
     assert restart(AUTHORIZED) == 200
     assert restart(AUTHORIZED, "x" * 33_000) == 413
-    with pytest.raises(InvalidStatus, match="403"), viewer(server, origin="http://other.example"):
-        pass
+    assert server.client.get("/admin/tree.json", headers={"Origin": "http://other.example"}).status_code == 403
 
 
-def test_viewer_limit_applies_and_a_disconnect_frees_the_slot(server):
-    def first_update(socket):
-        with contextlib.suppress(ConnectionClosed):
-            socket.send('{"wish": {}}')
-            return json.loads(socket.recv(30))
-
-    def reconnect():
-        with viewer(server) as socket:
-            return first_update(socket)
-
-    with viewer(server) as first:
-        assert first_update(first)["seq"] == 1
-        with viewer(server) as second, pytest.raises(ConnectionClosed, match="1013"):
-            second.recv(30)
-    assert wait_for(reconnect)["seq"] == 1
+def test_viewer_limit_applies_and_websockets_are_rejected(server):
+    views = [server.client.get("/admin/live.json", headers={"Tenure-View": f'{{"viewer": "{name}"}}'}) for name in "ab"]
+    assert [view.status_code for view in views] == [200, 429]
+    with pytest.raises(InvalidStatus, match="403"):
+        connect(f"ws://127.0.0.1:{server.client.base_url.port}/admin/live", proxy=None)
 
 
 def test_client_disconnect_cancels_the_handler_of_a_streaming_response(server):
@@ -97,7 +80,8 @@ def test_client_disconnect_cancels_the_handler_of_a_streaming_response(server):
 
 
 def test_sigterm_under_load_finishes_every_accepted_message(start):
-    with start() as server, viewer(server):
+    with start() as server:
+        assert server.client.get("/admin/live.json", headers={"Tenure-View": '{"viewer": "a"}'}).status_code == 200
         with load(lambda number: server.client.post(f"/jobs/{number}")) as accepted:
             wait_for(lambda: len(accepted) > 100)
             server.process.terminate()

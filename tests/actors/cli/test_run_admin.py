@@ -8,7 +8,6 @@ import socket
 from contextlib import ExitStack
 
 import pytest
-from websockets.sync.client import connect
 
 from actors.cli import main
 from tests._polling import wait_for
@@ -17,13 +16,6 @@ from ._worker_page import SECRET, STAFF, worker
 
 PAUSE = {"job": "charge"}
 VIEW = {"Tenure-View": '{"viewer": "a"}'}
-
-
-def streamed(client, **headers):
-    url = f"ws://127.0.0.1:{client.base_url.port}/live"
-    with connect(url, subprotocols=["tenure.ui.v1"], additional_headers=headers, proxy=None) as stream:
-        stream.send('{"wish": {}}')
-        return json.loads(stream.recv(30))["lines"]
 
 
 def token_files(folder, *names):
@@ -42,7 +34,6 @@ def test_authorize_decides_who_reads_and_controls_jobs(tmp_path, function):
             assert (SECRET in anonymous.text, anonymous.headers["Tenure-Redacted"]) == (False, "true")
         assert "Tenure-Redacted" in client.get("/live.json", headers=VIEW).headers
         assert "Tenure-Redacted" not in client.get("/live.json", headers=VIEW | STAFF).headers
-        assert streamed(client, **STAFF) == []
         assert client.post("/jobs/pause", json=PAUSE).status_code == 403
         assert client.post("/jobs/pause", json=PAUSE, headers=STAFF).json() == {"is_paused": True}
         for path in "/actor/stop", "/drainz":
@@ -50,16 +41,6 @@ def test_authorize_decides_who_reads_and_controls_jobs(tmp_path, function):
         child.signal(signal.SIGTERM)
         status, _, errors = child.finish()
         assert (status, "authorize callback" in errors) == (0, False), errors
-
-
-@pytest.mark.system
-def test_without_admin_a_local_client_reads_everything_and_needs_the_token_to_act(tmp_path):
-    token_files(tmp_path, "a")
-    with worker(tmp_path, None, TENURE_ADMIN_TOKEN_FILE="a") as (_, client):
-        assert SECRET in client.get("/jobs/list.json").text
-        assert streamed(client)
-        assert client.post("/jobs/pause", json=PAUSE).status_code == 401
-        assert client.post("/jobs/pause", json=PAUSE, headers={"Authorization": "Bearer " + "a" * 16}).is_success
 
 
 @pytest.mark.parametrize(
@@ -79,7 +60,7 @@ def test_the_token_is_that_of_the_option_then_of_admin_then_of_the_variable(tmp_
         for name in "abc":
             for headers in {"Authorization": f"Bearer {name * 16}"}, {"Tenure-Token": name * 16}:
                 assert client.post("/jobs/pause", json=PAUSE, headers=headers).is_success is (name == valid)
-                assert (SECRET in client.get("/jobs/list.json", headers=headers).text) is (name == valid or not admin)
+                assert (SECRET in client.get("/jobs/list.json", headers=headers).text) is (name == valid)
 
 
 @pytest.mark.system

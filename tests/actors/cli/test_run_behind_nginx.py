@@ -50,16 +50,19 @@ async def test_the_live_view_and_the_actions_work_in_a_browser(chromium, tmp_pat
             await tab.resize(1280, 800)
             await tab.go(f"http://{name}:{port}{prefix.rstrip('/')}")
             await press(tab, "#job-states [data-state=failed]")
+            await shows(tab, "#job-list", "[redacted]")
             if admin:
-                await shows(tab, "#job-list", "[redacted]")
                 await tab.run("document.cookie = 'user=staff'")
-                await tab.until("document.querySelector('#redacted').hidden")
+            else:
+                await press(tab, "#sign-in")
+                await confirm(tab, TOKEN)
+            await tab.until("document.querySelector('#redacted').hidden")
             await shows(tab, "#job-list", SECRET)
             await press(tab, "#job-list [data-action=discard]")
-            await confirm(tab, "" if admin else TOKEN)
+            await confirm(tab)
             await shows(tab, "#no-jobs", "No failed jobs.")
             assert await tab.run("document.body.dataset.link") == "live"
-            assert [problem for problem in tab.problems if "WebSocket" not in problem and "Opener" not in problem] == []
+            assert [problem for problem in tab.problems if "Opener" not in problem] == []
 
 
 def test_other_origins_and_rebound_names_cannot_use_a_login(tmp_path):

@@ -6,6 +6,7 @@ import json
 from collections.abc import AsyncGenerator, Mapping
 from contextlib import asynccontextmanager
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any
 
 import attrs
@@ -29,14 +30,15 @@ class Served:
     def url(self) -> str:
         return "http://{}:{}".format(*self.address)
 
-    async def get(self, path: str) -> Reply:
-        """Send a GET request."""
-        host, port = self.address
-        return Reply.of(await talk(self, f"GET {path} HTTP/1.1\r\nHost: {host}:{port}\r\n\r\n".encode()))
+    async def get(self, path: str, token: str = TOKEN, **headers: str) -> Reply:
+        """Send a GET request, by default as a client that has signed in."""
+        lines = {"Host": "{}:{}".format(*self.address), **({"Tenure-Token": token} if token else {}), **headers}
+        head = "".join(f"{name}: {value}\r\n" for name, value in lines.items())
+        return Reply.of(await talk(self, f"GET {path} HTTP/1.1\r\n{head}\r\n".encode()))
 
-    async def json(self, path: str) -> dict[str, Any]:
+    async def json(self, path: str, token: str = TOKEN) -> dict[str, Any]:
         """Fetch and decode a JSON response."""
-        reply = await self.get(path)
+        reply = await self.get(path, token)
         assert reply.status == 200, reply
         found: dict[str, Any] = json.loads(reply.body)
         return found
@@ -63,14 +65,20 @@ def write_token(folder: Path) -> Path:
     return file
 
 
+async def settings_with_token(system: System) -> PageSettings:
+    """Return the settings of a dashboard that accepts `TOKEN`."""
+    return PageSettings(admin_token_file=write_token(Path(await system.enter(TemporaryDirectory()))))
+
+
 @asynccontextmanager
 async def served(
     settings: PageSettings | None = None,
     sources: PageSources | None = None,
     pages: Mapping[str, HttpPage] | None = None,
 ) -> AsyncGenerator[Served]:
-    """Run a system with a dashboard on the real clock."""
+    """Run a system with a dashboard on the real clock. Without `settings`, it accepts `TOKEN`."""
     async with open_system(name="shop", shutdown_within=5) as system:
+        settings = settings or await settings_with_token(system)
         await system.supervise(one_for_one(), Child(LivePage, settings, sources, pages, name="page"), name="web")
         yield Served(system, await system.find("/web/page", LivePage).ask(GetAddress()))
         system.stop()

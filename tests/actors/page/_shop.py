@@ -12,7 +12,7 @@ from actors.aio import AdminApp
 from actors.app import App
 from actors.page import GetAddress, LivePage, PageSettings
 
-from ._served import Served
+from ._served import Served, settings_with_token
 
 
 class Shop:
@@ -41,9 +41,10 @@ class Shop:
 
 @asynccontextmanager
 async def standalone(shop: Shop, settings: PageSettings | None = None) -> AsyncGenerator[Served]:
-    """Run the app with a standalone dashboard, on the real clock."""
+    """Run the app with a standalone dashboard, on the real clock. Without `settings`, it accepts `TOKEN`."""
     async with shop.app.open():
         system = shop.app.system
+        settings = settings or await settings_with_token(system)
         await system.supervise(one_for_one(), Child(LivePage, settings, name="page"))
         yield Served(system, await system.find("/page", LivePage).ask(GetAddress()))
 

@@ -225,7 +225,7 @@ async def test_restart_of_unsupervised_or_temporary_actor_returns_409(tmp_path: 
 
 
 async def test_admin_actions_are_disabled_without_token() -> None:
-    async with served() as page:
+    async with served(PageSettings()) as page:
         assert (await page.post("/actor/stop", {"path": "/web"})).status == 403
 
 

@@ -42,10 +42,15 @@ def fast_updates(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @asynccontextmanager
-async def open_dashboard(chromium: str, page: Served, at: str = "") -> AsyncGenerator[Tab]:
+async def open_dashboard(chromium: str, page: Served, at: str = "", *, signed_in: bool = True) -> AsyncGenerator[Tab]:
     """Open the dashboard in a tab, and fail on console errors."""
     async with open_tab(chromium) as tab:
         await tab.resize(1280, 800)
+        if signed_in:
+            await tab.go(f"{page.url}/#token={TOKEN}")
+            await tab.until("document.body?.dataset.link === 'live'")
+            await tab.go("about:blank")
+            await tab.until("document.URL === 'about:blank'")
         await tab.go(f"{page.url}/{at}")
         await tab.until("document.body?.dataset.link === 'live'")
         yield tab
@@ -149,7 +154,7 @@ async def test_an_actor_is_restarted_and_stopped_with_the_token(chromium: str, t
 
 
 async def test_admin_buttons_are_hidden_without_token(chromium: str) -> None:
-    async with served() as page, open_dashboard(chromium, page, "#/web/page") as tab:
+    async with served(PageSettings()) as page, open_dashboard(chromium, page, "#/web/page", signed_in=False) as tab:
         await tab.until("document.querySelector('#detail .state').textContent === 'idle'")
         assert await tab.run("document.querySelector('#detail .orders').hidden")
 
@@ -168,8 +173,7 @@ async def test_reconnects_after_server_restart(chromium: str) -> None:
             await shows(tab, "/web", "/new")
             await tab.until("document.querySelector('#lost').hidden")
             await tab.until("document.querySelector('#detail h2').textContent === 'page'")
-    expected = ("WebSocket connection", "net::ERR_")  # the icon may load while the server is down
-    assert [problem for problem in tab.problems if not any(text in problem for text in expected)] == []
+    assert [problem for problem in tab.problems if "net::ERR_" not in problem] == []
 
 
 HOSTILE = (

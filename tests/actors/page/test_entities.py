@@ -17,7 +17,6 @@ from actors.entities._admin._session import open_transaction
 from actors.page import PageSettings
 from leases import StoreError, StoreUnavailable
 from tests._polling import until
-from transport import HttpSettings
 
 from ..aio.test_admin_access import client_of
 from ._orders import Orders
@@ -149,14 +148,17 @@ async def test_the_dead_letters_of_any_key_can_be_opened_and_redriven(url, setti
         await until(lambda: len(orders.notes) == 4)
 
 
-async def test_a_redacted_client_learns_no_key_and_changes_nothing(tmp_path, settings, monkeypatch):
-    monkeypatch.setattr(HttpSettings, "loopback", False)
+async def test_a_redacted_client_learns_no_key_and_changes_nothing(tmp_path, settings):
     orders = Orders(f"sqlite:{tmp_path}/shop.db")
     async with standalone(orders, settings) as page:
         await orders.arm("alice\n")
         hidden = {"key": "[redacted]", "error": "[redacted]"}
-        assert await failing(page, "retrying", 4) == [{"type": "Order", "retrying": 4, "dead_letters": 0, **hidden}]
-        replies = [await page.get(f"/entities/entity.json?{query}") for query in ("key=alice%0A", "key=bob", "hex=x")]
+        await failing(page, "retrying", 4)
+        listed = (await page.json("/entities/failing.json", token=""))["entities"]
+        assert listed == [{"type": "Order", "retrying": 4, "dead_letters": 0, **hidden}]
+        replies = [
+            await page.get(f"/entities/entity.json?{query}", "") for query in ("key=alice%0A", "key=bob", "hex=x")
+        ]
         assert {(each.status, each.body) for each in replies} == {(403, b"Sign in to see an entity.\n")}
         name = {"type": "Order", "key": "alice\n"}
         assert (await page.post("/entities/redrive", name, token="wrong")).status == 401
@@ -201,7 +203,7 @@ async def test_a_relative_path_survives_a_change_of_directory(tmp_path, monkeypa
 
 
 def test_a_read_ends_at_its_timeout(url):
-    assert main(["entities", "migrate", url]) == 0
+    assert main(["migrate", url]) == 0
     endless = "WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT 1 FROM n) SELECT count(*) FROM n"
     with pytest.raises(StoreError), open_transaction(url, "test", timeout=0.2) as (transaction, _):
         next(transaction.rows(endless))

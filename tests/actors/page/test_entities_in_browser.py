@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 
 from actors.page import PageSettings
-from transport import HttpSettings
 
 from ._orders import Orders
 from ._served import TOKEN, write_token
@@ -33,7 +32,7 @@ async def test_the_failing_list_leads_to_an_entity_that_runs_now(chromium, tmp_p
             assert await tab.run("document.querySelector('#part').scrollWidth") <= 360
             orders.is_fixed = True
             await press(tab, "[data-action=redrive]")
-            await confirm(tab, TOKEN)
+            await confirm(tab)
             await tab.until("!document.querySelector('[data-action=redrive]')")
             assert orders.notes == ["a", "b", "c", "tick"]
             await press(tab, "#entity-back")
@@ -59,13 +58,12 @@ async def test_a_key_or_a_link_leads_to_the_job_that_a_workflow_waits_for(chromi
             await shows(tab, "[data-section=jobs] [data-action=retry]", "Retry")
 
 
-async def test_signing_in_reveals_the_keys(chromium, tmp_path, monkeypatch):  # noqa: F811
-    monkeypatch.setattr(HttpSettings, "loopback", False)
+async def test_signing_in_reveals_the_keys(chromium, tmp_path):  # noqa: F811
     orders = Orders(f"sqlite:{tmp_path}/shop.db")
     async with standalone(orders, PageSettings(admin_token_file=write_token(tmp_path))) as page:
         await orders.arm("alice")
-        async with open_dashboard(chromium, page, "#entities") as tab:
+        async with open_dashboard(chromium, page, "#entities", signed_in=False) as tab:
             await shows(tab, "#failing", "Order [redacted]")
-            await press(tab, "#entities-redacted button")
+            await press(tab, "#sign-in")
             await confirm(tab, TOKEN)
             await shows(tab, "#failing a", "Order alice")

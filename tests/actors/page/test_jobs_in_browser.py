@@ -8,7 +8,6 @@ from actors.app._monitor import ChannelJobs
 from actors.page import PageSettings
 from benchmarks.page._browser import Tab, open_tab
 from tests._polling import until
-from transport import HttpSettings
 
 from ..aio._server import serving
 from ._served import TOKEN, write_token
@@ -82,7 +81,7 @@ async def test_failed_jobs_are_listed_retried_and_discarded(chromium, tmp_path):
 
             shop.is_fixed = True
             await press(tab, "[data-action=retry]")
-            await confirm(tab, TOKEN)
+            await confirm(tab)
             await lists(tab, 3)
             await press(tab, "#discard-all")
             await shows(tab, "#order", "Discard 3 failed jobs of charge?")
@@ -133,7 +132,7 @@ async def test_workers_pages_cancel_and_pause(chromium, tmp_path):  # noqa: F811
         async with open_dashboard(chromium, page) as tab:
             await shows(tab, "#worker-list", running)
             await press(tab, "#queues [data-action=pause]")
-            await confirm(tab, TOKEN)
+            await confirm(tab)
             await shows(tab, "#queues td.state", "paused")
             await press(tab, "#worker-list a")
             await shows(tab, "#job-page", "_shop.py")  # its stack
@@ -155,15 +154,16 @@ async def test_the_page_explains_disabled_actions_and_stale_data(chromium, monke
         raise OSError("no route")
 
     shop = Shop()
-    async with standalone(shop) as page, open_dashboard(chromium, page, "#jobs?state=failed") as tab:
+    async with standalone(shop, PageSettings()) as page, open_dashboard(chromium, page, "#jobs?state=failed") as tab:
         await fail(shop, page, "4242")
         await lists(tab, 1)
-        await shows(tab, "#enable-actions", "--admin-token-file")
+        await shows(tab, "#redacted", "--admin-token-file")
+        await shows(tab, "#enable-actions", "tenure jobs")
         assert await tab.run("document.querySelectorAll('#jobs .in-list button:disabled').length") == 4
         await press(tab, "#job-states a")
         with monkeypatch.context() as patch:
             patch.setattr(ChannelJobs, "counts", broken)
-            await shows(tab, "#stale", "Cannot read the store (no route). Showing the data of")
+            await shows(tab, "#stale", "Cannot read the store ([redacted]). Showing the data of")
             await shows(tab, "#queues", "charge")
         await tab.until("!document.querySelector('#stale').checkVisibility()")
         await press(tab, "[data-tab=channels]")
@@ -171,17 +171,16 @@ async def test_the_page_explains_disabled_actions_and_stale_data(chromium, monke
         assert not await tab.run("document.querySelector('#jobs').checkVisibility()")
 
 
-async def test_on_another_address_signing_in_reveals_arguments(chromium, tmp_path, monkeypatch):  # noqa: F811
-    monkeypatch.setattr(HttpSettings, "loopback", False)
+async def test_signing_in_reveals_arguments(chromium, tmp_path):  # noqa: F811
     shop = Shop()
     async with standalone(shop, PageSettings(admin_token_file=write_token(tmp_path))) as page:
         await fail(shop, page, "4242")
-        async with open_dashboard(chromium, page, "#jobs?state=failed") as tab:
+        async with open_dashboard(chromium, page, "#jobs?state=failed", signed_in=False) as tab:
             await shows(tab, "#job-list", "charge([redacted])")
-            await press(tab, "#jobs-sign-in")
+            await press(tab, "#sign-in")
             await confirm(tab, TOKEN)
             await shows(tab, "#job-list", "charge(card='4242')")
-            assert await tab.run("document.querySelector('#jobs-redacted').hidden")
+            assert await tab.run("document.querySelector('#redacted').hidden")
 
 
 async def test_a_mounted_tab_follows_the_login(chromium, tmp_path):  # noqa: F811
@@ -190,7 +189,7 @@ async def test_a_mounted_tab_follows_the_login(chromium, tmp_path):  # noqa: F81
             await tab.go(str(server.client.base_url.join("/admin/")))
             await press(tab, "#job-states [data-state=failed]")
             await shows(tab, "#job-list", "charge([redacted])")
-            await shows(tab, "#enable-mounted-actions", "authorize")
+            await shows(tab, "#without-token", "authorize")
             await tab.run("document.cookie = 'user=staff'")
             await shows(tab, "#job-list", "charge(card='4242')")
             await press(tab, "[data-action=discard]")
@@ -215,7 +214,7 @@ async def test_a_search_selects_the_jobs_to_retry(chromium, tmp_path, monkeypatc
             await lists(tab, 3)
             await press(tab, "#retry-all")
             await shows(tab, "#order", "Retry 3 failed jobs matching “declined visa”?")
-            await confirm(tab, TOKEN)
+            await confirm(tab)
             await until(lambda: len(shop.charged) == 3)
             tab.problems[:] = [each for each in tab.problems if "404" not in each]
     assert shop.charged == ["visa 1", "visa 2", "visa 3"]
@@ -231,7 +230,7 @@ async def test_a_scheduled_job_and_a_schedule_run_now(chromium, tmp_path):  # no
         id = await shop.charge.options(delay=3600).enqueue("later")
         async with open_dashboard(chromium, page, f"#jobs?id={id}") as tab:
             await press(tab, "#job-page [data-action=retry]")
-            await confirm(tab, TOKEN)
+            await confirm(tab)
             await shows(tab, "#job-page", "paid later")
             await press(tab, "[data-tab=schedules]")
             await press(tab, "#tables [data-action=run]")
