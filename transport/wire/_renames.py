@@ -12,7 +12,7 @@ from typing import Any, Final, NamedTuple
 
 from ._builtins import type_of
 from ._invalid import InvalidValue, Key
-from ._pydantic import ROOT, UNSET, declared_classes, is_model, is_root_model
+from ._pydantic import ROOT, UNSET, declared_classes, extra_names, is_model, is_root_model
 from ._type_check import Kind, class_of, required, sent_fields
 from ._zones import unpack_plain
 
@@ -37,22 +37,25 @@ def has_defaults(kind: Kind) -> bool:
 
 def check_names(data: bytes, value: object) -> None:
     """Raise `RenamedField` if that applies at any depth of `data`, which has been decoded as `value`."""
-    _check(unpack_plain(data), value)
+    _check(unpack_plain(data), value, [])
 
 
-def _check(data: Any, value: Any) -> None:
+def _check(data: Any, value: Any, extras: list[str]) -> None:
+    """`extras` has the names that the sender's enclosing model does not declare as fields either."""
     cls = type_of(value)
     parts: Any = ()
     if (names := _names_of(cls)) is not None:
         is_tagged = data.__class__ is list and len(data) == 2 and data[0] == cls.__name__
         fields = data[1] if is_tagged else data
         is_map = fields.__class__ is dict
+        if is_map and UNSET in fields and is_model(cls):
+            extras = extra_names(fields)
         if not names.sent and is_root_model(cls):
-            return _check(fields.get(ROOT, fields) if is_map else fields, value.root)
+            return _check(fields.get(ROOT, fields) if is_map else fields, value.root, extras)
         if not is_map:
             return None
         if not fields.keys() >= names.sent:
-            _check_instance(fields, value, names)
+            _check_instance(fields, value, names, extras)
         if _CONTAINERS.isdisjoint(map(type, fields.values())):
             return None
         parts = [(name, item, getattr(value, name, None)) for name, item in fields.items() if name in names.sent]
@@ -70,17 +73,17 @@ def _check(data: Any, value: Any) -> None:
     for key, item, decoded in parts:
         if item.__class__ in _CONTAINERS:
             try:
-                _check(item, decoded)
+                _check(item, decoded, extras)
             except RenamedField as error:
                 raise error.within(key) from None
     return None
 
 
-def _check_instance(fields: dict[Any, Any], value: Any, names: _Names) -> None:
+def _check_instance(fields: dict[Any, Any], value: Any, names: _Names, extras: list[str]) -> None:
     missing = names.sent - fields.keys()
     if is_model(type_of(value)):
         missing -= value.model_fields_set  # A validator has taken the value from the old name.
-    if missing and (unknown := fields.keys() - names.known):
+    if missing and (unknown := fields.keys() - names.known.union(extras)):
         old, cls = min(map(str, unknown))[:50], type_of(value).__name__
         raise RenamedField(
             f"{cls} has the unknown field {old!r} and lacks {min(missing)!r}, as after a rename; keep both fields until"

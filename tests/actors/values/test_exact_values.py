@@ -5,10 +5,11 @@
 
 import threading
 from collections import Counter
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 from dataclasses import dataclass, field, make_dataclass
 from datetime import UTC, datetime, timedelta, timezone, tzinfo
 from functools import cached_property
+from inspect import signature
 from pathlib import Path
 from typing import Any, Generic, TypeVar
 from uuid import UUID, uuid4
@@ -17,7 +18,7 @@ from zoneinfo import ZoneInfo
 import attrs
 import pytest
 from hypothesis import HealthCheck, given, settings, strategies as st
-from pydantic import BaseModel, PrivateAttr, RootModel
+from pydantic import BaseModel, ConfigDict, Field, PrivateAttr, RootModel, create_model
 from typing_extensions import TypedDict
 
 from actors import Actor, Call, method
@@ -273,6 +274,29 @@ async def test_a_renamed_field_is_refused_at_any_depth(place):
         assert "cents=0" in repr(message.decode(PLACES[place](refund("cents", removed_fields=("amount",)))[0]))
 
 
+def event(**fields):
+    return create_model("Event", __config__=ConfigDict(extra="allow"), **fields)
+
+
+@pytest.mark.parametrize("wrap", [lambda cls: cls, lambda cls: model_with(RootModel[list[cls]])])
+async def test_the_extras_of_a_model_are_not_taken_for_renamed_fields(wrap):
+    def sent(cls, **values):
+        return cls(**values) if wrap(cls) is cls else wrap(cls)(inner=[values])
+
+    async with received(sent(event(dry_run=(bool, False)), dry_run=True, campaign="a")) as message:
+        added = event(dry_run=(bool, False), note=(str, ""))
+        assert "dry_run=True, note='', campaign='a'" in repr(message.decode(wrap(added)))
+        with pytest.raises(PayloadDamaged, match="'dry_run' and lacks 'simulate'"):
+            message.decode(wrap(event(simulate=(bool, False))))
+
+
+async def test_a_field_that_the_sender_has_excluded_is_not_taken_for_a_renamed_one():
+    if "exclude_if" not in signature(Field).parameters:
+        pytest.skip("needs Pydantic 2.12")
+    value = event(note=(str, Field("", exclude_if=lambda note: not note)))(campaign="a")
+    assert await through_a_channel(value) == value
+
+
 # -- upgrades
 
 
@@ -368,3 +392,52 @@ async def test_a_refused_save_puts_the_last_accepted_value_back(tmp_path):
             sizes.value[name] = 1
             await sizes.save()
     assert await load_and_save(tmp_path / "sizes", dict[str, int]) == {"a": 1, "b": 1}
+
+
+@dataclass
+class Totals:
+    by_shop: dict[str, int] = field(default_factory=dict)
+    shops: list[str] = field(default_factory=list)
+    counts: Counter[str] = field(default_factory=Counter)
+
+
+@attrs.frozen
+class FrozenTotals:
+    by_shop: dict[str, int] = attrs.Factory(dict)
+    shops: list[str] = attrs.Factory(list)
+    counts: Counter[str] = attrs.Factory(Counter)
+
+
+class TotalsModel(BaseModel):
+    by_shop: dict[str, int] = {}
+    shops: list[str] = []
+    counts: Counter[str] = Counter()
+
+
+@pytest.mark.parametrize("cls", [Totals, FrozenTotals, TotalsModel])
+async def test_variables_still_refer_to_the_state_after_a_refused_save(tmp_path, cls):
+    outer = make_dataclass("Outer", [("totals", cls, field(default_factory=cls)), ("last", str, "")])
+    async with open_state_file(tmp_path / "state", outer) as file:
+        state, totals = file.value, file.value.totals
+        by_shop, shops, counts = totals.by_shop, totals.shops, totals.counts
+        for shop, total in ("a", 1), ("b", None), ("c", 3), ("d", None), ("e", 5):
+            state.last, by_shop[shop] = shop, total
+            shops.append(shop)
+            counts.update(["all"])
+            with nullcontext() if total else pytest.raises(ValueError, match="by_shop"):
+                await file.save()
+    expected = cls(by_shop={"a": 1, "c": 3, "e": 5}, shops=["a", "c", "e"], counts=Counter(all=3))
+    assert await load_and_save(tmp_path / "state", outer) == state == outer(expected, "e")
+
+
+async def test_a_refused_save_does_not_change_the_objects_that_the_program_has_assigned(tmp_path):
+    async with open_state_file(tmp_path / "state", Totals) as file:
+        state = file.value
+        state.shops = shops = ["a", None]
+        with pytest.raises(ValueError, match="shops"):
+            await file.save()
+        file.value = totals = Totals(shops=shops)
+        with pytest.raises(ValueError, match="shops"):
+            await file.save()
+        assert (file.value, totals.shops) == (Totals(), ["a", None])
+        assert file.value is state

@@ -7,7 +7,7 @@ restored copy, and `_union_members` stores the classes that a union would otherw
 from __future__ import annotations
 
 from ._classes import classes_of, declared_classes, extra_kind, is_model, is_pydantic_dataclass, is_root_model
-from ._format import ROOT, UNSET, dataclass_reader, pack_as_field, read_model, write_model
+from ._format import ROOT, UNSET, dataclass_reader, extra_names, pack_as_field, read_model, write_model
 
 __all__ = [
     "ROOT",
@@ -16,6 +16,7 @@ __all__ = [
     "dataclass_reader",
     "declared_classes",
     "extra_kind",
+    "extra_names",
     "is_model",
     "is_pydantic_dataclass",
     "is_root_model",
