@@ -58,7 +58,7 @@ async def test_another_node_refuses_a_value_of_an_undeclared_type():
         pair.b.export(await pair.there.spawn(Reader, name="reader"), "reader")
         reader = await pair.find("reader", Reader)
         assert await reader.ask(Line("none")) is None
-        with pytest.raises(NotSerializable):
+        with pytest.raises(NotSerializable, match=r"make it a Request\[T\]"):
             await reader.ask(Line("zero"))
 
 
