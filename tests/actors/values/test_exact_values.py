@@ -355,6 +355,8 @@ async def test_a_state_file_is_upgraded_once_and_old_code_refuses_it(tmp_path):
     assert [(await load_and_save(tmp_path / "state", balance(2, TO_CENTS))).amount for _ in range(2)] == [700, 700]
     with pytest.raises(ValueError, match="it has version 2, but this process has version 1"):
         await load_and_save(tmp_path / "state", balance(1, {}))
+    with pytest.raises(ValueError, match=r"Add the class variable `upgrades = \{\}`"):
+        await load_and_save(tmp_path / "state", balance(2, None))
 
 
 @pytest.mark.parametrize(("real_version", "cents"), [(1, 70_000), (2, 700)])
