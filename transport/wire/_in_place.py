@@ -30,18 +30,20 @@ def holders_of(value: Any) -> Holders:
 def restore(holders: Holders, loaded: Any) -> Any:
     """Move the content of `loaded` into `holders` where that is possible, and return the object that has it."""
     target, cls = holders.value, type_of(loaded)
+    if target is loaded:  # A converter may return a shared object.
+        return loaded
     if class_of(cls) and type_of(target) is cls and not issubclass(cls, dict | list | set):
         for name, part in holders.fields.items():
             object.__setattr__(loaded, name, restore(part, getattr(loaded, name)))
         _copy_attributes(loaded, target)
-    elif cls is list and isinstance(target, list):
+    elif cls is list and issubclass(type_of(target), list):
         target[:] = loaded
-    elif issubclass(cls, dict | set) and not class_of(cls) and isinstance(target, cls):
+    elif issubclass(cls, dict | set) and not class_of(cls) and issubclass(type_of(target), cls):
         target.clear()
         target.update(loaded)
     else:
         return loaded
-    return holders.value
+    return target
 
 
 def _copy_attributes(source: Any, target: Any) -> None:
@@ -52,8 +54,8 @@ def _copy_attributes(source: Any, target: Any) -> None:
         with suppress(AttributeError):
             object.__setattr__(target, name, object.__getattribute__(source, name))
     if type_of(source).__dictoffset__:
-        vars(target).clear()
-        vars(target).update(vars(source))
+        target.__dict__.clear()
+        target.__dict__.update(source.__dict__)
 
 
 @lru_cache(maxsize=1024)
