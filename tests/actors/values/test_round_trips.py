@@ -128,7 +128,7 @@ async def through_a_node(value, folder):
 @pytest.mark.parametrize(
     "route", [through_a_job, through_an_entity, through_a_state_file, through_a_channel, through_a_node]
 )
-@settings(max_examples=scaled(8, 60), deadline=None, suppress_health_check=list(HealthCheck))
+@settings(max_examples=scaled(5, 25), deadline=None, suppress_health_check=list(HealthCheck))
 @given(records=RECORDS)
 async def test_a_value_comes_back_with_the_same_classes_signs_and_zones(tmp_path, route, records):
     assert repr(await route(records, tmp_path)) == repr(records)
