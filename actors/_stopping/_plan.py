@@ -78,8 +78,10 @@ class Plan:
         ordered: list[CellStep] = []
         independent: list[CellStep] = []
         previous: object = None
+        references: frozenset[Cell | Handle] = frozenset()
         for position, cell in enumerate(siblings, start=1):
-            references = self._references[cell] = references_of(cell)
+            found = references_of(cell)
+            references = self._references[cell] = references if found == references else found  # to save memory
             is_supervised = supervisor is not None and cell in self._with_stop_code
             is_ordered = is_supervised and supervisor is not None and not supervisor.is_independent_(cell)
             timeout = own_timeout(cell)
@@ -119,8 +121,11 @@ class Plan:
         return has_hook and parent in self._references[child]
 
     def _add_ties(self) -> None:
+        previous = None
         for cell, references in self._references.items():
-            step = self.step_of[cell]
+            if (step := self.step_of[cell]) is previous:  # The members of a step use the same actors.
+                continue
+            previous = step
             for other in references:
                 later = self._step_for(other)
                 # A subscriber that holds its own topic would otherwise hide the publishers' ties in a cycle.
