@@ -68,6 +68,20 @@ async def test_parent_gets_the_results_and_then_the_notice(autojump_clock, start
     assert (trio.current_time(), system.report.is_healthy(), system.dead_letters.count) == (3, True, 0)
 
 
+@pytest.mark.parametrize("start", [supervise, pool])
+@pytest.mark.parametrize("stop", ["shutdown", "drain"])
+async def test_notice_of_a_supervisor_never_overtakes_the_last_result(autojump_clock, start, stop):
+    async def delegate(context):
+        context.watch(await start(context, how="tell"))
+
+    for seed in range(50):
+        async with open_system(seed=seed) as system:
+            (parent := await system.spawn(Parent, results := [])).tell(Do(delegate))
+            if stop == "drain":
+                await parent.drain()
+        assert results == [0, 1, 2, "drained"]
+
+
 async def test_function_actor_collects_only_from_children_that_need_it(system):
     async def child(inbox, parent):
         async for text in inbox:

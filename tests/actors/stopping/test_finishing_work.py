@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 from contextlib import suppress
 from typing import Never
 
@@ -9,6 +10,7 @@ import pytest
 import trio
 
 from actors import Actor, ActorStopped, Child, Group, Inbox, Mailbox, Ref, Topic, handles, one_for_one, open_system
+from actors._stopping._chains import Chain
 from actors.scheduled import ScheduledTask
 from lifecycle import FixedRate, Schedule
 
@@ -139,6 +141,48 @@ async def test_stashed_messages_count_as_work(autojump_clock):
         await trio.sleep(1)
         ref.tell("open")
     assert disk == list(range(8))
+
+
+@pytest.mark.parametrize(("seconds", "saved"), [(5, 3), (10, 0)])
+async def test_stash_waits_a_quarter_for_the_timer_of_a_child(autojump_clock, seconds, saved):
+    async def connector(inbox, parent):
+        inbox.context.send_after(seconds, "retry")
+        async for _ in inbox:
+            parent.tell("connected")
+
+    async def writer(inbox):
+        await inbox.context.spawn(connector, inbox.context.ref)
+        is_connected = False
+        async for msg in inbox:
+            if msg == "connected":
+                is_connected = True
+                inbox.context.unstash_all()
+            else:
+                disk.append(msg) if is_connected else inbox.context.stash()
+
+    disk = []
+    async with open_system() as system:
+        feed(await system.spawn(writer), 3)
+    assert (len(disk), system.report.is_healthy()) == (saved, bool(saved))
+
+
+async def test_shutdown_does_not_remember_the_messages_that_have_been_handled(autojump_clock):
+    async def sink(inbox):
+        async for _ in inbox:
+            pass
+        counts.append(sum(type(each) is Chain for each in gc.get_objects()))
+
+    async def source(inbox, output):
+        async for _ in inbox:
+            for _ in range(2000):
+                rows.append(Save(0))  # A freed message would pass its ID on to the next.
+                await output.send(rows[-1])
+                await trio.sleep(0.001)
+
+    rows, counts = [], []
+    async with open_system() as system:
+        feed(await system.spawn(source, await system.spawn(sink)), 1)
+    assert 0 < counts[0] < 1000
 
 
 async def test_result_of_a_scheduled_run_arrives_and_no_new_run_begins(autojump_clock):

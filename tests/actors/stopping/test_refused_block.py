@@ -6,8 +6,9 @@ from contextlib import asynccontextmanager
 
 import pytest
 import trio
+import trio.lowlevel
 
-from actors import ActorStopped, Group, Mailbox, NoMembers, NoSuchActor, open_system
+from actors import ActorStopped, Child, Group, Mailbox, NoMembers, NoSuchActor, one_for_one, open_system
 from lifecycle import GroupClosed, LaneClosed, leaves, open_runtime
 
 from ._actors import Save, Store, Worker
@@ -142,3 +143,29 @@ async def test_refusal_is_logged_at_once_and_survives_a_cancelled_drain(autojump
         await main()
     assert "then raises the error of its block: ActorStopped" in caplog.messages[0]
     assert trio.current_time() == 2
+
+
+async def test_shutdown_while_a_service_starts_its_children_is_a_normal_end(autojump_clock):
+    async def connecting(inbox):
+        system.drain()
+        await trio.sleep(3)
+        async for _ in inbox:
+            pass
+
+    reached = []
+    async with open_system() as system:
+        stages = await system.supervise(one_for_one())
+        await stages.start(Child(connecting))
+        await stages.start(Child(Store, []))
+        reached.append("the end")
+    assert (reached, system.report.is_healthy()) == ([], True)
+
+
+async def test_refused_start_of_a_child_fails_a_batch_that_has_begun(autojump_clock):
+    with pytest.raises(ActorStopped):
+        async with open_system() as system:
+            stages = await system.supervise(one_for_one())
+            await (await stages.start(Child(Store, []))).ask(Save(0))
+            system.drain()
+            await trio.lowlevel.checkpoint()
+            await stages.start(Child(Store, []))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import trio
 
-from actors import Backoff, Child, Supervisor, one_for_one, open_system
+from actors import Backoff, Child, Supervisor, keep_restarting, one_for_one, open_system
 
 from ._actors import Save, Store
 
@@ -45,3 +45,18 @@ async def test_child_of_a_supervisor_that_is_down_serves_a_later_sibling(autojum
         outer.children()[1].tell(7)
     assert disk == [7]
     assert trio.current_time() < 3
+
+
+async def test_client_keeps_its_backoff_while_a_message_waits_for_its_server(autojump_clock):
+    async def client(inbox):
+        inbox.ready()
+        attempts.append(trio.current_time())
+        await trio.sleep(0.001)
+        raise ConnectionRefusedError
+
+    attempts = []
+    async with open_system() as system:
+        (await (await system.supervise(keep_restarting())).start(Child(client))).tell("word")
+        await trio.sleep(60)
+    assert 1 <= sum(60 <= at < 80 for at in attempts) <= 20
+    assert not system.report.is_healthy()
