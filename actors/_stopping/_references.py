@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 from itertools import islice
 from types import FunctionType, MethodType
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, TypeAlias, cast
 
 from actors._core._ref import Ref
 
@@ -34,7 +34,7 @@ def references_of(cell: Cell) -> frozenset[Cell | Handle]:
     found: set[Cell | Handle] = set()
     searched: set[int] = set()
     for value in values:  # The list grows during the loop.
-        kind: type[Any] = type(value)  # Unlike `isinstance`, this evaluates no lazy proxy.
+        kind = cast("type[object]", type(value))  # Unlike `isinstance`, this evaluates no lazy proxy.
         if issubclass(kind, Ref):
             found.add(value.mailbox_.cell.stop_target)
         elif hasattr(kind, "recipients_"):

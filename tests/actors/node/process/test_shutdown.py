@@ -18,9 +18,9 @@ from actors.node import in_process
 from actors.testing import eventually
 from tests.actors.node._process_actors import (
     Delegator,
+    LateDelegator,
     Note,
     Sleep,
-    SlowDelegator,
     Spin,
     Square,
     WhoAreYou,
@@ -170,13 +170,22 @@ async def test_a_drain_follows_large_messages_to_the_child(tmp_path: Path) -> No
     assert [len(line) for line in lines(log)[:-1]] == [60_000] * 100
 
 
-async def test_tells_of_the_child_to_a_stopped_actor_are_reported(caplog: pytest.LogCaptureFixture) -> None:
+async def test_last_tells_of_the_child_reach_an_actor_that_it_was_given(tmp_path: Path) -> None:
     async with open_system(shutdown_within=LONG) as system:
-        collector = await system.spawn(Worker, name="collector")
-        worker = await system.spawn(in_process(flushes), collector, name="worker")
+        worker = await system.spawn(in_process(flushes), await system.spawn(Worker, str(tmp_path / "log")), False)
         for number in range(20):
             await worker.ask(Square(number))
-    assert "/collector dropped because it stopped before their sender /worker (start /worker with needs" in caplog.text
+    assert lines(tmp_path / "log") == [*["flushed"] * 20, "ends: drained"]
+    assert system.report.is_healthy()
+
+
+async def test_tells_of_the_child_to_a_stopped_actor_are_reported(caplog: pytest.LogCaptureFixture) -> None:
+    async with open_system(shutdown_within=12) as system:
+        collector = await system.spawn(Worker, name="collector")
+        worker = await system.spawn(in_process(flushes), collector, True, name="worker")
+        for number in range(20):
+            await worker.ask(Square(number))
+    assert "/collector dropped because it stopped before their sender /worker" in caplog.text
     assert str(system.report).splitlines()[0].endswith("/worker lost 20 messages to /collector, which had stopped")
     assert system.dead_letters.count == 20
 
@@ -208,15 +217,15 @@ async def test_handler_in_a_child_process_gets_the_stop_signal_at_once():
     assert system.report.is_healthy()
 
 
-async def test_background_work_in_a_child_process_raises_no_alarm():
+async def test_last_message_of_a_loop_in_a_child_process_arrives(tmp_path):
     async with open_system(shutdown_within=LONG) as system:
-        await system.spawn(in_process(senses), await system.spawn(Worker, "/dev/null"))
-    assert system.dead_letters.count > 0
+        await system.spawn(in_process(senses), await system.spawn(Worker, str(tmp_path / "log")))
+    assert lines(tmp_path / "log") == ["the last reading", "ends: drained"]
     assert system.report.is_healthy()
 
 
-async def test_message_that_the_actor_misses_in_its_own_process_is_unhealthy(tmp_path: Path) -> None:
-    async with open_system(shutdown_within=12) as system:
-        await system.spawn(in_process(SlowDelegator), str(tmp_path / "log"), name="worker")
+async def test_message_that_the_actor_misses_in_its_own_process_is_unhealthy() -> None:
+    async with open_system(shutdown_within=LONG) as system:
+        await system.spawn(in_process(LateDelegator), name="worker")
     assert not system.report.is_healthy()
-    assert "with needs=[context.ref]" in str(system.report)
+    assert "start the recipient first" in str(system.report)
