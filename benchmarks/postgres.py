@@ -98,7 +98,7 @@ async def _open_jobs(url: str) -> AsyncGenerator[_Jobs]:
         open_system() as system,
         open_channels(url, system=system) as theirs,
         open_channels(url, system=system) as ours,
-        ours.producer("jobs", retention=math.inf) as jobs.producer,
+        ours.producer("jobs") as jobs.producer,
     ):
         worker = await system.supervise(one_for_one(), Child(ChannelWorker(theirs, "jobs", jobs.handle, concurrency=8)))
         await jobs.run(16, 1)
@@ -148,7 +148,7 @@ async def _idle(url: str, seconds: float) -> dict[str, object]:
         leases, system = await enter(open_leases(url)), await enter(open_system())
         await enter(leases.claim("leader"))
         kv = await enter(open_channels(leases.store, system=system))
-        await enter(kv.producer("idle", retention=math.inf))
+        await enter(kv.producer("idle"))
         worker = await system.supervise(one_for_one(), Child(ChannelWorker(kv, "idle", jobs.handle)))
         await (await enter(open_entities(system, _Counter, store=url))).ref(_Counter, "one").ask(_Touch())
         await trio.sleep(min(seconds, 5))

@@ -31,11 +31,11 @@ async def _node(name: str, delivered: list[str]) -> None:
         await system.supervise(one_for_one(), *Cluster(node, Leases(store)).children())
         async with open_channels(store, system=system) as kv:
             if name == "a":
-                async with kv.producer("orders", kind=MPMC, retention=math.inf) as producer:
+                async with kv.producer("orders", kind=MPMC) as producer:
                     while True:
                         await producer.put(b"order")
                         await trio.sleep_until(math.floor(trio.current_time()) + 1)
-            async with kv.consumer("orders", kind=MPMC, retention=math.inf) as consumer:
+            async with kv.consumer("orders", kind=MPMC) as consumer:
                 async for message in consumer:
                     delivered.append(message.id)
                     await message.ack()

@@ -25,7 +25,6 @@ from actors import Child, Inbox, System, one_for_one
 from actors.mq import ChannelClient, ChannelWorker, Message, open_channels
 from leases import MemoryPayloads, MemoryStore
 
-RETENTION = 3600  # seconds that messages are kept with no producer or consumer
 TTL = 2
 """Seconds. Short to keep the example fast; use ten or more in production."""
 PRODUCERS = ("ada", "ben")
@@ -51,7 +50,7 @@ class Tally:
 async def produce(inbox: Inbox[Never], client: ChannelClient, count: int, tally: Tally) -> None:
     """Put `count` numbered messages, or fewer if a shutdown begins."""
     inbox.ready()
-    async with client.producer("frames", ttl=TTL, retention=RETENTION) as frames:
+    async with client.producer("frames", ttl=TTL) as frames:
         for number in range(count):
             if inbox.context.stopping:
                 return
@@ -66,7 +65,7 @@ async def crash(store: MemoryStore, payloads: MemoryPayloads, tally: Tally, afte
     connection = store.client(name)
     async with (
         open_channels(connection, payload=payloads, instance=name) as client,
-        client.consumer("frames", ttl=TTL, retention=RETENTION) as frames,
+        client.consumer("frames", ttl=TTL) as frames,
     ):
         while tally.by[name] < after:
             message = await frames.get()
@@ -88,7 +87,7 @@ async def show(system: System, count: int) -> bool:
         nursery.start_soon(crash, store, payloads, tally, count // 10)
         consumers = await system.supervise(one_for_one(), name="consumers")
         for name in CONSUMERS[1:]:
-            worker = ChannelWorker(client, "frames", partial(tally.record, name), ttl=TTL, retention=RETENTION)
+            worker = ChannelWorker(client, "frames", partial(tally.record, name), ttl=TTL)
             await consumers.start(Child(worker, name=name))
         for name in PRODUCERS:
             await system.spawn(produce, client, count, tally, name=name)

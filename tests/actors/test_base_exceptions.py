@@ -167,7 +167,7 @@ async def test_schedule_continues(autojump_clock):
 
 
 async def test_job_fails(autojump_clock):
-    async with open_system() as system, open_channels(system=system) as kv, kv.producer("jobs") as jobs:
+    async with open_system() as system, open_channels("embedded:", system=system) as kv, kv.producer("jobs") as jobs:
         await system.spawn(ChannelWorker(kv, "jobs", fail, max_deliveries=1))
         await jobs.put(b"job")
         assert len(await eventually(lambda: kv.dead_letters("jobs"))) == 1

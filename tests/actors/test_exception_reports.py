@@ -56,7 +56,7 @@ async def test_errors_name_the_exception_inside_a_nursery_and_its_line():
 
 
 async def test_failed_job_shows_its_line_and_the_log_its_class(autojump_clock, caplog):
-    async with open_system() as system, open_channels(system=system) as kv, kv.producer("feeds") as feeds:
+    async with open_system() as system, open_channels("embedded:", system=system) as kv, kv.producer("feeds") as feeds:
         await system.spawn(ChannelWorker(kv, "feeds", fetch_all, message_type=Refresh, max_deliveries=1))
         await feeds.put(Refresh())
         (letter,) = await eventually(lambda: kv.dead_letters("feeds"))

@@ -122,7 +122,7 @@ async def assert_freed(schedule=None):
 @pytest.mark.parametrize("handler", [*FAILURES, upload, refuse, hang, hang_in_cleanup])
 async def test_channel_worker(handler):
     timeout = 0.002 if handler in (hang, hang_in_cleanup) else None
-    async with open_system() as system, open_channels(system=system) as kv, kv.producer("jobs") as jobs:
+    async with open_system() as system, open_channels("embedded:", system=system) as kv, kv.producer("jobs") as jobs:
         worker = ChannelWorker(kv, "jobs", handler, backoff=Backoff(60), timeout=timeout)
         await system.supervise(one_for_one(), Child(worker))
         await jobs.put_many([b"job"] * JOBS)

@@ -150,7 +150,7 @@ async def test_schedule_continues(autojump_clock, caplog, name):
 
 @pytest.mark.parametrize("handler", [fail, fail_now], ids=["async", "def"])
 async def test_job_fails(autojump_clock, caplog, name, handler):
-    async with open_system() as system, open_channels(system=system) as kv, kv.producer("jobs") as jobs:
+    async with open_system() as system, open_channels("embedded:", system=system) as kv, kv.producer("jobs") as jobs:
         await system.spawn(ChannelWorker(kv, "jobs", handler, max_deliveries=1))
         await jobs.put(b"job")
         (letter,) = await eventually(lambda: kv.dead_letters("jobs"))

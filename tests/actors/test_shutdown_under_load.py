@@ -86,7 +86,7 @@ async def test_channel_client(autojump_clock):
         await trio.sleep(0.1)
 
     done = []
-    async with trio.open_nursery() as clients, open_system() as system, open_channels(system=system) as kv:
+    async with trio.open_nursery() as clients, open_system() as system, open_channels("embedded:", system=system) as kv:
         await system.spawn(ChannelWorker(kv, "jobs", work, concurrency=2, capacity=5))
         async with kv.producer("jobs") as producer, kv.consumer("idle") as consumer:
             clients.start_soon(repeat, lambda: producer.put(b"job"), done)

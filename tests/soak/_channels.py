@@ -33,7 +33,7 @@ from tests.soak._environments import EtcdWorld, MemoryWorld, NotedFaults, Place
 from tests.soak._ledger import Ledger
 
 TTL = 10
-"""Seconds. Store outages are shorter, or the channel would expire; connection faults may be longer."""
+"""Seconds. Store outages are shorter; connection faults may be longer."""
 
 World = EtcdWorld | MemoryWorld
 

@@ -103,8 +103,6 @@ def _warnings(copy: ChannelCopy) -> Iterator[str]:
         yield f"now has the id {copy.id}, because {source.snapshot.id} is taken in the target"
     if copy.meta.ttl != source.meta.ttl:
         yield f"now has a ttl of {copy.meta.ttl} s, the target's minimum"
-    if copy.meta.retention is None:
-        yield f"has no retention, so the copy expires in {copy.meta.ttl} s unless a member joins or you use --retention"
     if not source.has_payloads:
         yield "had lost its payloads; the messages that were in the payload store will become dead letters"
     if source.snapshot.damaged:

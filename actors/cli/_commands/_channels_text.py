@@ -53,7 +53,7 @@ def _summary(channel: ChannelSnapshot) -> Iterator[str]:
         if settings.capacity_bytes is not None:
             capacity += f" and {size(settings.capacity_bytes)}"
         where = "in total" if settings.scope == "channel" else "in each sub-channel"
-        retention = "none" if settings.retention is None else f"{settings.retention:.0f} s"
+        retention = "until empty" if settings.retention is None else f"{settings.retention:.0f} s"
         yield f"{settings.kind}, capacity {capacity} {where}; ttl {settings.ttl} s, retention {retention}"
         limit = "none" if settings.max_dead_letters is None else f"{settings.max_dead_letters:,}"
         yield (

@@ -18,7 +18,6 @@ from ._manifest import checksum
 
 TUBE = "files"
 CHANNEL = "checksums"
-RETENTION = 3600
 """Seconds for which the channel keeps unread results after its last member leaves."""
 WORKER_KEYS = "demo/workers/"
 """The prefix of one key per worker process, which exists as long as that worker's lease."""
@@ -41,7 +40,7 @@ async def worker(inbox: Inbox[None], root: str, store_url: str, tube_address: st
 
     async with (
         open_channels(store_url, system=inbox.context.system) as client,
-        client.producer(CHANNEL, retention=RETENTION) as producer,
+        client.producer(CHANNEL) as producer,
     ):
         store = client.stores.control
         async with await client.stores.manager.grant(store, LEASE_TTL, label="worker") as lease:

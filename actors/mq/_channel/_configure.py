@@ -12,6 +12,7 @@ from lifecycle._util._struct import replace
 
 from ._records import encode_json
 from ._retention import plan_migration
+from ._settings import FOREVER
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -36,11 +37,12 @@ async def change_settings(
 
     If the channel's lifetime changes, the record has a migration, which the next join completes.
     """
-    new = replace(old, **changes)
+    keeps_default = old.has_default_retention and "retention" not in changes
+    new = replace(old, **changes, empty_retention=(old.empty_retention or 0) if keeps_default else None)
     if "retention" not in changes and new.lifetime < old.lifetime:  # a lower `ttl` alone needs no new leases
         new = replace(new, retention=old.lifetime)
     if new.lifetime != old.lifetime:
-        retention = changes.get("retention", new.lifetime)
+        retention = changes.get("retention", FOREVER if keeps_default else new.lifetime)
         new = await plan_migration(context, replace(new, retention=old.lifetime), retention)
     record = encode_json(new)
     writes = [Put(key, record, lease=old.shared_lease) for key in (keys.meta, keys.settings)]

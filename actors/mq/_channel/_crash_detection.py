@@ -83,9 +83,9 @@ class PeerMonitor(WatchHub):
                 del self._rosters[view]
                 self._rosters_changed.set()
 
-    async def remove_dead(self, roster: Iterable[KeyValue]) -> list[KeyValue]:
+    async def remove_dead(self, roster: Iterable[KeyValue], *, includes_producers: bool = False) -> list[KeyValue]:
         """Revoke the leases of the dead consumers among these keys, and return their records. Logs store errors."""
-        return await self._revoke_dead(self._find_peers(roster))
+        return await self._revoke_dead(self._find_peers(roster, includes_producers=includes_producers))
 
     def _note_changes(self, changes: tuple[Change, ...], resynced: bool | None) -> None:
         if resynced is not None or any(_is_consumer(change.key) for change in changes):
@@ -102,11 +102,12 @@ class PeerMonitor(WatchHub):
                     await trio.sleep(PROBE_EVERY)
                 await changed.wait()
 
-    def _find_peers(self, roster: Iterable[KeyValue]) -> dict[str, list[KeyValue]]:
+    def _find_peers(self, roster: Iterable[KeyValue], *, includes_producers: bool = False) -> dict[str, list[KeyValue]]:
         """Return the records of other clients' consumers, by lock. A record without a lock is left out."""
         peers: dict[str, list[KeyValue]] = {}
         for item in roster:
-            if _is_consumer(item.key) and item.key.endswith(f"/{item.lease:016x}"):  # bound to its own member lease
+            is_wanted = _is_consumer(item.key) or (includes_producers and "/roster/producers/" in item.key)
+            if is_wanted and item.key.endswith(f"/{item.lease:016x}"):  # bound to its own member lease
                 with suppress(LeasesError):  # `ChannelMembers` lists it as damaged
                     presence = read(MemberRecord, self.store.uid, item).presence
                     if self._lock.is_peer(presence):
@@ -119,7 +120,7 @@ class PeerMonitor(WatchHub):
         async def revoke(item: KeyValue) -> None:
             instance = read(MemberRecord, self.store.uid, item).instance
             try:
-                if await revoke_lease(self.store, item.lease):
+                if await revoke_lease(self.store, item.lease) and _is_consumer(item.key):
                     message = "Client %s has exited without closing its consumers. Releasing their messages."
                     self._warnings.warning(f"{instance} exited", message, instance)
             except LeasesError as error:

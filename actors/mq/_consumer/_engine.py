@@ -35,9 +35,12 @@ if TYPE_CHECKING:
     from lifecycle import ShutdownDeadline
 
     from ._receiver import ConsumerOptions
+    from ._subchannel_reader import SubChannelReader
 
 FINISH_WITHIN: Final = 2.0
 """Seconds allowed for writing pending settlements when a session ends."""
+
+IDLE_CHECK_INTERVAL: Final = 0.05
 
 QUEUE_CHECK_INTERVAL: Final = 30.0
 """Seconds between checks of whether the channel has become a job queue. A row can create one without writing a key."""
@@ -72,6 +75,7 @@ class ConsumerEngine(EndpointEngine):
         """Sub-channels with unreadable offsets, and their errors."""
         self._deferred_until: ShutdownDeadline | None = None
         self._closing: trio.Lock = trio.Lock()
+        self._idle_feeds: list[SubChannelReader] = []
 
     def snapshot(self) -> ConsumerSnapshot:
         """Return the consumer's counters."""
@@ -158,8 +162,26 @@ class ConsumerEngine(EndpointEngine):
         for feed in list(self.receiver.feeds.values()):
             feed.end(reason)
 
+    async def _wait_until_idle(self) -> None:
+        with self.receiver.paused():
+            await trio.lowlevel.checkpoint()
+            while not self._is_idle:  # noqa: ASYNC110
+                await trio.sleep(IDLE_CHECK_INTERVAL)
+        # An ended feed may be dropped before `_finish_session`. Unfinished, its next messages would count as delivered.
+        self._idle_feeds = list(self.receiver.feeds.values())
+
+    @property
+    def _is_idle(self) -> bool:
+        return not self.has_deliveries and not any(feed.unwritten_acks() for feed in self.receiver.feeds.values())
+
+    async def _wait_until_used(self) -> None:
+        # The application may have given this consumer up after a `DeliveryEnded`. As a member, it would own messages
+        # that nobody reads, and keep every other consumer out of an MPSC channel.
+        if self._options.worker is None:
+            await self.receiver.wait_for_get()
+
     async def _finish_session(self) -> None:
-        feeds = list(self.receiver.feeds.values())
+        feeds, self._idle_feeds = list(dict.fromkeys([*self._idle_feeds, *self.receiver.feeds.values()])), []
         try:
             with trio.move_on_after(FINISH_WITHIN):
                 async with trio.open_nursery() as nursery:

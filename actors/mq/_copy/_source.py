@@ -103,7 +103,7 @@ async def check_stopped(
     """Raise `CopyFailed` if a channel has a live member.
 
     A killed process leaves its members behind. They count as dead once half of their TTL has passed without a renewal.
-    Waiting for them to expire would lose a channel without retention, which expires at the same time.
+    Waiting for them to expire would lose a channel with a short retention, which expires at the same time.
     """
     members = {item.lease: channel for channel in channels for item in await _member_keys(store, channel.keys)}
     for lease, is_alive in (await _probe_locks(store, channels)).items():

@@ -27,7 +27,7 @@ from actors.mq._channel._keys import DEAD, PAGE_SIZE, ChannelKeys, ids_name, nam
 from actors.mq._channel._limits import PrefixScan, TransactionLimits
 from actors.mq._channel._records import Batch, Meta, PayloadRef, encode_json, read
 from actors.mq._channel._retention import ensure_lease, revoke_lease
-from actors.mq._channel._settings import backlog_lease
+from actors.mq._channel._settings import FOREVER, backlog_lease, needs_long_leases
 from leases import (
     NO_LEASE,
     Compare,
@@ -105,6 +105,8 @@ class ChannelCopy:
             payload_aliases=(),
             retired_lease=0,
         )
+        if needs_long_leases(self.meta) and (source.snapshot.messages or source.snapshot.dead_letters.messages):
+            self.meta = replace(self.meta, retention=FOREVER, empty_retention=self.meta.empty_retention or 0)
         self._target: Stores = target
         self._marker: Marker = Marker(
             self.id, source.meta.name, source.meta.shared_lease, source.version, self.meta.payload_lease

@@ -243,7 +243,13 @@ async def test_invalid_arguments_are_explained():
 
 @on_asyncio
 async def test_trio_entry_points_name_the_asyncio_alternative():
-    for manager in (open_system(), open_runtime(), open_channels(), open_leases("embedded:"), open_store("embedded:")):
+    for manager in (
+        open_system(),
+        open_runtime(),
+        open_channels("embedded:"),
+        open_leases("embedded:"),
+        open_store("embedded:"),
+    ):
         with pytest.raises(RuntimeError, match=r"must run on Trio.*aio\.enter"):
             async with manager:
                 pass
@@ -261,7 +267,7 @@ async def test_lifespan_drains_actors_before_closing_their_resources():
 
     @contextlib.asynccontextmanager
     async def setup(system):
-        async with open_channels(system=system) as kv, kv.producer("jobs") as jobs:
+        async with open_channels("embedded:", system=system) as kv, kv.producer("jobs") as jobs:
             yield await system.spawn(Runner), jobs
         await trio.sleep(0.01)
         events.append("closed")

@@ -156,8 +156,8 @@ async def test_a_channel_of_the_first_release_is_copied(tenure, writer, etcd, re
     url = etcd.url("released")
     write = [sys.executable, _released_member.__file__, url, redis.url, "write"]
     await trio.run_process(write, cwd=writer, env=os.environ | {"PYTHONPATH": str(writer)})
-    output = await tenure(url, "--payload", redis.url, "--copy-to", postgres_schema)
-    assert "has no retention" in output
+    await tenure(url, "--payload", redis.url, "--copy-to", postgres_schema)
+    await trio.sleep(_released_member.TTL + 1)  # It was stored without a retention, but the copy keeps its messages.
     found = await work(postgres_schema, None, 299)
     assert [int(payload[:5]) for payload in found] == [300, 1, 3, *range(5, 300), 301]
 

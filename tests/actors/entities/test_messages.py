@@ -172,7 +172,7 @@ async def test_failed_delivery_is_retried_and_then_kept_as_dead_letter(autojump_
 async def test_published_message_is_repeated_with_the_same_id(autojump_clock, serve, faults):
     faults.delay = 0.1
     async with (
-        open_channels() as kv,
+        open_channels("embedded:") as kv,
         kv.producer("events") as producer,
         kv.consumer("events") as consumer,
         serve(channels={"events": producer}) as entities,
@@ -192,7 +192,7 @@ async def test_published_message_is_repeated_with_the_same_id(autojump_clock, se
 
 
 async def test_messages_for_a_full_or_closed_channel_stay_in_the_outbox(autojump_clock, serve):
-    async with open_channels() as kv, kv.consumer("events", capacity=1) as consumer:
+    async with open_channels("embedded:") as kv, kv.consumer("events", capacity=1) as consumer:
         async with kv.producer("events") as producer, serve(channels={"events": producer}) as entities:
             for text in "ab":
                 await entities.ref(Journal, "a").ask(Script(publish=text))

@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from contextlib import asynccontextmanager
+import re
+from contextlib import asynccontextmanager, suppress
 from typing import TYPE_CHECKING, Any, Literal, get_args
 from urllib.parse import unquote
 
 import pytest
 import trio
 
-from actors.mq import open_channels
+from actors.mq import ChannelNotFound, open_channels
 from actors.mq._channel._keys import ChannelKeys
 from leases import MemoryPayloads, MemoryStore
 from tests._scale import scaled
@@ -121,14 +122,26 @@ class SharedStores:
         return process
 
     async def close(self) -> None:
-        """Stop all processes, and assert that their keys, leases and payloads expire."""
+        """Stop all processes, and assert that their keys, leases and payloads expire.
+
+        A channel with the default retention outlasts messages and crashes, so it is deleted first.
+        """
         for process in self._processes:
             await process.stop()
+        await self._delete_default_channels()
         await trio.sleep(EXPIRY_WAIT)
         assert [key for key in await self.keys() if not key.startswith("ids/")] == []
         assert self.store.state().leases == ()
         assert (await self.memory.usage(1)).count == 0  # any call collects expired leases
         assert " 0 leases, 0 of " in repr(self.memory)
+
+    async def _delete_default_channels(self) -> None:
+        for item in (await self.store.range("channels/")).items:
+            if item.key.endswith("/meta") and re.search(rb'"empty_retention":\d', item.value):
+                cluster, _, channel = item.key.removeprefix("channels/").removesuffix("/meta").rpartition("/")
+                async with open_channels(self.store, payload=self.memory, cluster=cluster) as client:
+                    with suppress(ChannelNotFound):
+                        await client.delete(int(channel))
 
     # -- store inspection
 

@@ -128,7 +128,11 @@ async def test_abandoned_asks_are_cancelled(actor_classes, a):
 
 
 async def test_invalid_put_is_reported_without_a_restart(actor_classes, virtual_time, caplog):
-    async with open_system() as system, open_channels(system=system) as kv, kv.producer("jobs") as producer:
+    async with (
+        open_system() as system,
+        open_channels("embedded:", system=system) as kv,
+        kv.producer("jobs") as producer,
+    ):
         producer.ref.tell(PutMessages([Outgoing(object())]))
         with pytest.raises(PayloadRefused):
             await producer.ref.ask(PutMessages([Outgoing(object())]))
@@ -315,7 +319,7 @@ async def test_worker_retries_with_backoff_and_then_dead_letters(virtual_time, c
 
     async with (
         open_system() as system,
-        open_channels(system=system) as kv,
+        open_channels("embedded:", system=system) as kv,
         kv.producer("jobs", max_deliveries=3) as jobs,
     ):
         worker = await system.spawn(ChannelWorker(kv, "jobs", handle, backoff=Backoff(10)))

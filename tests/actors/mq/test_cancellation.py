@@ -111,20 +111,22 @@ def opening(role: Literal["producer", "consumer", "reader"], *, is_there: bool) 
     async def scenario(here: World) -> None:
         opened: list[Producer | Consumer] = []
         if is_there:
-            keeper = await here.b.open_producer("frames", ttl=TTL)
+            keeper = await here.b.open_producer("frames", ttl=TTL, retention=TTL)
             await keeper.put_many([LARGE, *numbers(3)])
 
         async def open_() -> None:
             if role == "producer":
-                opened.append(await here.a.open_producer("frames", ttl=TTL))
+                opened.append(await here.a.open_producer("frames", ttl=TTL, retention=TTL))
             else:
-                opened.append(await here.a.open_consumer("frames", ttl=TTL, dead_letters=role == "reader"))
+                opened.append(
+                    await here.a.open_consumer("frames", ttl=TTL, retention=TTL, dead_letters=role == "reader")
+                )
 
         assert (await here.attempt(open_) == "done") == bool(opened)
         for endpoint in opened:
             await endpoint.aclose()
         await here.assert_no_leaks()
-        async with here.a.producer("frames", ttl=TTL) as producer, here.a.consumer("frames") as frames:
+        async with here.a.producer("frames", ttl=TTL, retention=TTL) as producer, here.a.consumer("frames") as frames:
             await producer.put(b"3")
             expected = [LARGE, *numbers(4)] if is_there else [b"3"]
             assert Counter(await consume(frames, len(expected))) == Counter(expected)
@@ -134,7 +136,7 @@ def opening(role: Literal["producer", "consumer", "reader"], *, is_there: bool) 
 
 async def claiming(here: World) -> None:
     """Join as a second consumer, take a sub-channel and release it."""
-    first = await here.b.open_consumer("frames", ttl=TTL)
+    first = await here.b.open_consumer("frames", ttl=TTL, retention=TTL)
     keeper = await here.b.open_producer("frames")
     put: list[bytes] = []
     got: list[object] = []
@@ -161,7 +163,7 @@ async def claiming(here: World) -> None:
 
 def putting(payload: bytes) -> Scenario:
     async def scenario(here: World) -> None:
-        frames = await here.b.open_consumer("frames", ttl=TTL)
+        frames = await here.b.open_consumer("frames", ttl=TTL, retention=TTL)
         producer = await here.a.open_producer("frames")
         await producer.put(b"before")
         cause: list[BaseException | None] = []
@@ -192,7 +194,7 @@ def putting(payload: bytes) -> Scenario:
 
 
 async def getting(here: World) -> None:
-    frames = await here.a.open_consumer("frames", ttl=TTL)
+    frames = await here.a.open_consumer("frames", ttl=TTL, retention=TTL)
     producer = await here.b.open_producer("frames")
     await producer.put_many([LARGE, *numbers(3)])
     got: list[Message] = []
@@ -212,7 +214,7 @@ async def getting(here: World) -> None:
 
 
 async def settling(here: World) -> None:
-    frames = await here.a.open_consumer("frames", ttl=TTL)
+    frames = await here.a.open_consumer("frames", ttl=TTL, retention=TTL)
     producer = await here.b.open_producer("frames")
     await producer.put_many(numbers(4))
     done, failed, kept = await take(frames, 3)
@@ -239,7 +241,7 @@ async def settling(here: World) -> None:
 
 def closing(role: Literal["producer", "consumer"]) -> Scenario:
     async def scenario(here: World) -> None:
-        keeper = await here.b.open_producer("frames", ttl=TTL)
+        keeper = await here.b.open_producer("frames", ttl=TTL, retention=TTL)
         await keeper.put_many(numbers(4))
         endpoint: Producer | Consumer
         if role == "producer":

@@ -214,7 +214,7 @@ async def test_late_write_does_not_restore_a_removed_producer(shared, slow, b, w
 
 @pytest.mark.parametrize("loss", ["record deleted", "store emptied"])
 async def test_consumer_closes_without_waiting_for_a_lease_renewal(shared, a, loss):
-    async with a.kv.consumer("jobs") as consumer:
+    async with a.kv.consumer("jobs", retention=90) as consumer:
         await trio.sleep(1)
         if loss == "record deleted":
             await shared.store.delete(keys_of(consumer).consumer(consumer.member))
@@ -496,7 +496,7 @@ async def test_late_redrive_to_a_deleted_sub_channel_is_not_lost(slow, b):
 
 async def test_raising_the_retention_fences_the_existing_members(slow, b):
     """Otherwise an ack between the migration's read and its write would be undone."""
-    async with b.kv.producer("jobs") as producer, b.kv.consumer("jobs") as consumer:
+    async with b.kv.producer("jobs", retention=90) as producer, b.kv.consumer("jobs") as consumer:
         await producer.put(b"job")
         (message,) = await take(consumer, 1)
         rebind = slow.hold(Put, "/log/")
@@ -509,7 +509,7 @@ async def test_raising_the_retention_fences_the_existing_members(slow, b):
 
 
 async def test_late_migration_step_does_not_restore_acknowledged_messages(slow, b):
-    async with b.kv.producer("jobs") as producer:
+    async with b.kv.producer("jobs", retention=90) as producer:
         await producer.put(b"job")
     rebind = slow.hold(Put, "/log/")
     async with background(slow.kv.open_producer, "jobs", retention=600):
@@ -525,7 +525,7 @@ async def test_late_migration_step_does_not_restore_acknowledged_messages(slow, 
 @pytest.mark.parametrize(("late_write", "last_write"), [(0, 1), (1, 2)], ids=["begin", "finish"])
 async def test_late_migration_step_does_not_replace_a_newer_migration(shared, slow, b, late_write, last_write):
     """A migration writes the settings twice. The newer one moves the messages to its lease, and is then cancelled."""
-    async with b.kv.producer("jobs", ttl=10) as producer:
+    async with b.kv.producer("jobs", ttl=10, retention=10) as producer:
         await producer.put(b"job")
     late = slow.hold(Put, "/meta", skip=late_write)
     async with background(slow.kv.open_producer, "jobs", retention=20) as opened:
@@ -539,3 +539,16 @@ async def test_late_migration_step_does_not_replace_a_newer_migration(shared, sl
     async with opened[0]:
         await trio.sleep(60)
         assert (await b.kv.channel("jobs")).messages == 1
+
+
+@pytest.mark.parametrize("step", [0, 1])
+async def test_late_release_of_an_empty_channel_spares_a_new_message(a, slow, step):
+    leaving = await slow.kv.open_producer("jobs")
+    request = slow.hold(Put, "/meta", skip=step)
+    async with background(leaving.aclose):
+        await request.wait_sent()
+        async with a.kv.producer("jobs") as producer:
+            await producer.put(b"new")
+        await request.arrive()
+    await trio.sleep(1000)
+    assert await a.kv.purge("jobs") == 1

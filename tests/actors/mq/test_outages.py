@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import pytest
 import trio
 
-from actors.mq import ChannelClosed, DeliveryEnded, PutInterrupted
+from actors.mq import DeliveryEnded
 
 from ._clients import consume, is_empty, keys_of, lease_of_payloads, numbers, own_lease, take
 
@@ -52,49 +52,31 @@ async def test_members_survive_an_outage_shorter_than_the_ttl(shared: SharedStor
 
 
 @pytest.mark.parametrize("shared", ["inline", "fetched"], indirect=True)
-async def test_outage_longer_than_the_ttl_closes_members(shared: SharedStores, a: Process, b: Process) -> None:
-    """Partitioned members close before others take over, and their later writes are fenced."""
+async def test_outage_longer_than_the_ttl_fences_members(shared: SharedStores, a: Process, b: Process) -> None:
+    """Others take over from partitioned members, whose deliveries end. Those then rejoin with new leases."""
     producer, frames = await a.kv.open_producer("frames"), await a.kv.open_consumer("frames")
-    keeper = await b.kv.open_producer("frames")
+    keeper, leases = await b.kv.open_producer("frames"), {own_lease(producer), own_lease(frames)}
     await producer.put_many(numbers(4))
     held = await take(frames, 2)
     a.store.partition()
-    errors: list[ChannelClosed] = []
-    start = trio.current_time()
-
-    async def put() -> None:
-        with pytest.raises(ChannelClosed) as closed:
-            await producer.put(b"late")
-        errors.append(closed.value)
-
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(put)
-        with pytest.raises(ChannelClosed):
-            await take(frames, 3, within=TTL)
-        others = await b.kv.open_consumer("frames")
-    assert trio.current_time() - start < TTL
-    got = await consume(others, 4, within=TTL)
-    assert got == numbers(4)
-    a.store.heal()
-    await trio.sleep(TTL)
-    for message in held:
-        with pytest.raises(DeliveryEnded):
-            await message.ack()
-    with pytest.raises(ChannelClosed):
-        await producer.put(b"later")
-    (error,) = errors
-    assert error.__cause__ is None or isinstance(error.__cause__, PutInterrupted)
-    assert await is_empty(others)
-    assert {own_lease(producer), own_lease(frames)}.isdisjoint(shared.store.state().leases)
-    async with a.kv.producer("frames") as again:
-        await again.put(b"again")
-        assert await consume(others, 1) == [b"again"]
+    async with b.kv.consumer("frames") as others:
+        assert await consume(others, 4, within=2 * TTL) == numbers(4)
+        assert not any(message.is_in_flight for message in held)
+        a.store.heal()
+        await trio.sleep(TTL)
+        for message in held:
+            with pytest.raises(DeliveryEnded):
+                await message.ack()
+        assert await is_empty(others)
+    assert leases.isdisjoint(shared.store.state().leases)
+    await producer.put(b"again")
+    assert await consume(frames, 1) == [b"again"]
     await keeper.aclose()
 
 
 async def test_abandoned_channel_expires_in_both_stores(shared: SharedStores, a: Process, b: Process) -> None:
     """Only the id counter remains, so ids are never reused."""
-    producer, frames = await a.kv.open_producer("frames"), await b.kv.open_consumer("frames")
+    producer, frames = await a.kv.open_producer("frames", retention=TTL), await b.kv.open_consumer("frames")
     await producer.put_many([b"x" * 5000] * 5)
     (await take(frames, 1))[0].extend()
     await a.kill()

@@ -79,7 +79,7 @@ async def test_counters_are_exact_across_restarts_and_equal_names(actor_system):
 async def test_channel_clients_that_close_between_scrapes_are_counted(actor_system):
     page = start_metrics(actor_system, ServiceLifecycle())
     for _ in range(2):
-        async with open_channels(system=actor_system) as client, client.producer("jobs") as producer:
+        async with open_channels("embedded:", system=actor_system) as client, client.producer("jobs") as producer:
             await producer.put(b"job")
     assert scrape(page)['tenure_channels_messages_total{channel="jobs",event="put"}'] == 2
 

@@ -171,7 +171,7 @@ async def test_a_worker_is_listed_with_its_error_and_infrastructure_starts_colla
         raise DoNotRetry("no such customer")
 
     async with (
-        open_channels(system=actor_system, instance="a") as kv,
+        open_channels("embedded:", system=actor_system, instance="a") as kv,
         open_entities(actor_system, partial(Journal, ["line"]), store="embedded:") as entities,
     ):
         worker = Child(ChannelWorker(kv, "mail", handle, retention=math.inf), name="mail")

@@ -94,7 +94,7 @@ async def cancelled_in_cleanup(system):
 
 
 async def channel_worker(system):
-    async with open_channels(system=system) as kv, kv.producer("jobs") as producer:
+    async with open_channels("embedded:", system=system) as kv, kv.producer("jobs") as producer:
         worker = await system.spawn(ChannelWorker(kv, "jobs", fail))
         await producer.put(b"job")
         await trio.sleep(0.5)

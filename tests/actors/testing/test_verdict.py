@@ -34,7 +34,7 @@ async def stops_early_in_a_nursery(system):
 
 
 async def stops_early_in_a_context_manager(system):
-    async with open_channels(system=system):
+    async with open_channels("embedded:", system=system):
         system.stop()
         await trio.sleep(60)
         raise AssertionError("unreachable")
@@ -82,7 +82,7 @@ def test_a_block_may_end_with_a_wait_for_the_shutdown():
             system.stop()
             await trio.sleep_forever()
         reports.append(system.report)
-        async with open_test_system() as system, open_channels(system=system):
+        async with open_test_system() as system, open_channels("embedded:", system=system):
             system.drain()
             await trio.sleep(60)
         reports.append(system.report)

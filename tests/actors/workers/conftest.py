@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from contextlib import asynccontextmanager, suppress
 from functools import partial
 
@@ -72,12 +71,12 @@ class Channel(Queue):
             store.partition()
 
         async with open_channels(store, system=process.system) as kv:
-            process.worker, process.disconnect = partial(ChannelWorker, kv, retention=math.inf, ttl=10), disconnect
+            process.worker, process.disconnect = partial(ChannelWorker, kv, ttl=10), disconnect
             yield
 
     async def put(self, *texts, name="work"):
         if name not in self._producers:
-            self._producers[name] = await self.kv.open_producer(name, retention=math.inf, ttl=10)
+            self._producers[name] = await self.kv.open_producer(name, ttl=10)
         await self._producers[name].put_many([text.encode() for text in texts])
 
     async def outcome(self, name="work"):

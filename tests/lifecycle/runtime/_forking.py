@@ -127,7 +127,7 @@ async def in_worker(system, function):
     def handle(message):
         trio.from_thread.run_sync(send.send_nowait, function())
 
-    async with open_channels(system=system) as kv, kv.producer("jobs") as jobs:
+    async with open_channels("embedded:", system=system) as kv, kv.producer("jobs") as jobs:
         supervision = await system.supervise(one_for_one(), Child(ChannelWorker(kv, "jobs", handle)))
         await jobs.put(b"")
         result = await receive.receive()

@@ -39,7 +39,9 @@ async def open_(process: Process, role: str) -> Producer | Consumer:
 async def test_concurrent_endpoint_closes_run_once(shared: SharedStores, role: str) -> None:
     log = StoreLog(shared.store)
     async with open_channels(log.store(shared.store.client("a"), "a"), payload=shared.payloads) as kv:
-        endpoint = await (kv.open_producer("frames") if role == "producer" else kv.open_consumer("frames"))
+        endpoint = await (
+            kv.open_producer("frames", retention=90) if role == "producer" else kv.open_consumer("frames", retention=90)
+        )
         async with trio.open_nursery() as nursery:
             for _ in range(10):
                 nursery.start_soon(endpoint.aclose)
@@ -189,7 +191,7 @@ async def tell():
 async def main():
     store = MemoryStore()
     log.append(StoreLog(store))
-    async with open_channels(log[0].store(store, "kv")) as kv, kv.consumer("frames") as frames:
+    async with open_channels(log[0].store(store, "kv")) as kv, kv.consumer("frames", retention=90) as frames:
         trio.lowlevel.spawn_system_task(tell)
         await frames.get()
 

@@ -64,7 +64,7 @@ async def test_worker_keeps_its_own_settings_through_a_rejoin_and_a_change(share
 
 @pytest.mark.parametrize(("channel_ttl", "worker_ttl"), [(10, 120), (90, 5)])
 async def test_worker_ttl_does_not_affect_the_channel_leases(shared, a, channel_ttl, worker_ttl):
-    producer = await a.kv.open_producer("jobs", ttl=channel_ttl)
+    producer = await a.kv.open_producer("jobs", ttl=channel_ttl, retention=channel_ttl)
     async with worker(a, ttl=worker_ttl) as calls:
         await producer.put(LARGE, delay=150)
         await producer.aclose()
@@ -153,7 +153,7 @@ async def test_running_members_adopt_ttl_without_redelivery(shared, a, b, caplog
         assert await consume(consumer, 1) == [LARGE]
         assert await is_empty(consumer, 5)
         assert [await member_ttl(shared, one.member) for one in (producer, consumer)] == [ttl, ttl]
-        assert (await stored(a)).retention == (retention or 90)
+        assert (await stored(a)).retention == retention
     assert "not written" not in caplog.text
 
 

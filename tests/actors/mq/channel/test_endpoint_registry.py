@@ -126,7 +126,7 @@ async def test_failed_open_does_not_block_close() -> None:
 
 async def open_all(kv: ChannelClient) -> list[Producer | Consumer]:
     return [
-        await kv.open_producer("frames"),
+        await kv.open_producer("frames", retention=90),
         await kv.open_consumer("frames"),
         await kv.open_consumer("frames", dead_letters=True),
     ]
@@ -212,7 +212,7 @@ async def test_closing_state_is_distinct_from_closed(shared: SharedStores, role:
 async def test_endpoints_close_before_leases_and_stores() -> None:
     """The order is endpoints, lease keepalive, stores."""
     log: list[str] = []
-    async with open_channels() as kv:
+    async with open_channels("embedded:") as kv:
         endpoints = await open_all(kv)
 
         class Last:
@@ -378,7 +378,7 @@ def test_client_close_at_every_step_of_an_open(how: Literal["made", "joined"], r
             trio.open_nursery() as nursery,
         ):
             if how == "joined":
-                await other.open_producer("frames")
+                await other.open_producer("frames", retention=90)
             closing, closed = trio.Event(), trio.Event()
 
             async def close() -> None:
@@ -397,7 +397,11 @@ def test_client_close_at_every_step_of_an_open(how: Literal["made", "joined"], r
             steps.begin(begin_to_close)
             opened: Producer | Consumer | None = None
             try:
-                opened = await (kv.open_producer("frames") if role == "producer" else kv.open_consumer("frames"))
+                opened = await (
+                    kv.open_producer("frames", retention=90)
+                    if role == "producer"
+                    else kv.open_consumer("frames", retention=90)
+                )
             except ClientClosed:
                 assert steps.has_acted
             steps.end()

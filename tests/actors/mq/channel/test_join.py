@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 
 @pytest.mark.row("channels:A1")
 async def test_new_channel_binds_all_keys_to_leases(shared: SharedStores, a: Process) -> None:
-    async with a.kv.producer("frames", ttl=60) as producer:
+    async with a.kv.producer("frames", ttl=60, retention=60) as producer:
         attachment = producer._engine.membership
         leases = {attachment.meta.shared_lease, own_lease(producer)}
         assert set(shared.store.state().leases) == leases
@@ -55,7 +55,7 @@ async def test_crash_during_creation_leaves_no_keys(shared: SharedStores) -> Non
         opened: list[Producer] = []
         with trio.move_on_after(1):
             try:
-                opened.append(await process.kv.open_producer("frames"))
+                opened.append(await process.kv.open_producer("frames", retention=90))
             except StoreError:
                 pass
         keys = [key for key in await shared.keys() if not key.startswith("ids/")]
@@ -98,7 +98,7 @@ async def test_join_by_unknown_id_raises(shared: SharedStores, a: Process) -> No
 async def test_channel_deletion_during_join_leaves_no_member(
     shared: SharedStores, a: Process, b: Process, by: str
 ) -> None:
-    async with a.kv.producer("frames") as producer:
+    async with a.kv.producer("frames", retention=90) as producer:
         leases = set(shared.store.state().leases)
         b.store.faults.next("commit", "slow", delay=5)
         found: list[object] = []
@@ -271,7 +271,7 @@ async def test_weight_applies_after_the_producer_leaves(shared: SharedStores, a:
 @all_payload_modes
 @pytest.mark.row("channels:A50")
 async def test_unused_channel_expires(shared: SharedStores, a: Process, b: Process) -> None:
-    producer, frames = await a.kv.open_producer("frames", ttl=60), await b.kv.open_consumer("frames")
+    producer, frames = await a.kv.open_producer("frames", ttl=60, retention=60), await b.kv.open_consumer("frames")
     await producer.put_many([b"x" * 5000] * 20)
     held = await take(frames, 5)
     await held[0].ack()
@@ -310,7 +310,7 @@ async def test_lost_payloads_dead_letter_only_their_own_messages(shared: SharedS
 @all_payload_modes
 @pytest.mark.row("channels:A120")
 async def test_channel_expiring_before_its_payloads_raises(shared: SharedStores, a: Process, b: Process) -> None:
-    producer, frames = await a.kv.open_producer("frames"), await a.kv.open_consumer("frames")
+    producer, frames = await a.kv.open_producer("frames", retention=90), await a.kv.open_consumer("frames")
     await producer.put_many(numbers(3))
     await shared.store.revoke(producer._engine.membership.meta.shared_lease)
     with trio.fail_after(60):

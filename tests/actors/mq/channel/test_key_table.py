@@ -54,7 +54,7 @@ class Recorded:
 
     async def producer(self, name: str, kind: Kind | None = None) -> Producer:
         producer = await (await self.client(name, "Producer")).open_producer(
-            "frames", kind=kind, max_deliveries=1, max_dead_letters=1, dead_letter_policy="drop_newest"
+            "frames", kind=kind, retention=90, max_deliveries=1, max_dead_letters=1, dead_letter_policy="drop_newest"
         )
         self.know(producer)
         return producer

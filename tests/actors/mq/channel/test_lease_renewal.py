@@ -27,11 +27,13 @@ roles = pytest.mark.parametrize("role", ["producer", "consumer", "reader"])
 
 
 async def open_(
-    process: Process, role: str, channel: str | int = "frames", *, keep: bool = True
+    process: Process, role: str, channel: str | int = "frames", *, keep: bool = True, retention: int | None = None
 ) -> Producer | Consumer:
     if role == "producer":
-        return await process.kv.open_producer(channel, keep_shared_leases=keep)
-    return await process.kv.open_consumer(channel, dead_letters=role == "reader", keep_shared_leases=keep)
+        return await process.kv.open_producer(channel, keep_shared_leases=keep, retention=retention)
+    return await process.kv.open_consumer(
+        channel, dead_letters=role == "reader", keep_shared_leases=keep, retention=retention
+    )
 
 
 def kept_by(process: Process) -> dict[int, tuple[int, tuple[str, ...]]]:
@@ -91,7 +93,7 @@ async def test_any_member_keeps_the_channel_alive(
     shared: SharedStores, a: Process, b: Process, role: str, has_put: bool
 ) -> None:
     """The channel outlives its creator and the TTL of its leases."""
-    maker = await a.kv.open_producer("frames")
+    maker = await a.kv.open_producer("frames", retention=90)
     await maker.put_many([b"x" * 5000, *numbers(3)])
     joined = await open_(b, role)
     if has_put:
@@ -113,7 +115,7 @@ async def test_any_member_keeps_the_channel_alive(
 @pytest.mark.row("channels:B5")
 async def test_channel_expires_if_no_member_renews_it(shared: SharedStores, a: Process, b: Process, role: str) -> None:
     """Blocked gets and puts raise."""
-    maker = await a.kv.open_producer("frames", ttl=60)
+    maker = await a.kv.open_producer("frames", ttl=60, retention=60)
     await maker.put_many([b"x" * 5000] * 3)
     guest = await open_(b, role, keep=False)
     await trio.sleep(FOR_LONG)
@@ -145,7 +147,7 @@ async def test_channel_expires_if_no_member_renews_it(shared: SharedStores, a: P
 async def test_member_lease_is_granted_last(shared: SharedStores, a: Process, role: str) -> None:
     """A slow payload store therefore uses none of its TTL."""
     shared.faulty.delay("grant", seconds=20)
-    endpoint = await open_(a, role)
+    endpoint = await open_(a, role, retention=90)
     meta = endpoint._engine.membership.meta
     assert trio.current_time() == pytest.approx(20, abs=0.1)
     assert (await shared.store.time_to_live(own_lease(endpoint))).remaining == pytest.approx(90, abs=0.1)
@@ -163,7 +165,7 @@ async def test_expiry_during_join_raises_a_channel_error(
     shared: SharedStores, a: Process, b: Process, gone: str
 ) -> None:
     """The lease is checked before any key is bound to it, and nothing leaks."""
-    maker = await a.kv.open_producer("frames")
+    maker = await a.kv.open_producer("frames", retention=90)
     meta = maker._engine.membership.meta
     before = shared.store.state()
     if gone == "payload":
@@ -228,7 +230,7 @@ async def test_leases_are_not_recreated_under_a_live_member(shared: SharedStores
     """Members of a channel that has ended close. They do not create an empty one in its place."""
     log = StoreLog(shared.store)
     a = await shared.process("a")
-    maker = await a.kv.open_producer("frames")
+    maker = await a.kv.open_producer("frames", retention=90)
     async with open_channels(log.store(shared.store.client("b"), "b"), payload=shared.payloads) as kv:
         member = (
             await kv.open_producer("frames")

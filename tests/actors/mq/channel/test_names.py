@@ -146,7 +146,7 @@ async def test_joining_writes_only_the_member_record(shared: SharedStores, a: Pr
 
 @pytest.mark.row("channels:A90")
 async def test_stale_name_gets_one_new_channel(shared: SharedStores, a: Process, b: Process) -> None:
-    async with a.kv.producer("frames") as producer:
+    async with a.kv.producer("frames", retention=90) as producer:
         await shared.store.delete(keys_of(producer).meta)
         opened = await open_all([a, b] * 8)
         (channel,) = {one.channel for one in opened}
@@ -162,7 +162,7 @@ async def test_stale_name_gets_one_new_channel(shared: SharedStores, a: Process,
 @pytest.mark.row("channels:A91")
 async def test_stale_name_cleanup_keeps_a_reassigned_name(shared: SharedStores, a: Process, b: Process) -> None:
     """The name is reassigned after a client finds it stale but before the client deletes it."""
-    old = await a.kv.open_producer("frames")
+    old = await a.kv.open_producer("frames", retention=90)
     await shared.store.delete(keys_of(old).meta)
     b.store.faults.next("transact", "slow", delay=2)
     found: list[Consumer] = []

@@ -23,12 +23,11 @@ from .._clients import all_payload_modes, consume, is_empty, numbers, take
 LARGE = b"x" * 5000
 
 
-@pytest.mark.parametrize(("retention", "lifetime"), [(None, 90), (10, 90), (1000, 1000)])
-async def test_channel_lasts_its_full_lifetime_after_the_last_close(a, caplog, retention, lifetime):
+@pytest.mark.parametrize(("retention", "lifetime"), [(10, 90), (1000, 1000)])
+async def test_channel_lasts_its_full_lifetime_after_the_last_close(a, retention, lifetime):
     async with a.kv.producer("jobs", retention=retention) as producer:
         await producer.put_many([LARGE, b"small"])
         await trio.sleep(25)
-    assert ("still holds messages" in caplog.text) == (retention is None)
     await trio.sleep(lifetime - 1)
     async with a.kv.consumer("jobs") as consumer:
         assert await consume(consumer, 2) == [LARGE, b"small"]
@@ -54,7 +53,7 @@ async def test_ttl_detects_a_dead_consumer_despite_infinite_retention(a, b):
 
 @all_payload_modes
 async def test_raising_retention_keeps_messages_and_members(a, b):
-    async with a.kv.producer("jobs") as producer, a.kv.consumer("jobs") as consumer:
+    async with a.kv.producer("jobs", retention=90) as producer, a.kv.consumer("jobs") as consumer:
         await producer.put_many([b"0", LARGE, b"2"])
         async with b.kv.producer("jobs", retention=1000), b.kv.producer("jobs", retention=500):
             await producer.put(b"3")
@@ -68,7 +67,7 @@ async def test_raising_retention_keeps_messages_and_members(a, b):
     ("call", "after"), [("transact", 0), ("grant", 0), ("commit", 0), ("commit", 1), ("revoke", 0)]
 )
 async def test_next_member_completes_an_interrupted_migration(a, b, call, after):
-    async with a.kv.producer("jobs") as producer:
+    async with a.kv.producer("jobs", retention=90) as producer:
         await producer.put_many([LARGE, b"small"])
     for _ in range(after):
         b.store.faults.next(call, "slow")

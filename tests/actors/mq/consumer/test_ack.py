@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING
 import pytest
 import trio
 
-from actors.mq import MPSC, ChannelClosed, DeliveryEnded, SettingRefused
+from actors.mq import MPSC, DeliveryEnded, NoMessage, SettingRefused
+from actors.testing import eventually
 
 from .._clients import (
     all_payload_modes,
@@ -209,12 +210,14 @@ async def test_late_offset_commit_is_fenced(shared: SharedStores, a: Process, b:
 async def test_consumer_stops_before_its_claim_expires(shared: SharedStores, a: Process, b: Process) -> None:
     frames = await a.kv.open_consumer("frames", kind=MPSC)
     owner = keys_of(frames).owner("1")
-    async with b.kv.producer("frames"):
+    async with b.kv.producer("frames") as producer:
+        await producer.put_many(numbers(2))
+        held = await frames.get()
         a.store.partition()
         start = trio.current_time()
-        with pytest.raises(ChannelClosed) as caught:
-            await frames.get()
-        assert "lease" in caught.value.reason
+        await eventually(lambda: not held.is_in_flight, 90, poll=0.5)
+        with pytest.raises(NoMessage):
+            frames.get_nowait()
         assert await shared.store.get(owner) is not None
         assert trio.current_time() - start <= 90
         await trio.sleep(start + 91 - trio.current_time())
@@ -223,13 +226,16 @@ async def test_consumer_stops_before_its_claim_expires(shared: SharedStores, a: 
 
 
 @pytest.mark.row("channels:A42")
-async def test_lease_revocation_closes_the_consumer_immediately(shared: SharedStores, a: Process) -> None:
-    frames = await a.kv.open_consumer("frames")
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(shared.store.revoke, own_lease(frames))
-        with trio.fail_after(1), pytest.raises(ChannelClosed) as caught:
-            await frames.get()
-        assert "gone" in caught.value.reason
+async def test_lease_revocation_ends_the_deliveries_immediately(shared: SharedStores, a: Process) -> None:
+    async with a.kv.producer("frames") as producer, a.kv.consumer("frames") as frames:
+        await producer.put(b"0")
+        held, member = await frames.get(), frames.member
+        await shared.store.revoke(own_lease(frames))
+        await trio.sleep(0.1)
+        with pytest.raises(DeliveryEnded):
+            await held.ack()
+        assert await consume(frames, 1) == [b"0"]
+        assert frames.member != member
 
 
 # -- at most once
@@ -263,7 +269,7 @@ async def test_at_most_once_does_not_deliver_without_a_stored_ack(a: Process, b:
         a.store.faults.next("commit", "error", times=10_000)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(partition_past_ttl, a, 30)
-            with pytest.raises(ChannelClosed):
+            with pytest.raises(trio.TooSlowError), trio.fail_after(125):
                 await frames.get()
         a.store.faults.clear()
         async with b.kv.consumer("frames") as frames:

@@ -11,7 +11,7 @@ import trio
 from actors.mq import ChannelClosed, Consumer, Message, Outgoing, SettingRefused
 from tests._scale import scaled
 
-from .._clients import all_payload_modes, consume, is_empty, main_payload_modes, numbers, own_lease, payloads_of, take
+from .._clients import all_payload_modes, consume, is_empty, main_payload_modes, numbers, payloads_of, take
 
 if TYPE_CHECKING:
     from .._clients import Process, SharedStores
@@ -179,9 +179,9 @@ async def test_several_tasks_iterate_over_one_consumer(a: Process) -> None:
 
 
 @pytest.mark.row("channels:A113")
-async def test_iteration_raises_when_the_lease_is_lost(shared: SharedStores, a: Process) -> None:
+async def test_iteration_raises_when_the_channel_is_deleted(a: Process) -> None:
     async with a.kv.consumer("frames") as frames:
-        await shared.store.revoke(own_lease(frames))
+        await a.kv.delete("frames")
         with pytest.raises(ChannelClosed):
             async for _ in frames:
                 pass

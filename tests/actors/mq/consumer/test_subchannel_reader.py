@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 async def test_each_delayed_message_wakes_an_idle_consumer(autojump_clock: trio.testing.MockClock) -> None:
-    async with open_channels() as kv, kv.producer("jobs") as jobs, kv.consumer("jobs") as reader:
+    async with open_channels("embedded:") as kv, kv.producer("jobs") as jobs, kv.consumer("jobs") as reader:
         for delay in (5, 3, 4):
             begun = trio.current_time()
             await jobs.put(b"x", delay=delay)
@@ -29,7 +29,7 @@ async def test_each_delayed_message_wakes_an_idle_consumer(autojump_clock: trio.
 
 async def test_consuming_dead_letters_frees_no_capacity(autojump_clock: trio.testing.MockClock) -> None:
     async with (
-        open_channels() as kv,
+        open_channels("embedded:") as kv,
         kv.producer("jobs", capacity=3, max_deliveries=1) as jobs,
         kv.consumer("jobs") as reader,
         kv.consumer("jobs", dead_letters=True) as dead,
@@ -48,7 +48,7 @@ async def test_consuming_dead_letters_frees_no_capacity(autojump_clock: trio.tes
 
 
 async def test_recreated_sub_channel_keeps_its_counters(autojump_clock: trio.testing.MockClock) -> None:
-    async with open_channels() as kv, kv.producer("jobs") as jobs, kv.consumer("jobs") as reader:
+    async with open_channels("embedded:") as kv, kv.producer("jobs") as jobs, kv.consumer("jobs") as reader:
 
         async def put_and_take(count: int) -> None:
             await jobs.put_many([b"x"] * count)

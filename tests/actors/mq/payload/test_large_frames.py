@@ -69,7 +69,10 @@ def test_benchmark_records_each_consumer_count_and_payload_kind(
 async def test_benchmark_array_is_delivered_as_an_array() -> None:
     body = bytes(range(256)) * 1024
     job = Job("producer", "frames", size=len(body))
-    async with open_channels() as client, client.consumer("frames", ttl=job.ttl, capacity=job.capacity) as frames:
+    async with (
+        open_channels("embedded:") as client,
+        client.consumer("frames", ttl=job.ttl, capacity=job.capacity) as frames,
+    ):
         for arrays in (False, True):
             async with Channel(client, replace(job, arrays=arrays)).producer() as put:
                 await put([body])

@@ -46,14 +46,14 @@ async def peak(kv: ChannelClient) -> float:
 
 @pytest.mark.row("channels:A12")
 async def test_an_array_is_copied_once_on_the_embedded_store() -> None:
-    async with open_channels() as kv:
+    async with open_channels("embedded:") as kv:
         assert await peak(kv) < 1.2
 
 
 @pytest.mark.row("channels:A12")
 async def test_array_copies_through_redis_are_bounded() -> None:
     with RedisServer() as redis:
-        async with open_channels(payload=redis.url) as kv:
+        async with open_channels("embedded:", payload=redis.url) as kv:
             assert await peak(kv) < 2.5
 
 
@@ -74,7 +74,7 @@ async def test_small_fetches_are_batched_and_large_ones_concurrent(
 ) -> None:
     payloads = Counted(MemoryStore())
     async with (
-        open_channels(payload=payloads) as kv,
+        open_channels("embedded:", payload=payloads) as kv,
         kv.producer("frames") as producer,
         kv.consumer("frames") as frames,
     ):

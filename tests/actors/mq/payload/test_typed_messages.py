@@ -131,7 +131,7 @@ async def test_typed_worker_dead_letters_other_messages(virtual_time):
     async def handle(order):
         handled.append(order)
 
-    async with open_system() as system, open_channels(system=system) as kv:
+    async with open_system() as system, open_channels("embedded:", system=system) as kv:
         with pytest.raises(SettingRefused, match="extra"):
             ChannelWorker(kv, "jobs", handle, message_type=Untyped)
         async with kv.producer("jobs", max_deliveries=2) as producer:

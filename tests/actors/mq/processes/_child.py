@@ -139,9 +139,9 @@ class Worker:
         if name in self.consumers:
             await self.consumers.pop(name).aclose()
 
-    async def closed(self, name: str = "") -> None:
-        """Wait until the named consumer has closed itself."""
-        await eventually(lambda: self.consumers[name].is_closed, within=30)
+    async def lost(self) -> None:
+        """Wait until the deliveries of all unsettled messages have ended."""
+        await eventually(lambda: not any(message.is_in_flight for message in self.in_hand), within=30)
 
     # -- putting
 

@@ -111,7 +111,7 @@ class RandomWorkload:
             await child.stop()
             await trio.sleep(dice.uniform(1.5, 2.0) * self.ttl)
             child.resume()
-            await child.wait_for_events("closed")
+            await trio.sleep(0.3 * self.ttl)  # It finds that it was fenced, and rejoins.
 
     # -- invariants
 

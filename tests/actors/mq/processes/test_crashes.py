@@ -64,7 +64,7 @@ async def a_producer_dies_before_anybody_reads(site: Site) -> None:
     await producer.wait_for_events("put", 8)
     await producer.kill()
 
-    joined, own = await consumer.do("consume", channel=channel)  # before the unused channel expires
+    joined, own = await consumer.do("consume", channel=channel)
     assert joined == channel
     assert own != member
     await consumer.do("keep_working")
@@ -97,7 +97,7 @@ async def consumer_closes_gracefully(site: Site) -> None:
 
 async def all_die(site: Site) -> None:
     producer, consumer = [await site.child(name) for name in ("producer", "consumer")]
-    await producer.do("produce", ttl=TTL)
+    await producer.do("produce", ttl=TTL, retention=TTL)
     await consumer.do("consume")
     await producer.do("put", count=8)
     await consumer.do("get", count=2)

@@ -5,7 +5,6 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING
 
-import pytest
 import trio
 
 from actors.testing import eventually
@@ -25,7 +24,7 @@ async def test_store_outages_and_restarts(etcd: EtcdServer, redis: RedisServer) 
     # Starting a server blocks the event loop, which would stall the proxies of the other scenarios.
     with EtcdServer(name="restarts") as own_etcd, RedisServer() as own_redis:
         restart = partial(the_servers_restart, own_etcd, own_redis)
-        await run_scenarios(etcd, redis, short_outage, a_long_outage_ends_a_member, restart)
+        await run_scenarios(etcd, redis, short_outage, a_long_outage_replaces_a_member, restart)
 
 
 async def flow(child: Child, **settings: int) -> int:
@@ -80,7 +79,7 @@ async def short_outage(site: Site) -> None:
         await far.end()  # before its proxy closes
 
 
-async def a_long_outage_ends_a_member(site: Site) -> None:
+async def a_long_outage_replaces_a_member(site: Site) -> None:
     async with open_proxy(site.etcd.endpoint) as proxy:
         far = await site.child("far", store=site.etcd.url(site.name, proxy=proxy.endpoint))
         near = await site.child("near")
@@ -89,20 +88,17 @@ async def a_long_outage_ends_a_member(site: Site) -> None:
         await far.do("consume")
         await far.do("put", count=8)
         proxy.blackhole()
-        put, got = far.order("put"), far.order("get", count=100)
-        for order, reason in (
-            (put, "in flight"),
-            (got, "member lease"),
-        ):
-            with trio.fail_after(TTL + SLOW), pytest.raises(CommandFailed) as refused:  # while the store is still down
-                await far.answer(order)
-            assert refused.value.error == "ChannelClosed"
-            assert reason in refused.value.reason
+        put = far.order("put")
         await eventually(lambda: is_alone(site, near), within=TTL + 2 + SLOW, poll=0.2)
         proxy.heal()  # delayed requests arrive now
-        await far.end()
+        try:
+            await far.answer(put)
+        except CommandFailed as error:  # A consumer may have forgotten the producer, and so the outcome of its put.
+            assert "in flight" in error.reason
+        await far.do("put", count=4)  # as a new member
         await more(near)
         await finish(site, near)
+        await far.end()
 
 
 async def is_alone(site: Site, child: Child) -> bool:

@@ -60,14 +60,11 @@ async def consumer_paused_past_ttl(site: Site) -> None:
     before = await messages_of(site)
     acks = sleeps.order("ack", count=4)  # may be the first thing that it runs on resuming
     sleeps.resume()
-    closed = await refusal(sleeps, sleeps.order("get", count=8))
-    assert closed.error == "ChannelClosed"
-    assert "member lease" in closed.reason
     try:
         await sleeps.answer(acks)
     except CommandFailed as error:
         assert error.error == "DeliveryEnded"
-    await sleeps.do("closed")  # it closes itself
+    await sleeps.do("lost")
     late = await refusal(sleeps, sleeps.order("ack", count=1))
     assert late.error == "DeliveryEnded"
     await sleeps.end()
@@ -92,12 +89,11 @@ async def producer_paused_past_ttl(site: Site) -> None:
     small, large = sleeps.order("put", count=3), sleeps.order("put", count=4)
     sleeps.resume()
     for order in (small, large):
-        closed = await refusal(sleeps, order)
-        assert closed.error == "ChannelClosed"
+        await sleeps.answer(order)  # as a new member
     await sleeps.end()
     await consumer.do("keep_working")
     await lives.do("put", count=4)
-    await eventually(lambda: len(consumer.events_of("done")) >= 12)
+    await eventually(lambda: len(consumer.events_of("done")) >= 19)
     assert site.names("done") == site.names("put")
 
 

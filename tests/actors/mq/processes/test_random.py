@@ -21,7 +21,7 @@ SECONDS = 15.0
 async def test_random_process_failures_lose_and_reorder_nothing(site: Site) -> None:
     workload = RandomWorkload(site, 1 if os.environ.get("CI") else randrange(10**6))
     print("seed", workload.seed)  # reproduces the actions but not their timing
-    async with site.open_client() as kv, kv.producer("jobs", ttl=TTL):
+    async with site.open_client() as kv, kv.producer("jobs", ttl=TTL, retention=TTL):
         await workload.run(SECONDS)
         traces = await site.traces()
     assert list(workload.violations()) == []

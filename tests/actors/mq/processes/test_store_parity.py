@@ -124,7 +124,7 @@ async def _try(message: Message, seen: Traffic, *, returned: bool) -> bool:
 async def test_embedded_and_etcd_stores_deliver_identically(
     etcd: EtcdServer, redis: RedisServer, program: list[Round]
 ) -> None:
-    async with open_channels() as kv:
+    async with open_channels("embedded:") as kv:
         here = await traffic(kv, program)
     async with open_channels(etcd.url(f"alike-{token_hex(4)}"), payload=redis.url) as kv:
         there = await traffic(kv, program)
@@ -139,7 +139,7 @@ async def test_dead_letter_limit_matches_across_stores(
 ) -> None:
     async with open_channels(etcd.url(policy), payload=redis.url) as kv:
         there = await too_many_dead_letters(kv, policy)
-    async with open_channels() as kv:
+    async with open_channels("embedded:") as kv:
         assert await too_many_dead_letters(kv, policy) == there == ([7, 8, 9] if policy == "drop_oldest" else [0, 1, 2])
 
 

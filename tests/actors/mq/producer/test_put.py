@@ -270,17 +270,14 @@ async def test_producer_with_a_lost_lease_is_fenced(shared: SharedStores, a: Pro
     producer = await a.kv.open_producer("frames")
     async with b.kv.consumer("frames") as frames:
         await producer.put(b"0")
+        member = producer.member
         await shared.store.revoke(own_lease(producer))
-        before, leases = await shared.keys(), shared.store.state().leases
-        for _ in range(2):
-            with pytest.raises(ChannelClosed):
-                await producer.put(b"1")
-        assert await consume(frames, 1) == [b"0"]
+        await trio.sleep(1)
+        await producer.put(b"1")
+        assert len(await shared.keys(keys_of(frames).log("1", member))) == 1
+        assert producer.member != member
+        assert await consume(frames, 2) == [b"0", b"1"]
         assert await is_empty(frames, lasting=40)
-        assert set(await shared.keys()) <= set(before) | {keys_of(frames).freed("1")} | set(
-            await shared.keys(keys_of(frames).offsets(""))
-        )
-        assert set(shared.store.state().leases) <= set(leases)
 
 
 @all_payload_modes

@@ -200,7 +200,11 @@ async def test_snapshot_shows_settings_and_members(autojump_clock: trio.testing.
 
 
 async def test_dead_letters_are_counted_separately(autojump_clock: trio.testing.MockClock) -> None:
-    async with open_channels() as kv, kv.producer("jobs", max_deliveries=1) as jobs, kv.consumer("jobs") as reader:
+    async with (
+        open_channels("embedded:") as kv,
+        kv.producer("jobs", max_deliveries=1) as jobs,
+        kv.consumer("jobs") as reader,
+    ):
         await jobs.put_many([b"bad", b"worse", b"good"])
         for _ in range(2):
             await (await reader.get()).nack()
@@ -372,7 +376,7 @@ async def test_prefix_reads_are_paginated(autojump_clock: trio.testing.MockClock
 
 
 async def test_producer_snapshot_counts_stored_and_waiting_messages(autojump_clock: trio.testing.MockClock) -> None:
-    async with open_channels() as kv, kv.consumer("small", capacity=5) as reader:
+    async with open_channels("embedded:") as kv, kv.consumer("small", capacity=5) as reader:
         producer = await kv.open_producer("small")
         async with trio.open_nursery() as nursery:
             await producer.put_many([b"123"] * 5)
@@ -390,7 +394,7 @@ async def test_producer_snapshot_counts_stored_and_waiting_messages(autojump_clo
 
 
 async def test_consumer_snapshot_counts_outcomes(autojump_clock: trio.testing.MockClock) -> None:
-    async with open_channels() as kv, kv.producer("jobs", max_deliveries=2) as jobs:
+    async with open_channels("embedded:") as kv, kv.producer("jobs", max_deliveries=2) as jobs:
         consumer = await kv.open_consumer("jobs")
         await jobs.put_many([Outgoing(b"old", ttl=1), *[Outgoing(b"%d" % n) for n in range(9)]])
         await trio.sleep(5)
@@ -411,7 +415,7 @@ async def test_consumer_snapshot_counts_outcomes(autojump_clock: trio.testing.Mo
 
 
 async def test_takeover_counts_only_unfinished_messages(autojump_clock: trio.testing.MockClock) -> None:
-    async with open_channels() as kv, kv.producer("jobs") as jobs:
+    async with open_channels("embedded:") as kv, kv.producer("jobs") as jobs:
         await jobs.put_many([b"1", b"2", b"3"])
         for left in (2, 1):
             async with kv.consumer("jobs") as consumer:
@@ -423,7 +427,7 @@ async def test_takeover_counts_only_unfinished_messages(autojump_clock: trio.tes
 async def test_counters_survive_sub_channel_removal(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
-    async with open_channels() as kv, kv.producer("jobs") as jobs, kv.consumer("jobs") as first:
+    async with open_channels("embedded:") as kv, kv.producer("jobs") as jobs, kv.consumer("jobs") as first:
         async with kv.consumer("jobs"):
             await trio.sleep(5)  # there are two sub-channels now
         await trio.sleep(5)  # the first consumer owns both

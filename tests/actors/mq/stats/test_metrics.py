@@ -32,7 +32,11 @@ async def test_metrics_match_reference_counts(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     size = pack(b"12345", None).size
-    async with open_channels() as kv, kv.producer("jobs", max_deliveries=1) as jobs, kv.consumer("jobs") as reader:
+    async with (
+        open_channels("embedded:") as kv,
+        kv.producer("jobs", max_deliveries=1) as jobs,
+        kv.consumer("jobs") as reader,
+    ):
         metrics = ChannelMetrics(kv)
         for _ in range(100):
             await jobs.put(b"12345")
@@ -64,7 +68,7 @@ async def test_metrics_match_reference_counts(
 
 
 async def test_counters_survive_endpoint_close(autojump_clock: trio.testing.MockClock) -> None:
-    async with open_channels() as kv:
+    async with open_channels("embedded:") as kv:
         metrics = ChannelMetrics(kv)
         for turn in range(1, 4):
             async with kv.producer("jobs") as jobs, kv.consumer("jobs") as reader:
@@ -82,7 +86,7 @@ async def test_garbage_collected_producer_keeps_its_counts(autojump_clock: trio.
         producer: Producer = await kv.open_producer("jobs")
         await producer.put(b"x")
 
-    async with open_channels() as kv:
+    async with open_channels("embedded:") as kv:
         await put_and_forget(kv)
         await trio.sleep(5)
         found = parsed(ChannelMetrics(kv))
@@ -110,7 +114,7 @@ async def test_channel_label_cardinality_is_bounded(autojump_clock: trio.testing
 async def test_show_replaces_the_previous_snapshots(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
-    async with open_channels() as kv, kv.producer("jobs") as jobs:
+    async with open_channels("embedded:") as kv, kv.producer("jobs") as jobs:
         metrics = ChannelMetrics(kv)
         for count in (1, 2):
             await jobs.put(b"x")
@@ -122,7 +126,7 @@ async def test_show_replaces_the_previous_snapshots(
 
 async def test_metrics_can_be_collected_from_another_thread() -> None:
     registry = CollectorRegistry(auto_describe=True)
-    async with open_channels() as kv, kv.producer("jobs") as jobs:
+    async with open_channels("embedded:") as kv, kv.producer("jobs") as jobs:
         metrics = ChannelMetrics(kv)
         registry.register(metrics)
         await jobs.put(b"x")
@@ -134,7 +138,7 @@ async def test_metrics_can_be_collected_from_another_thread() -> None:
 
 def test_metrics_are_empty_after_the_run() -> None:
     async def main() -> ChannelMetrics:
-        async with open_channels() as kv:
+        async with open_channels("embedded:") as kv:
             return ChannelMetrics(kv)
 
     assert list(trio.run(main).collect()) == []
@@ -142,7 +146,7 @@ def test_metrics_are_empty_after_the_run() -> None:
 
 async def test_without_prometheus_the_error_names_the_extra(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "prometheus_client", None)
-    async with open_channels() as kv:
+    async with open_channels("embedded:") as kv:
         with pytest.raises(MetricsUnavailable):
             ChannelMetrics(kv)
 
@@ -155,7 +159,7 @@ async def test_a_message_ages_a_channel_only_once_it_is_due(autojump_clock, is_b
         found = (await kv.channel("jobs")).oldest, *(feed.oldest for feed in reader.snapshot().feeds)
         return [age and round(age) for age in found]
 
-    async with open_channels() as kv, kv.producer("jobs") as jobs, kv.consumer("jobs") as reader:
+    async with open_channels("embedded:") as kv, kv.producer("jobs") as jobs, kv.consumer("jobs") as reader:
         async with trio.open_nursery() as nursery:
             for delay in [1000] * delayed + [0]:
                 nursery.start_soon(lambda delay=delay: jobs.put(b"x", delay=delay))

@@ -1,0 +1,118 @@
+"""The default retention on real stores, also for a channel that a running process of a release has created."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from contextlib import asynccontextmanager
+from functools import partial
+from secrets import token_hex
+
+import pytest
+import trio
+
+from actors.mq import open_channels
+from actors.testing import eventually
+from tests._releases import RELEASES, extract_release
+from tests._subprocess import ROOT
+
+from . import _default_member
+from ._default_member import LIMITS, TTL, message
+
+pytestmark = pytest.mark.system
+
+TIMEOUT = 60
+
+
+@pytest.fixture(params=["sqlite", "postgres", "etcd", "etcd-redis"])
+def urls(request, tmp_path):
+    if request.param == "sqlite":
+        return f"sqlite:{tmp_path}/jobs.db", ""
+    if request.param == "postgres":
+        return request.getfixturevalue("postgres").create_database(), ""
+    control = request.getfixturevalue("etcd").url(f"default-{token_hex(4)}")
+    return control, request.getfixturevalue("redis").url if request.param == "etcd-redis" else ""
+
+
+def open_client(urls):
+    return open_channels(urls[0], payload=urls[1] or None, limits=LIMITS)
+
+
+@asynccontextmanager
+async def holding_member(urls, code):
+    """Run `_default_member` on the packages in the folder `code`, and yield once it holds a message."""
+    command = [sys.executable, _default_member.__file__, *urls]
+    options = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "env": os.environ | {"PYTHONPATH": str(code)}}
+    async with trio.open_nursery() as nursery:
+        process = await nursery.start(partial(trio.run_process, command, check=False, cwd=code, **options))
+        async with process.stdin, process.stdout:
+            with trio.fail_after(TIMEOUT):
+                assert (await process.stdout.receive_some()).startswith(b"holding")
+            yield process
+
+
+async def close(process):
+    await process.stdin.send_all(b"\n")
+    assert await process.wait() == 0
+
+
+async def assert_whole_after_ttl(client, numbers):
+    """Check that exactly these messages and the dead letter outlast the TTL without a member."""
+    await trio.sleep(TTL + 2)
+    assert await client.redrive("jobs") == 1
+    async with client.consumer("jobs") as consumer:
+        got = []
+        with trio.fail_after(TIMEOUT):
+            while len(got) <= len(numbers):
+                got.append((delivery := await consumer.get()).payload)
+                await delivery.ack()
+    assert sorted(got, key=lambda one: one["number"]) == [message(number) for number in (0, *numbers)]
+    assert (await client.channel("jobs")).messages == 0
+
+
+async def test_channel_outlasts_a_kill_and_expires_once_it_is_left_empty(urls):
+    async def is_gone():
+        return await client.channels() == ()
+
+    async with open_client(urls) as client:
+        await (await client.open_producer("jobs", ttl=TTL, max_deliveries=2)).aclose()
+        async with holding_member(urls, ROOT) as process:
+            process.kill()
+        await assert_whole_after_ttl(client, range(1, 10))
+        await eventually(is_gone, TIMEOUT, poll=0.5)
+        assert await client.stores.control.count("channels/") == 0
+
+
+@pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.parametrize("upgrade", ["after a stop", "beside it", "after a kill"])
+async def test_channel_of_a_release_keeps_its_messages(urls, tmp_path, release, upgrade):
+    async def has_only_a_migrated_producer():
+        channel = await client.channel("jobs")
+        return producer.member != first_member and (len(channel.producers), len(channel.consumers)) == (1, 0)
+
+    async with open_client(urls) as client, holding_member(urls, extract_release(release, tmp_path / "old")) as old:
+        if upgrade == "after a stop":
+            await close(old)
+        async with client.producer("jobs") as producer:
+            first_member = producer.member
+            await producer.put(message(11))
+            if upgrade == "beside it":
+                await trio.sleep(1)  # The old members would have noticed the end of their leases by now.
+                await close(old)
+            elif upgrade == "after a kill":
+                old.kill()
+                await eventually(has_only_a_migrated_producer, TIMEOUT, poll=0.2)
+            await producer.put(message(12))
+        numbers = [*range(1, 10), 11, 12] if upgrade == "after a kill" else range(2, 13)
+        await assert_whole_after_ttl(client, numbers)
+
+
+@pytest.mark.parametrize("release", RELEASES)
+async def test_release_keeps_the_messages_of_a_channel_that_this_version_holds(urls, tmp_path, release):
+    async with open_client(urls) as client:
+        producer = await client.open_producer("jobs", ttl=TTL, max_deliveries=2)
+        async with holding_member(urls, extract_release(release, tmp_path / "old")) as old:
+            await producer.aclose()
+            await close(old)
+        await assert_whole_after_ttl(client, range(2, 11))
