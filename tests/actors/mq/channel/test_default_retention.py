@@ -33,7 +33,7 @@ async def open_older_producer(shared, process):
 
 async def test_open_channels_requires_a_store():
     with pytest.raises(TypeError, match="control"):
-        open_channels()
+        open_channels("embedded:")
 
 
 @all_payload_modes

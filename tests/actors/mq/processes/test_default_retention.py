@@ -25,14 +25,30 @@ pytestmark = pytest.mark.system
 TIMEOUT = 60
 
 
-@pytest.fixture(params=["sqlite", "postgres", "etcd", "etcd-redis"])
-def urls(request, tmp_path):
-    if request.param == "sqlite":
-        return f"sqlite:{tmp_path}/jobs.db", ""
-    if request.param == "postgres":
-        return request.getfixturevalue("postgres").create_database(), ""
-    control = request.getfixturevalue("etcd").url(f"default-{token_hex(4)}")
-    return control, request.getfixturevalue("redis").url if request.param == "etcd-redis" else ""
+@pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.parametrize("store", ["sqlite", "postgres", "etcd", "etcd-redis"])
+async def test_default_channel_keeps_its_messages(request, tmp_path, store, release):
+    """The scenarios run concurrently, because they mostly wait for leases to expire."""
+
+    def new_urls():
+        if store == "sqlite":
+            return f"sqlite:{tmp_path}/{token_hex(4)}.db", ""
+        if store == "postgres":
+            return request.getfixturevalue("postgres").create_database(), ""
+        control = request.getfixturevalue("etcd").url(f"default-{token_hex(4)}")
+        return control, request.getfixturevalue("redis").url if store == "etcd-redis" else ""
+
+    code = extract_release(release, tmp_path / "old")
+    scenarios = [
+        partial(outlasts_a_kill_and_expires_once_empty, new_urls()),
+        partial(release_leaves_last, new_urls(), code),
+        *(partial(is_upgraded, new_urls(), code, when) for when in ("after a stop", "beside it", "after a kill")),
+    ]
+    async with open_client(new_urls()) as client:  # The first client blocks the others while it imports its libraries.
+        await (await client.open_producer()).aclose()
+    async with trio.open_nursery() as nursery:
+        for scenario in scenarios:
+            nursery.start_soon(scenario)
 
 
 def open_client(urls):
@@ -71,7 +87,7 @@ async def assert_whole_after_ttl(client, numbers):
     assert (await client.channel("jobs")).messages == 0
 
 
-async def test_channel_outlasts_a_kill_and_expires_once_it_is_left_empty(urls):
+async def outlasts_a_kill_and_expires_once_empty(urls):
     async def is_gone():
         return await client.channels() == ()
 
@@ -84,14 +100,14 @@ async def test_channel_outlasts_a_kill_and_expires_once_it_is_left_empty(urls):
         assert await client.stores.control.count("channels/") == 0
 
 
-@pytest.mark.parametrize("release", RELEASES)
-@pytest.mark.parametrize("upgrade", ["after a stop", "beside it", "after a kill"])
-async def test_channel_of_a_release_keeps_its_messages(urls, tmp_path, release, upgrade):
+async def is_upgraded(urls, code, upgrade):
+    """Join a channel that the release has created."""
+
     async def has_only_a_migrated_producer():
         channel = await client.channel("jobs")
         return producer.member != first_member and (len(channel.producers), len(channel.consumers)) == (1, 0)
 
-    async with open_client(urls) as client, holding_member(urls, extract_release(release, tmp_path / "old")) as old:
+    async with open_client(urls) as client, holding_member(urls, code) as old:
         if upgrade == "after a stop":
             await close(old)
         async with client.producer("jobs") as producer:
@@ -108,11 +124,11 @@ async def test_channel_of_a_release_keeps_its_messages(urls, tmp_path, release, 
         await assert_whole_after_ttl(client, numbers)
 
 
-@pytest.mark.parametrize("release", RELEASES)
-async def test_release_keeps_the_messages_of_a_channel_that_this_version_holds(urls, tmp_path, release):
+async def release_leaves_last(urls, code):
+    """Let the release join a channel that this version has created."""
     async with open_client(urls) as client:
         producer = await client.open_producer("jobs", ttl=TTL, max_deliveries=2)
-        async with holding_member(urls, extract_release(release, tmp_path / "old")) as old:
+        async with holding_member(urls, code) as old:
             await producer.aclose()
             await close(old)
         await assert_whole_after_ttl(client, range(2, 11))
