@@ -26,8 +26,13 @@ def message(number):
 async def main(control, payload):
     if control.startswith("etcd"):
         importlib.import_module("etcd3")  # The release counts this import against its first call's timeout.
+    async with open_channels(control, payload=payload or None, limits=LIMITS) as client:
+        await use(client)
+        print("closed", flush=True)
+
+
+async def use(client):
     async with (
-        open_channels(control, payload=payload or None, limits=LIMITS) as client,
         client.producer("jobs", ttl=TTL, max_deliveries=2) as producer,
         client.consumer("jobs") as consumer,
     ):

@@ -63,14 +63,22 @@ async def holding_member(urls, code):
     async with trio.open_nursery() as nursery:
         process = await nursery.start(partial(trio.run_process, command, check=False, cwd=code, **options))
         async with process.stdin, process.stdout:
-            with trio.fail_after(TIMEOUT):
-                assert (await process.stdout.receive_some()).startswith(b"holding")
+            await read_line(process, b"holding")
             yield process
 
 
 async def close(process):
+    """Close the members of a process. Its exit is not awaited, because on a busy machine that can outlast the TTL."""
     await process.stdin.send_all(b"\n")
-    assert await process.wait() == 0
+    await read_line(process, b"closed")
+
+
+async def read_line(process, expected):
+    line = b""
+    with trio.fail_after(TIMEOUT):
+        while not line.endswith(b"\n") and (data := await process.stdout.receive_some()):
+            line += data
+    assert line.strip() == expected
 
 
 async def assert_whole_after_ttl(client, numbers):
@@ -108,9 +116,10 @@ async def is_upgraded(urls, code, upgrade):
         return producer.member != first_member and (len(channel.producers), len(channel.consumers)) == (1, 0)
 
     async with open_client(urls) as client, holding_member(urls, code) as old:
+        channel = await client.channel("jobs")
         if upgrade == "after a stop":
             await close(old)
-        async with client.producer("jobs") as producer:
+        async with client.producer(channel.id) as producer:
             first_member = producer.member
             await producer.put(message(11))
             if upgrade == "beside it":
