@@ -17,6 +17,7 @@ from actors.app._current import CURRENT, JobAttempt, call_as
 from actors.app._info import utc_time
 from actors.mq import PayloadDamaged
 from lifecycle import leaves
+from lifecycle._util._event_loop import ASYNCIO_ON_TRIO
 from lifecycle._util._text import error_text
 from transport.wire._values import UnknownFields
 
@@ -45,7 +46,7 @@ MAX_PASS_DELAY: Final = 30.0
 
 _WRONG_LOOP: Final = {
     "trio": (
-        ("no running event loop", "no current event loop", "unrecognized yield message", "used inside a task"),
+        ASYNCIO_ON_TRIO,
         "awaited asyncio code, but it runs on Trio. Pass loop='asyncio' to App() or to its decorator.",
     ),
     "asyncio": (
