@@ -266,6 +266,16 @@ async def test_member_warns_if_it_leaves_messages_to_older_members(shared, a, b,
     assert "--retention inf" in caplog.text
 
 
+async def test_unused_channel_keeps_its_default_if_an_older_member_rewrites_its_record(shared, a):
+    async with a.kv.producer("jobs") as producer:
+        pass
+    await rewrite(shared.store, keys_of(producer).meta, empty_retention=None)
+    async with a.kv.producer("jobs") as producer:
+        await producer.put(b"1")
+    await trio.sleep(1000)
+    assert await a.kv.purge("jobs") == 1
+
+
 async def test_stated_retention_keeps_an_older_channel_temporary(shared, a, b):
     async with await open_older_producer(shared, a) as older:
         await older.put(b"1")
