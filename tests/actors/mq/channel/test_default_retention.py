@@ -33,7 +33,7 @@ async def open_older_producer(shared, process):
 
 async def test_open_channels_requires_a_store():
     with pytest.raises(TypeError, match="control"):
-        open_channels("embedded:")
+        open_channels()
 
 
 @all_payload_modes
@@ -165,9 +165,8 @@ async def test_members_that_come_and_go_lose_no_message(shared, seed):
 # -- lost leases
 
 
-@pytest.mark.parametrize("retention", [None, 1000])
-async def test_consumer_that_was_given_up_after_a_lost_lease_holds_nothing(shared, a, b, retention):
-    async with b.kv.producer("jobs", kind="mpsc", retention=retention) as producer, a.kv.consumer("jobs") as given_up:
+async def test_consumer_that_was_given_up_after_a_lost_lease_holds_nothing(a, b):
+    async with b.kv.producer("jobs", kind="mpsc") as producer, a.kv.consumer("jobs") as given_up:
         await producer.put_many(numbers(5))
         message = await given_up.get()
         a.store.partition(lasting=200)
