@@ -212,7 +212,7 @@ async def test_leftover_members_are_not_copied(source, target, autojump_clock):
 )
 async def test_a_change_during_the_copy_publishes_nothing(source, target, change, problem, autojump_clock):
     await fill(source, "first")
-    await fill(source, retention=None)
+    await fill(source, retention=90)
     async with AsyncExitStack() as stack:
         kv, pending = await stack.enter_async_context(open_channels(source)), [change]
 
