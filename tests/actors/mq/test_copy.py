@@ -198,7 +198,7 @@ async def test_a_running_application_is_refused(source, target, autojump_clock):
 
 
 async def test_leftover_members_are_not_copied(source, target, autojump_clock):
-    await fill(source, retention=None)
+    await fill(source, retention=90)
     lease = (await source.grant(90)).id
     for key in f"consumers/{lease:016x}", "owners/1":
         await source.put(f"channels/default/1/roster/{key}", b"x", lease=lease)
@@ -267,7 +267,7 @@ async def test_an_interrupted_copy_shows_only_whole_channels_and_can_be_repeated
 
 
 async def test_a_slow_copy_outlasts_the_lifetime_of_its_leases(source, target, autojump_clock):
-    await fill(source, retention=None)
+    await fill(source, retention=90)
     lease = (await source.get("names/default/jobs")).lease
 
     async def crawl(name, arguments):

@@ -89,7 +89,7 @@ async def test_creation_survives_a_lost_reply(shared: SharedStores, a: Process, 
     a.store.faults.next("commit", fault, delay=0.5)
     if fault == "late":
         with pytest.raises(Exception, match="unknown"):
-            await a.kv.open_producer("frames")
+            await a.kv.open_producer("frames", retention=90)
         await trio.sleep(2)
         assert await channels(shared) == set()
     async with a.kv.producer("frames") as producer, a.kv.consumer("frames") as frames:
