@@ -166,6 +166,7 @@ async def test_a_join_is_known_before_a_later_message_that_overtakes_a_large_one
         pair.b.group("all", Recorder).join(ref)
         await small.ask(Ask(1))
         assert len(pair.a.group("all", Recorder).members) == 1
+        await large.ask(Ask(2))  # A shutdown would report the large message as lost while it is on the link.
 
 
 async def test_join_raises_beyond_the_limit_of_its_own_node_only(autojump_clock):
