@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, final
 
 from actors._telemetry._tracing import TracedMessage
 
-from ._envelopes import TracedEnvelope
+from ._envelopes import MarkedEnvelope, TracedEnvelope
 from ._queue import MessageQueue
 
 if TYPE_CHECKING:
@@ -47,13 +47,15 @@ def with_trace(cell: Cell, item: MessageEnvelope) -> MessageEnvelope:
     """Return `item` with trace data attached, if the tracer wants it. Already wrapped envelopes are unchanged."""
     message, sender, ask = item
     tracer = cell.system.tracer
-    if tracer is None or ask is not None or item.__class__ is not tuple:
+    if tracer is None or ask is not None or item.__class__ not in (tuple, MarkedEnvelope):
         return item
     trace = TracedMessage(None if sender is None else sender.path, cell.path, message, is_told=True)
     if not tracer.telling(trace):
         return item
     told = TracedEnvelope(item)
     told.trace = trace
+    if isinstance(item, MarkedEnvelope):
+        told.mark = item.mark
     return told
 
 

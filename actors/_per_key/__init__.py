@@ -1,7 +1,8 @@
 """`per_key`: a supervised actor for each key, started on demand.
 
 `_handle` is the public interface, `_table` finds or starts a key's actor, `_supervisor` restarts and expires it,
-`_parent` is the actor above them all, and `_losses` decides what counts in the shutdown report.
+`_backlog` passes its messages to the next one, `_parent` is the actor above them all, and `_losses` decides what counts
+in the shutdown report.
 
 Invariants:
 
