@@ -53,7 +53,7 @@ def mailbox(request):
 async def test_messages_behind_each_stop_reach_the_next_actor_in_order(system, mailbox):
     carts = []
     keys = await system.per_key(Cart, carts, mailbox=mailbox)
-    for word in "a . b c . d . e".split():
+    for word in ["a", ".", "b", "c", ".", "d", ".", "e"]:
         keys.tell("ada", Cart.check_out() if word == "." else Cart.add(word))
     assert await keys.ask("ada", Cart.show()) == ["e"]
     assert (carts, system.dead_letters.count) == ([["a"], ["b", "c"], ["d"], ["e"]], 0)
@@ -165,6 +165,7 @@ async def test_a_hook_that_tells_its_own_ref_does_not_revive_the_key(system):
     assert (ledger.starts, keys.keys) == (1, ())
 
 
+@pytest.mark.actor_system(unread_failures=True)
 async def test_a_send_outlasts_a_crash_in_the_actors_own_drain(system):
     class Uploader(Actor[int]):
         def __init__(self, key):
@@ -196,6 +197,7 @@ async def test_a_refusal_by_the_shutdown_is_not_retried(autojump_clock, action):
         assert trio.current_time() == 1
 
 
+@pytest.mark.actor_system(unread_failures=True)
 async def test_a_stale_message_does_not_keep_a_key_restarting(system):
     mailbox = Mailbox(10, drop_stale(10))
     keys = await system.per_key(Unreachable, Ledger(), strategy=keep_restarting(), idle_timeout=60, mailbox=mailbox)
