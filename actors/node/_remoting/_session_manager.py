@@ -86,12 +86,10 @@ class SessionManager:
         self._next: dict[PeerSession, tuple[Link, list[Frame]]] = {}
         """Replacement links that are waiting for the old link to close, with their buffered frames."""
         self._refused: dict[Link, int] = {}
-        self._leaving = False
-        """Whether new links are closed immediately."""
 
     def open(self) -> None:
         """Accept links, also after an earlier `leave`."""
-        self._leaving = False
+        self._local.is_leaving = False
 
     def notify_change(self) -> None:
         """Wake the tasks that wait for `change`."""
@@ -107,7 +105,7 @@ class SessionManager:
 
     async def leave(self) -> None:
         """Close all links gracefully, and reject new ones."""
-        self._leaving = True
+        self._local.is_leaving = True
         await self.part([link.peer.node for link in self.links if link.peer is not None])
 
     async def part(self, nodes: list[str]) -> None:
@@ -159,7 +157,7 @@ class SessionManager:
     def _opened(self, link: Link, restarted: bool) -> None:
         assert link.peer is not None
         self._local.link_counters.begin(link.peer.node, link)
-        if self._leaving:
+        if self._local.is_leaving:
             link.close()
             return
         session = self._local.sessions.get(link.peer.node)

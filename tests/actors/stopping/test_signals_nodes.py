@@ -51,6 +51,11 @@ async def send_backlog(system, writer, desk):
 async def ask(system, writer, desk):
     say(await desk.ask(Desk.double(21)))
 
+async def keep_asking(system, writer, desk):
+    say("ready")
+    while True:
+        await desk.ask(Desk.double(21))  # The server answers only after a signal of its own.
+
 async def send_late(system, writer, desk):
     desk.tell(Desk.hold())
     await trio.to_thread.run_sync(input)
@@ -95,6 +100,20 @@ def test_stopping_node_answers_the_request_that_it_is_handling(tmp_path, port, s
         server.expect("working")
         assert output_after(server) == ["saved"]
         assert healthy_output(peer) == ["42"]
+
+
+def test_request_that_its_own_node_cuts_off_is_the_normal_end_of_a_service(tmp_path, port, server):
+    with service(tmp_path, NODES, port, "keep_asking") as peer:
+        server.expect("working")
+        assert output_after(peer) == ["ready"]
+
+
+def test_request_to_a_peer_that_dies_is_still_a_failure(tmp_path, port, server):
+    with service(tmp_path, NODES, port, "keep_asking") as peer:
+        server.expect("working")
+        server.signal(signal.SIGKILL)
+        status, _, errors = peer.finish()
+    assert (status, "DeliveryUnknown" in errors) == (1, True)
 
 
 def test_stopping_node_handles_a_tell_and_refuses_an_ask(tmp_path, port, server):
