@@ -82,6 +82,11 @@ class ShutdownDeadline:
         """Whether `freeze` has been called."""
         return self._reason is not None
 
+    @property
+    def is_forced_(self) -> bool:
+        """Whether a second signal has ended the shutdown, so that no time was left for cleanup."""
+        return self._forced_at < inf
+
     def return_by_(self, limit: float) -> float:
         """Return the time until which to return jobs to their store: `limit`, or a moment after `expire`."""
         return limit if self._forced_at == inf else self._forced_at + FORCED_RETURN_SECONDS
@@ -125,6 +130,13 @@ class ShutdownDeadline:
             self._killed = True
         self._forced_at = min(self._forced_at, other._forced_at)
         return self._move(other._work, other._end)
+
+    def follow_timeout_(self, other: ShutdownDeadline) -> bool:
+        """Like `follow`, but ignore a `kill`, which also occurs when a graceful shutdown cancels its own block."""
+        if not other._killed or other.is_forced_:
+            return self.follow(other)
+        reserve = cleanup_reserve(other._end - other.frozen_at_) if other.frozen else 0.0
+        return self._move(other._end - reserve, other._end)
 
     def kill(self, now: float) -> bool:
         """Move the work deadline to `now`, leaving the time for cleanup. Return whether it moved."""

@@ -18,6 +18,8 @@ import actors
 from actors import Actor, ActorStopped, Call, Child, SystemStopped, method, one_for_one
 from lifecycle import AlreadyInTrio, ConfigInvalid, SignalsUnavailable
 
+from ._programs import interrupt, status_of
+
 
 class Worker(Actor[Call["Worker"]]):
     @method
@@ -33,14 +35,6 @@ class Worker(Actor[Call["Worker"]]):
         await trio.sleep(seconds)
 
 
-@pytest.fixture(autouse=True)
-def _restore_sigterm():
-    """After a signal, the runtime leaves a handler that ignores a repeated SIGTERM."""
-    handler = signal.getsignal(signal.SIGTERM)
-    yield
-    signal.signal(signal.SIGTERM, handler)
-
-
 @pytest.fixture
 def unconfigured_logging(monkeypatch):
     """Return a function that removes pytest's handlers, which it adds after the fixtures."""
@@ -48,21 +42,6 @@ def unconfigured_logging(monkeypatch):
     yield lambda: monkeypatch.setattr(logging.getLogger(), "handlers", [])
     monkeypatch.undo()
     logging.getLogger().setLevel(logging.getLogger().level)  # Clears the loggers' caches.
-
-
-async def interrupt(system, number=signal.SIGTERM):
-    signal.raise_signal(number)
-    await system.stopping.wait()
-
-
-def status_of(main, **options):
-    try:
-        actors.run(main, **options)
-    except SystemExit as error:
-        return error.code
-    except KeyboardInterrupt:
-        return "KeyboardInterrupt"
-    return 0
 
 
 def test_a_healthy_run_returns_the_result_and_prints_nothing(capsys, unconfigured_logging):
