@@ -218,3 +218,10 @@ def test_a_script_without_the_main_guard_says_so():
         status, _, errors = batch.finish()
     assert (status, done("compress.py")) == (1, set())
     assert '__name__ == "__main__"' in errors
+
+
+@pytest.mark.parametrize(("address", "expected"), [("bob@example.com", 0), ("bob", 1)])
+def test_the_status_of_a_batch_of_jobs_says_whether_all_have_succeeded(address, expected):
+    with Child("mail.py", "ada@example.com", address, cwd=Path.cwd()) as process:
+        status, _, errors = process.finish()
+    assert (status, "mails failed: 1" in errors) == (expected, bool(expected)), errors
