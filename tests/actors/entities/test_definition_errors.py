@@ -21,8 +21,7 @@ class Tally:
 
     @cached_property
     def cached(self):
-        self._private = 7
-        return self._private
+        return 7
 
 
 class Runner(Entity[Write, Tally]):
@@ -52,14 +51,14 @@ async def test_declared_exceptions_are_refused_because_a_failed_turn_must_roll_b
             pass
 
 
-@pytest.mark.parametrize("name", ["unannotated", "misspelled"])
+@pytest.mark.parametrize("name", ["unannotated", "misspelled", "_private"])
 async def test_attribute_that_would_not_be_stored_fails_the_turn(serve, name):
     async with serve(partial(Runner, lambda state: setattr(state, name, 1))) as entities:
         with pytest.raises(InvalidState, match=f"'{name}' is not an annotated field"):
             await entities.ref(Runner, "a").ask(Write(""))
 
 
-async def test_state_may_have_cached_properties_and_private_attributes(serve):
+async def test_state_may_have_cached_properties(serve):
     async with serve(partial(Runner, lambda state: state.cached)) as entities:
         assert await entities.ref(Runner, "a").ask(Write("")) == 7
 
