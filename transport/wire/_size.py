@@ -6,7 +6,7 @@ bound, so it refuses nothing that fits. It skips whatever the application's own 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from functools import lru_cache
 from itertools import chain
 from operator import attrgetter
@@ -19,6 +19,7 @@ from ._type_check import class_of, sent_fields
 
 NUMBERS: Final = frozenset({int, float, bool, type(None)})
 _STRINGS: Final = (str, bytes, bytearray, memoryview)
+_MANY_ITEMS: Final = 32
 
 
 def check_size(value: Any, limit: int) -> None:
@@ -34,6 +35,17 @@ def check_size(value: Any, limit: int) -> None:
         raise ValueError(f"its size of at least {limit - left} bytes exceeds the limit of {limit} bytes")
 
 
+def _subtract_items(items: Collection[Any], left: int) -> int:
+    """Like `_subtract`, but without a loop in Python for many numbers or many strings."""
+    if len(items) >= _MANY_ITEMS:
+        classes = set(map(type, items))
+        if classes.issubset(NUMBERS):
+            return left
+        if classes.issubset((str, bytes)):
+            return left - sum(map(len, items))
+    return _subtract(items, left)
+
+
 def _subtract(values: Iterable[Any], left: int) -> int:
     """Return `left` less the size of the values' contents. Stops counting when that is negative."""
     for value in values:
@@ -44,9 +56,9 @@ def _subtract(values: Iterable[Any], left: int) -> int:
             if left < 0:
                 break
             if cls is list:
-                left = _subtract(value, left - len(value))
+                left = _subtract_items(value, left - len(value))
             elif cls is dict:
-                left = _subtract(value.values(), _subtract(value, left - len(value)))
+                left = _subtract_items(value.values(), _subtract_items(value, left - len(value)))
             elif (parts_of := _parts_getter(cls)) is not None:
                 left = _subtract(parts_of(value), left - 1)
             elif issubclass(cls, _STRINGS) and nearest(type_of(value)) is None:
