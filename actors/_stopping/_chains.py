@@ -15,6 +15,9 @@ S = TypeVar("S")
 MIN_REPEATS: Final = 3
 """Fewer repetitions are a retry, which may have waited behind a long backlog."""
 
+MAX_STEPS: Final = 16
+"""Fewer repetitions, if they have mostly waited in mailboxes, are the steps of one of many jobs."""
+
 MAX_REPEATS_IN_NO_TIME: Final = 5000
 """Ends a loop that lets no time pass, which would hang a virtual clock."""
 
@@ -35,21 +38,27 @@ class Chain(Generic[S]):
     repeats: int = 0
     repeated_at: float = -inf
     repeats_at_once: int = 0
+    busy: float = 0.0
+    """The seconds for which the handlers of its predecessors have run."""
 
-    def extended(self, sender: Hashable, delivery: Hashable, now: float) -> Chain[S]:
-        """Return the history of the next message. `delivery` stands for its recipient and its class."""
-        senders = _remembering(self.senders, sender)
+    def extended(self, sender: Hashable, delivery: Hashable, now: float, took: float) -> Chain[S]:
+        """Return the history of the next message, which a handler sends after `took` seconds.
+
+        `delivery` stands for its recipient and its class.
+        """
+        senders, busy = _remembering(self.senders, sender), self.busy + took
         if delivery not in self.deliveries:
             deliveries = _remembering(self.deliveries, delivery)
-            return Chain(
-                self.began, self.source, senders, deliveries, self.repeats, self.repeated_at, self.repeats_at_once
-            )
-        at_once = self.repeats_at_once + 1 if now == self.repeated_at else 1
-        return Chain(self.began, self.source, senders, self.deliveries, self.repeats + 1, now, at_once)
+            repeats, repeated_at, at_once = self.repeats, self.repeated_at, self.repeats_at_once
+        else:
+            deliveries, repeats, repeated_at = self.deliveries, self.repeats + 1, now
+            at_once = self.repeats_at_once + 1 if now == self.repeated_at else 1
+        return Chain(self.began, self.source, senders, deliveries, repeats, repeated_at, at_once, busy)
 
     def is_endless(self, now: float, patience: float) -> bool:
         """Return whether the latest message continues a loop that has had `patience` seconds."""
-        if self.repeats < MIN_REPEATS:
+        has_mostly_waited = self.busy < patience / 2
+        if self.repeats < (MAX_STEPS if has_mostly_waited else MIN_REPEATS):
             return False
         return now - self.began >= patience or self.repeats_at_once > MAX_REPEATS_IN_NO_TIME
 

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from functools import partial
+from gc import get_referents
 from itertools import islice
 from types import FunctionType, MethodType
 from typing import TYPE_CHECKING, Any, Final, TypeAlias, cast
@@ -28,7 +30,7 @@ def references_of(cell: Cell) -> frozenset[Cell | Handle]:
     if actor is None:
         values.append(cell.body.factory)
     else:
-        values += vars(actor).values()
+        values += _attributes_of(actor)
         if "stopping" in actor.hooks_:
             values.append(type(actor).stopping)
     found: set[Cell | Handle] = set()
@@ -44,10 +46,22 @@ def references_of(cell: Cell) -> frozenset[Cell | Handle]:
             values += [each for each in items if issubclass(type(each), Ref)]
         elif kind is MethodType:  # such as `store.tell`
             values.append(value.__self__)
-        elif kind is FunctionType and id(value) not in searched and len(searched) < MAX_SEARCHED:
+        elif kind is partial:
+            values += [value.func, *value.args, *value.keywords.values()]
+        elif (kind is FunctionType or _is_record(kind)) and id(value) not in searched and len(searched) < MAX_SEARCHED:
             searched.add(id(value))
-            values += _variables_of(value)
+            values += _variables_of(value) if kind is FunctionType else _attributes_of(value)
     return frozenset(found)
+
+
+def _is_record(kind: type[object]) -> bool:
+    return hasattr(kind, "__dataclass_fields__") or hasattr(kind, "__attrs_attrs__")
+
+
+def _attributes_of(instance: object) -> list[object]:
+    """Return the values of an instance's slots and other attributes."""
+    slots: list[object] = get_referents(instance) if getattr(type(instance), "__slots__", ()) else []
+    return [*slots, *getattr(instance, "__dict__", {}).values()]
 
 
 def _variables_of(function: FunctionType) -> Iterable[object]:
