@@ -18,7 +18,7 @@ from ._references import references_of
 from ._work import is_infrastructure, is_internal, own_timeout, stops_own_children
 
 if TYPE_CHECKING:
-    from ._references import Handle
+    from ._references import Handle, References
 
 CellStep: TypeAlias = "Step[Cell]"
 
@@ -40,7 +40,8 @@ class Plan:
         self.detached: set[Cell] = set()
         """The infrastructure that waits for all other actors, so that no step may wait for it."""
         self._children: dict[Cell, list[Cell]] = {}
-        self._references: dict[Cell, frozenset[Cell | Handle]] = {}
+        self._references: dict[Cell, References] = {}
+        self._references_of_code: dict[int, References] = {}
         self._with_stop_code: set[Cell] = set()
         self._survey()
         if len(self.last) < len(self.cells):
@@ -78,9 +79,9 @@ class Plan:
         ordered: list[CellStep] = []
         independent: list[CellStep] = []
         previous: object = None
-        references: frozenset[Cell | Handle] = frozenset()
+        references: References = frozenset()
         for position, cell in enumerate(siblings, start=1):
-            found = references_of(cell)
+            found = references_of(cell, self._references_of_code)
             references = self._references[cell] = references if found == references else found  # to save memory
             is_supervised = supervisor is not None and cell in self._with_stop_code
             is_ordered = is_supervised and supervisor is not None and not supervisor.is_independent_(cell)

@@ -22,17 +22,26 @@ MAX_SEARCHED: Final = 32
 Handle: TypeAlias = Any
 """An object with a method `recipients_` that returns refs, such as a topic. Many actors may share one."""
 
+References: TypeAlias = "frozenset[Cell | Handle]"
 
-def references_of(cell: Cell) -> frozenset[Cell | Handle]:
-    """Return the actors and handles in the actor's arguments and attributes, and in the variables of its stop code."""
-    values: list[Any] = list(cell.body.args)
-    actor = cell.original_instance
+
+def references_of(cell: Cell, of_code: dict[int, References]) -> References:
+    """Return the actors and handles in the actor's arguments and attributes, and in the variables of its stop code.
+
+    `of_code` caches those of each function by its ID, because many actors may share it.
+    """
+    actor, values = cell.original_instance, list[Any](cell.body.args)
     if actor is None:
-        values.append(cell.body.factory)
+        code: Any = cell.body.factory
     else:
         values += _attributes_of(actor)
-        if "stopping" in actor.hooks_:
-            values.append(type(actor).stopping)
+        code = type(actor).stopping if "stopping" in actor.hooks_ else None
+    if (shared := of_code.get(id(code))) is None:
+        shared = of_code[id(code)] = _search([code])
+    return _search(values) | shared if shared else _search(values)
+
+
+def _search(values: list[Any]) -> References:
     found: set[Cell | Handle] = set()
     searched: set[int] = set()
     for value in values:  # The list grows during the loop.
