@@ -136,13 +136,15 @@ class Nesting:
         follow()
 
     def detach(self) -> None:
-        """Pass the report on, once the system has ended."""
+        """Pass the lost messages and the report on, once the system has ended."""
         self._subscriptions.close()
         block, outer, report = self._block, self._outer, self._system.report
         if block is not None:
             del block.nested[self]
         if self._holder is not None:
             self._holder.on_exit_request.remove(self._follow_outer)
+        if outer is not None:
+            outer.dead_letters.add_losses_(self._system.dead_letters)
         is_part_of_shutdown = self.is_ended_from_outside if self.host is None else self.host.is_shutting_down_
         if report is None or report.is_healthy() or not is_part_of_shutdown or self.context is not None:
             return

@@ -7,7 +7,7 @@ import signal
 import pytest
 import trio
 
-from actors import open_system
+from actors import Actor, open_system
 from actors.testing import run_virtual
 from lifecycle import RuntimeConfig, open_runtime
 
@@ -118,6 +118,20 @@ def test_a_message_to_an_outer_actor_that_has_stopped_fails_a_service():
             await trio.sleep_forever()
 
     assert status_of(main, service=True) == 1
+
+
+@pytest.mark.parametrize("is_entered", [True, False])
+def test_a_message_that_an_inner_system_has_lost_fails_a_batch(is_entered):
+    async def main(system):
+        if is_entered:
+            inner = await system.enter(open_system())
+            (await inner.spawn(Actor)).tell("no handler")
+        else:
+            async with open_system() as inner:
+                (await inner.spawn(Actor)).tell("no handler")
+
+    assert "1 message" in status_of(main)
+    assert status_of(main, service=True) == 0
 
 
 def test_work_that_outlasts_the_programs_deadline_fails_a_service_and_rolls_back():
