@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from contextlib import asynccontextmanager
+from pathlib import Path
 
 import pytest
 import trio
 
-from actors import Actor, Call, Child, Mailbox, method, one_for_all, one_for_one, open_system
+from actors import Actor, Call, Child, Mailbox, Ref, method, one_for_all, one_for_one, open_system
+from actors.node import in_process
 
 pytestmark = pytest.mark.actor_system(unread_failures=True)
 
@@ -289,3 +291,58 @@ async def test_the_result_of_a_request_reaches_the_next_instance(system):
     owner.tell(Owner.fail())
     await system.wait_idle()
     assert await owner.ask(Owner.get()) == ["confirmed"]
+
+
+async def test_a_sender_that_never_pauses_does_not_keep_the_actor_from_restarting(system):
+    async def feed():
+        while len(starts) < 2 and child.alive:
+            child.tell(store(stored, None, 0.1))
+            await trio.sleep(0.08)
+
+    stored, starts = [], []
+    owner = await start_owner(system, starts)
+    child = await start_child(owner)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(feed)
+        await trio.sleep(1)
+        owner.tell(Owner.fail())
+    await system.wait_idle()
+    assert starts[1] < 10
+    assert len(stored) >= 6 / 0.08  # All that it had accepted when it began to drain.
+
+
+class Total(Actor[Call["Total"]]):
+    def __init__(self, folder):
+        self.folder, self.pages = folder, 0
+
+    @method
+    async def delegate_and_fail(self) -> None:
+        pool = await self.context.pool(in_process(PageWriter), self.context.ref, self.folder, size=1)
+        for page in range(5):
+            pool.tell(PageWriter.write(page))
+        raise KeyError
+
+    @method
+    def add(self, pages: int) -> int:
+        self.pages += pages
+        return self.pages
+
+
+class PageWriter(Actor[Call["PageWriter"]]):
+    def __init__(self, total: Ref[Call[Total]], folder: Path) -> None:
+        self.total, self.folder = total, folder
+
+    @method
+    async def write(self, page: int) -> None:
+        (self.folder / str(page)).touch()
+        await self.total.send(Total.add(1))
+
+
+@pytest.mark.system
+async def test_child_processes_finish_their_messages_and_their_results_are_discarded(tmp_path):
+    async with open_system() as system:
+        total = await (await system.supervise(one_for_one())).start(Child(Total, tmp_path))
+        total.tell(Total.delegate_and_fail())
+        await system.wait_idle()
+        assert await total.ask(Total.add(0)) == 0
+    assert sorted(path.name for path in tmp_path.iterdir()) == list("01234")
