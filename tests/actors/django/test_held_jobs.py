@@ -152,6 +152,26 @@ with atomic():
     after = note.options(delay=600).enqueue_sync()
 assert states(before, inner, after) == ["waiting", None, "scheduled"]
 
+# So does one without a block, whose `on_commit` hooks Django keeps.
+with atomic():
+    before = note.enqueue_sync()
+    savepoint = transaction.savepoint()
+    inner = note.enqueue_sync()
+    transaction.on_commit(lambda: runs.append("hook"))
+    transaction.savepoint_rollback(savepoint)
+    after = note.enqueue_sync()
+assert states(before, inner, after) == ["waiting", None, "waiting"] and runs == ["hook"]
+
+def first_enqueue_of_a_connection():
+    with atomic():
+        savepoint = transaction.savepoint()
+        id = note.enqueue_sync()
+        transaction.savepoint_rollback(savepoint)
+    connections.close_all()
+    return id
+
+assert states(elsewhere(first_enqueue_of_a_connection)) == [None]
+
 # A deferred constraint that fails at the commit is a rollback.
 cursor = connection.cursor()
 cursor.execute("CREATE TABLE tree (id int PRIMARY KEY, parent int REFERENCES tree (id) DEFERRABLE INITIALLY DEFERRED)")
