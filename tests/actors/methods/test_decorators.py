@@ -104,6 +104,21 @@ async def test_an_actor_with_a_mock_on_its_instance_does_not_start(system, name)
             await system.spawn(body)
 
 
+async def test_a_mock_is_found_after_an_instance_without_one_has_started(system):
+    class Clock(Actor):
+        def __init__(self, fake=None):
+            if fake is not None:
+                self.now = fake
+
+        @method
+        def now(self) -> int:
+            return 7
+
+    await system.spawn(Clock)
+    with pytest.raises(StartFailed, match="has its own attribute now"):
+        await system.spawn(Clock, mock.Mock())
+
+
 async def test_an_attribute_that_is_no_function_can_have_the_name_of_a_method(system):
     assert await (await system.spawn(Rates(rate=3))).ask(Rates.rate()) == 7
 
