@@ -7,6 +7,7 @@ import trio
 
 from actors import Actor, Child, InvalidStrategy, StartFailed, Supervisor, handles, one_for_one, open_system
 from actors.keepalive import LeaseKeepalive, as_leader
+from actors.mq import ChannelWorker, open_channels
 from actors.scheduled import ScheduledTask
 from leases import Leases, MemoryStore, open_leases
 from lifecycle import FixedRate, Schedule
@@ -239,6 +240,28 @@ async def test_no_work_begins_after_a_pause_that_has_outlasted_the_lock(autojump
         connection, runs = MemoryStore().client("east"), []
         await join(system, connection, child(lambda: runs.append(trio.current_time())))
         for _ in range(10):  # The order of Trio's tasks is random.
+            await trio.sleep(30.5)
+            assert runs
+            runs.clear()
+            connection.partition(lasting=70)
+            autojump_clock.jump(60)
+            await trio.sleep(5)
+            assert runs == []
+
+
+async def test_a_worker_begins_no_job_after_a_pause_that_has_outlasted_the_lock(autojump_clock):
+    async def work(_):
+        runs.append(trio.current_time())
+        await trio.sleep(1)
+
+    async with open_system() as system:
+        connection, runs = MemoryStore().client("east"), []
+        channels = await system.enter(open_channels("embedded:"))
+        async with channels.producer("work", ttl=3600, max_deliveries=100) as producer:
+            for number in range(200):
+                await producer.put(number)
+        await join(system, connection, Child(ChannelWorker(channels, "work", work, concurrency=1)))
+        for _ in range(5):
             await trio.sleep(30.5)
             assert runs
             runs.clear()
