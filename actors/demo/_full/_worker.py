@@ -18,7 +18,6 @@ from ._manifest import checksum
 
 TUBE = "files"
 CHANNEL = "checksums"
-"""Seconds for which the channel keeps unread results after its last member leaves."""
 WORKER_KEYS = "demo/workers/"
 """The prefix of one key per worker process, which exists as long as that worker's lease."""
 KILL_KEY = "demo/kill"
