@@ -388,6 +388,12 @@ ADDED_IN_BACKOFF = [("crash", 0, 0, 1), ("add", 0, 0, 0.1), ("add", 0, 0, 0.1), 
 @example(Tree(one_for_one, PAIR), [("busy", 0, 0, None), ("crash", 0, 0, 0)], "settle", 0)
 @example(Tree(one_for_all, [Leaf(), Tree(one_for_one, PAIR)]), [("crash", 0, 0, 0)], "settle", 0)
 @example(Tree(one_for_one, [Tree(one_for_one, [Leaf()])]), [("crash", 0, 0, None)], "drain", 0)
+@example(
+    Tree(one_for_one, [Tree(one_for_all, [Leaf(), *PAIR], backoff=Backoff(1))]),
+    [("crash", 0, 0, None), ("watch", 0, 1, 0.1)],
+    "drain",
+    0,
+)
 @given(
     TREES, st.lists(STEPS, min_size=1, max_size=20), st.sampled_from(["settle", "settle", *ENDS]), st.integers(0, 1000)
 )
