@@ -115,7 +115,7 @@ class SimulatedGroup(ProcessGroup):
     @asynccontextmanager
     async def kept(self) -> AsyncGenerator[None, None]:
         """Keep the channel alive during the block, and check for leaks afterward."""
-        async with open_channels(self.store, payload=self.memory) as kv, kv.producer("jobs", ttl=TTL):
+        async with open_channels(self.store, payload=self.memory) as kv, kv.producer("jobs", ttl=TTL, retention=TTL):
             yield
         await eventually(lambda: not self.store.state().leases, within=3 * TTL)
         assert [item.key for item in (await self.store.range("")).items] == [f"ids/{ids_name('default')}"]
@@ -165,7 +165,7 @@ class RealGroup(Site):
     @asynccontextmanager
     async def kept(self) -> AsyncGenerator[None, None]:
         """Keep the channel alive during the block, and check for leaks afterward."""
-        async with self.open_client() as kv, kv.producer("jobs", ttl=TTL):
+        async with self.open_client() as kv, kv.producer("jobs", ttl=TTL, retention=TTL):
             yield
             traces = await self.traces()
         await self.is_clean(traces, within=3 * TTL)

@@ -123,7 +123,9 @@ def test_a_short_call_takes_no_virtual_time(open_callee, tmp_path):
                 await trio.sleep(1000)
         return [*times, trio.current_time()]
 
-    assert run_virtual(main, wait_for_blocking_calls=True) == [0, 1000, 2000, 3000]
+    # A shutdown checks on its actors with a timer, which follows real time during the slow exit of a child process.
+    end = pytest.approx(3000, abs=5) if open_callee is child_process else 3000
+    assert run_virtual(main, wait_for_blocking_calls=True) == [0, 1000, 2000, end]
 
 
 def test_a_def_job_takes_no_virtual_time():

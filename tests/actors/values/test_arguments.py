@@ -8,7 +8,7 @@ import inspect
 import sys
 from collections import OrderedDict, deque
 from collections.abc import Sequence
-from datetime import UTC, date, datetime, time
+from datetime import UTC, date, datetime, time, timedelta, timezone
 from decimal import Decimal
 from enum import Enum, StrEnum
 from typing import Annotated, Any, Final, Generic, NotRequired, Required, TypedDict, TypeVar
@@ -162,6 +162,7 @@ def model(**fields):
 
 
 OtherPlan = StrEnum("Plan", ["FREE"])
+TOKYO = timezone(timedelta(hours=9))
 
 
 class Booking(pydantic.BaseModel):
@@ -230,7 +231,8 @@ FORMS = [lambda pairs: MultiValueDict({"a": [value for _, value in pairs]}), For
         (str, TEMPLATE, "Ada"),
         (UNANNOTATED, {TEMPLATE: [TEMPLATE]}, {"Ada": ["Ada"]}),
         (Note, SimpleLazyObject(lambda: Note(TEMPLATE)), Note("Ada")),
-        (Derived, changed(Derived([1]), items=[1, 2]), Derived([1, 2])),
+        (Derived, Derived([1, 2]), Derived([1, 2])),
+        (Booking, Booking(at="2027-01-04T10:00+09:00"), Booking(at=datetime(2027, 1, 4, 10, tzinfo=TOKYO))),
         (Point, Point(Vector([1, 2]), 1), Point(Vector([1, 2]), 1.0)),
         (dict[str, Vector], OrderedDict(a=Vector([1, 2])), {"a": Vector([1, 2])}),
         (tuple[int, float, bool], (np.int64(1), np.float32(0.5), np.True_), (1, 0.5, True)),
@@ -352,7 +354,7 @@ BAG["key"] = 1
         (Order, Order(at=time(9, tzinfo=tz.gettz("Europe/Berlin"))), r"Order\.at: this time would lose its zone"),
         (Order, Order(extra={"a": Decimal(1)}), r"Order\.extra\.a: this Decimal value would arrive as str"),
         (Order, Order(extra=MultiValueDict({"a": ["1"]})), r"Order\.extra: .*pass dict\(form\.items\(\)\)"),
-        (Booking, Booking(at="2027-01-04T10:00+09:00"), r"Booking\.at: .*too early.*aware datetimes in UTC"),
+        (Derived, changed(Derived([1]), items=[1, 2]), r"'total' is not an annotated field that Derived\(\) takes"),
         *((dict, form([("a", "1"), ("a", "2")]), r"at a: .*2 values.*dict\[str, list\[str\]\]") for form in FORMS),
     ],
     ids=lambda value: type(value).__name__,
