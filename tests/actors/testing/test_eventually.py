@@ -70,8 +70,17 @@ async def test_other_exceptions_propagate_immediately(autojump_clock: trio.testi
 
 
 async def test_a_condition_that_hangs_is_cancelled(autojump_clock: trio.testing.MockClock) -> None:
-    with pytest.raises(AssertionError, match="did not become true within 5 s"):
+    with pytest.raises(AssertionError, match=r"did not become true within 5 s .* the last call did not finish"):
         await eventually(trio.sleep_forever)
+
+
+async def test_the_failure_shows_the_assertion_although_time_runs_out_during_a_call(autojump_clock) -> None:
+    async def is_stored() -> None:
+        await trio.sleep(0.3)
+        raise AssertionError("found one row")
+
+    with pytest.raises(AssertionError, match=r"the last call raised .*found one row"):
+        await eventually(is_stored)
 
 
 async def test_eventually_observes_a_thread_on_the_real_clock() -> None:
