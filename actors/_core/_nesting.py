@@ -148,6 +148,9 @@ class Nesting:
         is_part_of_shutdown = self.is_ended_from_outside if self.host is None else self.host.is_shutting_down_
         if report is None or report.is_healthy() or not is_part_of_shutdown or self.context is not None:
             return
+        if self.host is not None and self.host.resources_.is_interrupted and self.stops_intake_with is None:
+            # The interrupted batch has ended this system with an exception, and its own status already says so.
+            return
         if outer is not None:
             outer.add_inner_report_(report)
         elif block is not None:

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, TypeAlias, final
 from actors._core._cell import Cell
 
 from ._order import Step, Tie
-from ._references import references_of
+from ._references import Indirect, references_of
 from ._work import is_infrastructure, is_internal, own_timeout, stops_own_children
 
 if TYPE_CHECKING:
@@ -127,12 +127,14 @@ class Plan:
             if (step := self.step_of[cell]) is previous:  # The members of a step use the same actors.
                 continue
             previous = step
-            for other in references:
+            for each in references:
+                is_indirect = type(each) is Indirect
+                other = each.target if is_indirect else each
                 later = self._step_for(other)
                 # A subscriber that holds its own topic would otherwise hide the publishers' ties in a cycle.
                 is_own_audience = later is not None and not isinstance(other, Cell) and step in later.followers
                 if later is not None and not is_own_audience:
-                    step.precede(later, Tie.REFERENCE)
+                    step.precede(later, Tie.INDIRECT_REFERENCE if is_indirect else Tie.REFERENCE)
             for other in () if cell.needs is None else cell.needs.needed:
                 if other in self.step_of:
                     step.precede(self.step_of[other], Tie.NEEDS)

@@ -7,7 +7,7 @@ from functools import partial
 from gc import get_referents
 from itertools import islice
 from types import FunctionType, MethodType
-from typing import TYPE_CHECKING, Any, Final, TypeAlias, cast
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias, cast
 
 from actors._core._ref import Ref
 
@@ -22,7 +22,14 @@ MAX_SEARCHED: Final = 32
 Handle: TypeAlias = Any
 """An object with a method `recipients_` that returns refs, such as a topic. Many actors may share one."""
 
-References: TypeAlias = "frozenset[Cell | Handle]"
+
+class Indirect(NamedTuple):
+    """An actor or handle in a record. Actors may share a record that has the refs of all, so this is weak evidence."""
+
+    target: Cell | Handle
+
+
+References: TypeAlias = "frozenset[Cell | Handle | Indirect]"
 
 
 def references_of(cell: Cell, of_code: dict[int, References]) -> References:
@@ -41,8 +48,8 @@ def references_of(cell: Cell, of_code: dict[int, References]) -> References:
     return _search(values) | shared if shared else _search(values)
 
 
-def _search(values: list[Any]) -> References:
-    found: set[Cell | Handle] = set()
+def _search(values: list[Any], *, is_in_record: bool = False) -> References:
+    found: set[Cell | Handle | Indirect] = set()
     searched: set[int] = set()
     for value in values:  # The list grows during the loop.
         kind = cast("type[object]", type(value))  # Unlike `isinstance`, this evaluates no lazy proxy.
@@ -57,9 +64,11 @@ def _search(values: list[Any]) -> References:
             values.append(value.__self__)
         elif kind is partial:
             values += [value.func, *value.args, *value.keywords.values()]
-        elif (kind is FunctionType or _is_record(kind)) and id(value) not in searched and len(searched) < MAX_SEARCHED:
+        elif kind is FunctionType and id(value) not in searched and len(searched) < MAX_SEARCHED:
             searched.add(id(value))
-            values += _variables_of(value) if kind is FunctionType else _attributes_of(value)
+            values += _variables_of(value)
+        elif not is_in_record and _is_record(kind):
+            found.update(map(Indirect, _search(_attributes_of(value), is_in_record=True)))
     return frozenset(found)
 
 

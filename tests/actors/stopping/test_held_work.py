@@ -9,7 +9,7 @@ import attrs
 import pytest
 import trio
 
-from actors import Actor, Call, Mailbox, method, open_system
+from actors import Actor, Call, Child, Mailbox, method, one_for_one, open_system
 from actors.entities import Entity, open_entities
 
 
@@ -218,3 +218,26 @@ async def test_a_ref_in_a_record_or_a_partial_orders_the_stop(autojump_clock, re
         body = [partial(reporting_at_its_stop, services=services)] if is_partial else [reporting_at_its_stop, services]
         await system.spawn(*body)
     assert (saved, system.report.is_healthy()) == ([7], True)
+
+
+@pytest.mark.parametrize("failure", ["refused", "raised"])
+async def test_a_failed_hook_below_a_supervised_parent_is_reported(autojump_clock, failure):
+    class Flushing(Actor):
+        async def stopping(self, reason):
+            await trio.sleep(2)
+            if failure == "raised":
+                raise OSError("the disk is full")
+            await hidden["buffer"]["ref"].send(Buffer.add(7))
+
+    class Parent(Actor[Call["Parent"]]):
+        @method
+        async def open(self) -> None:
+            await self.context.spawn(Flushing)
+
+        async def stopping(self, reason): ...
+
+    async with open_system() as system:
+        supervision = await system.supervise(one_for_one())
+        await (await supervision.start(Child(Parent))).ask(Parent.open())
+        hidden = {"buffer": {"ref": await system.spawn(Buffer, [])}}
+    assert not system.report.is_healthy()
