@@ -140,7 +140,7 @@ CONSTANT = {
     "dict": (dict[str, int], dict[str, int]),
     "set": (set[int], set),
     "lambda": (list[int], lambda: []),  # noqa: PIE807
-    "Counter": (dict[str, int], Counter),
+    "Counter": (Counter[str], Counter),
     "OrderedDict": (dict[str, int], OrderedDict),
     "defaultdict": (dict[str, int], lambda: defaultdict(int)),
     "deque": (list[int], lambda: list(deque(range(3)))),

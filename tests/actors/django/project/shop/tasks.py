@@ -51,6 +51,6 @@ async def count_async():
 
 @task
 def say(text, until=None):
-    print("said", text, ContentType.objects.count(), os.getpid(), flush=True)
+    os.write(1, f"said {text} {ContentType.objects.count()} {os.getpid()}\n".encode())  # Threads must not interleave.
     while until and not os.path.exists(until):
         time.sleep(0.01)
