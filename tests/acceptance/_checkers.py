@@ -106,7 +106,8 @@ def availability(history):
         if each.error:
             yield f"a {each.kind} in {each.process} failed after {each.time - each.since:.1f} s: {each.error}"
     for call in (each for each in history.calls if not each.work.transaction):  # `transactions` judges those.
-        if call.outcome != "ok" and not _may_fail(history, excuses, call):
+        is_undone_by_block = call.work.block and call.error == "rolled back"
+        if call.outcome != "ok" and not is_undone_by_block and not _may_fail(history, excuses, call):
             what = f"failed after {call.end - call.start:.1f} s: {call.error}" if call.error else "never returned"
             yield f"{call.work.id} in {call.process.name} {what}"
     for process in history.processes.values():

@@ -61,15 +61,21 @@ async def _enqueue(works, service, runtime):
 
 
 def _run_block(steps, service, runtime):
-    """A held job is stored at once and runs however its block ends, so its call is recorded like an ordinary one."""
+    """A held job is stored at once, so its call is recorded like an ordinary one, unless the block rolls back."""
+    rolls_back, undone = any(step.kind == "rollback" for step in steps), {}
     with atomic() as take:
         for step in steps:
             if step.kind != "enqueue":
                 take(step)
                 continue
             numbers = _invoke(step.works, runtime)
-            for number, id in zip(numbers, service.enqueue_sync(step.works, None), strict=True):
-                runtime.record(Returned, number, "ok", id, "")
+            for number, work, id in zip(numbers, step.works, service.enqueue_sync(step.works, None), strict=True):
+                if rolls_back:
+                    undone[number] = "unknown" if work.unique else "fail"  # A rollback keeps a unique job.
+                else:
+                    runtime.record(Returned, number, "ok", id, "")
+    for number, outcome in undone.items():
+        runtime.record(Returned, number, outcome, None, "rolled back")
 
 
 async def _control(kind, service, runtime, target, *job_id):

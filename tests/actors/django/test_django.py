@@ -340,7 +340,7 @@ def test_a_reload_lets_jobs_finish_and_survives_a_syntax_error(project):
             wait_for_error(worker, "tasks.py changed")
             (project.folder / "done").touch()
             wait_for_error(worker, "It restarts when a file changes")
-            file.write_text(source.replace('"said"', '"shouted"'))
+            file.write_text(source.replace('"said ', '"shouted '))
             project.shell("tasks.say.enqueue('second')")
             assert worker.read_line().startswith("shouted second")
         finally:
