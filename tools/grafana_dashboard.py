@@ -91,6 +91,10 @@ ROWS: Final[dict[str, tuple[Panel, ...]]] = {
             ("sum by (actor) (tenure_actors_busy{@})", "{{actor}} busy"),
             ("sum by (actor) (tenure_actors_waiting_asks{@})", "{{actor}} asking"),
         ),
+        panel(
+            "Paused workers", "short", "Processes in which pause_on has paused a worker.",
+            ("sum by (worker) (tenure_actors_paused_workers{@})", "{{worker}}"),
+        ),
     ),
     "Jobs": (
         panel(

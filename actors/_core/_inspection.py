@@ -90,11 +90,14 @@ def dump_actor(cell: Cell, level: int, path: str, *, stack: bool = True) -> Acto
         busy, frames = True, activities[0].stack() if stack else ()
     elif stack and busy and not cell.awaits_decision:
         frames = _stack(cell)
+    state: str = cell.state
+    if state == "running":
+        state = "paused" if cell.system.is_worker_paused_.get(cell) else state if busy else "idle"
     return ActorDump(
         path=path,
         level=level,
         body=body_name(cell),
-        state="idle" if cell.state == "running" and not busy else cell.state,
+        state=state,
         generation=cell.generation,
         queued=cell.mailbox.depth,
         capacity=cell.mailbox.spec.limit,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from datetime import timedelta
 from math import inf
 from typing import TYPE_CHECKING, Final, final, get_args
@@ -10,6 +11,7 @@ from actors._core._inspection import ActorStats
 from actors._core._message import DeadReason
 from actors._errors import InvalidSetting
 from lifecycle._metrics._collector import Collector
+from lifecycle._metrics._label_limit import LabelLimiter
 from lifecycle._metrics._metric import NAMES, Metric
 from lifecycle._util._durations import to_seconds
 
@@ -26,6 +28,7 @@ REASONS: Final[tuple[DeadReason, ...]] = get_args(DeadReason)
 
 _COMPONENT: Final = {"component": NAMES}
 _CLASS: Final = {**_COMPONENT, "actor": NAMES}
+_WORKER: Final = {**_COMPONENT, "worker": NAMES}
 
 METRICS: Final = (
     Metric("tenure_actors_started", "counter", "Actors started, excluding restarts.", _CLASS),
@@ -38,6 +41,7 @@ METRICS: Final = (
     Metric("tenure_actors_busy", "gauge", "Actors that are processing a message.", _CLASS),
     Metric("tenure_actors_queued_messages", "gauge", "Messages queued in mailboxes.", _CLASS),
     Metric("tenure_actors_waiting_asks", "gauge", "Asks sent by actors that are awaiting a reply.", _CLASS),
+    Metric("tenure_actors_paused_workers", "gauge", "Workers that pause_on has paused, by path.", _WORKER),
     Metric(
         "tenure_actors_dead_letters",
         "counter",
@@ -47,7 +51,8 @@ METRICS: Final = (
 )
 """All actor metrics.
 
-`component` is the system's name. `actor` is the class or function name, or *elsewhere* for remote actors.
+`component` is the system's name. `actor` is the class or function name, or *elsewhere* for remote actors. `worker`
+is the path of a worker that has `pause_on`.
 """
 
 
@@ -79,6 +84,7 @@ class ActorMetrics(Collector):
             system.census = ActorStats(system)
             group.spawn_cancellable(system.census.run, every, name="census")
         self._census = system.census
+        self._workers = LabelLimiter()
 
     def samples_(self) -> Iterator[Sample]:
         component = self._system.name
@@ -95,6 +101,11 @@ class ActorMetrics(Collector):
             yield "tenure_actors_busy", labels, sums.busy
             yield "tenure_actors_queued_messages", labels, sums.queued
             yield "tenure_actors_waiting_asks", labels, sums.asks
+        paused = Counter[str]()
+        for cell, is_paused in self._system.is_worker_paused_.items():
+            paused[self._workers.of(cell.path)] += is_paused
+        for worker, count in paused.items():
+            yield "tenure_actors_paused_workers", (component, worker), count
         dead = self._system.dead_letters.by_reason
         for reason in REASONS:  # include zeros, or Prometheus would miss the first increase
             yield "tenure_actors_dead_letters", (component, reason), dead.get(reason, 0)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import inspect
 from math import inf
+from typing import Final, TypeAlias, cast
 
 import trio
 
@@ -11,6 +12,10 @@ import lifecycle
 from actors._errors import ActorStopped, DoNotRetry, NoMembers, SystemStopped
 from lifecycle import leaves
 from lifecycle._util._exceptions import is_from_signal, with_ordinary_errors
+
+PauseOn: TypeAlias = type[Exception] | tuple[type[Exception], ...]
+
+VALID_PAUSE_ON: Final = "a subclass of Exception other than DoNotRetry, or a tuple of them"
 
 
 def is_interruption(error: BaseException) -> bool:
@@ -53,3 +58,17 @@ def has_only_refusals(error: BaseException) -> bool:
 def is_permanent(error: BaseException) -> bool:
     """Return whether a failure is, or contains, a `DoNotRetry`."""
     return any(isinstance(one, DoNotRetry) for one in leaves(error))
+
+
+def is_pause_on(value: object) -> bool:
+    """Return whether `value` is a valid `pause_on`."""
+    classes = cast("tuple[object, ...]", value) if isinstance(value, tuple) else (value,)
+    return all(
+        isinstance(one, type) and issubclass(one, Exception) and not issubclass(one, DoNotRetry) for one in classes
+    )
+
+
+def is_listed(error: BaseException, pause_on: PauseOn) -> bool:
+    """Return whether `pause_on` lists an exception, or every part of a group, and no part is a `DoNotRetry`."""
+    is_match = isinstance(error, pause_on) or all(isinstance(one, pause_on) for one in leaves(error))
+    return is_match and not is_permanent(error)

@@ -47,6 +47,10 @@ class Attempt(Struct, eq=False):
     """The serialized return value, if the job has `keep_result` or `is_awaited` is true."""
     stack: Callable[[], tuple[str, ...]] | None = None
     """Returns the handler's stack, if that is neither in its task nor in its thread."""
+    number: int = 0
+    """Its number in the `Outage` of a worker with `pause_on`."""
+    snooze: float | None = None
+    """If `pause_on` excuses `error`, the seconds for which the job returns to its queue without using an attempt."""
     # The rest is for the jobs of an app. Times are those of `time.monotonic`, like that of a signal.
     is_awaited: bool = False
     """Whether an entity gets the `JobEnded` of its job."""
@@ -60,6 +64,8 @@ class Attempt(Struct, eq=False):
     """Whether the hooks have seen its failure."""
     is_announced: bool = False
     """Whether its failure has been announced as final."""
+    is_listed: bool | None = None
+    """Whether `pause_on` lists `error`, if that does not follow from its class, as with a copy from a child process."""
 
 
 class ProcessJobs:

@@ -23,7 +23,7 @@ from transport.wire._values import UnknownFields
 
 from ._django_connections import call_with_connections
 from ._hooked_call import HookedCall
-from ._outcome import decide, follows_signal, is_shutdown_error
+from ._outcome import decide, follows_signal, is_shutdown_error, may_be_outage
 from ._stop_signals import check_handlers, last_stop_signal, program_signalled_at
 
 if TYPE_CHECKING:
@@ -168,13 +168,14 @@ def prepare(
 def _call_or_announce(
     job: JobDefinition, failures: int, record: Attempt, function: Callable[[], object], announce: Callable[[], object]
 ) -> object:
-    """Announce a failure that is certain to be final. Only the worker knows whether it is stopping."""
+    """Announce a failure that is certain to be final. Only the worker knows of a stop or an outage."""
     try:
         return function()
     except BaseException as error:
         signalled_at = max(last_stop_signal(), program_signalled_at(error))
         may_return = is_shutdown_error(error) or follows_signal(job, record, signalled_at, time.monotonic())
-        if decide(job, failures, error, is_cut_short=may_return or isinstance(error, KeyboardInterrupt)) == "failed":
+        may_return = may_return or isinstance(error, KeyboardInterrupt)
+        if decide(job, failures, error, is_cut_short=may_return, is_excused=may_be_outage(job, error)) == "failed":
             record.is_announced = True
             with suppress(Exception):
                 announce()

@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, Literal, TypeAlias
 
 from actors._job_table._values import Failure, Settlement
-from actors._workers._failures import is_permanent, is_refusal_by_shutdown
+from actors._workers._failures import is_listed, is_permanent, is_refusal_by_shutdown
 from actors.app._queues import EnqueueFailed
-from actors.app._retry import is_snooze, retry_delay
+from actors.app._retry import Retry, is_snooze, retry_delay
 from lifecycle import leaves
 from lifecycle._util._text import MAX_DESCRIPTION, describe_error, printable, printable_lines
 from lifecycle._util._tracebacks import application_line, with_traceback_text, without_callers
@@ -35,19 +35,28 @@ def decide(
     *,
     is_cancelled: bool = False,
     is_cut_short: bool = False,
+    is_excused: bool = False,
 ) -> Outcome:
-    """Return the outcome of an attempt that follows `failures` others. `is_cut_short` blames a stop for `error`."""
+    """Return the outcome of an attempt that follows `failures` others.
+
+    `is_cut_short` blames a stop for `error`, and `is_excused` an outage.
+    """
     if error is None:
         return "succeeded"
     if is_cancelled:
         return "cancelled"
-    if is_snooze(error):
+    if is_excused or is_snooze(error):
         return "snoozed"
     if is_permanent(error):
         return "failed"
     if is_cut_short:
         return "interrupted"
     return "failed" if failures >= job.retries else "retrying"
+
+
+def may_be_outage(job: JobDefinition, error: BaseException) -> bool:
+    """Return whether the job's `pause_on` applies to `error`. A `Retry` has its own rules, whatever is listed."""
+    return is_listed(error, job.pause_on) and not any(isinstance(one, Retry) for one in leaves(error))
 
 
 def follows_signal(job: JobDefinition, attempt: Attempt, signalled_at: float, now: float) -> bool:
@@ -61,11 +70,14 @@ def is_shutdown_error(error: BaseException) -> bool:
     return all(is_refusal_by_shutdown(one) or isinstance(one, EnqueueFailed) for one in leaves(error))
 
 
-def delay_after(outcome: Outcome, job: JobDefinition, failures: int, error: BaseException, random: Random) -> float:
-    """Return the seconds until the next attempt."""
+def delay_after(outcome: Outcome, job: JobDefinition, failures: int, attempt: Attempt, random: Random) -> float:
+    """Return the seconds from an attempt that has raised until the next."""
+    assert attempt.error is not None
     if outcome in ("cancelled", "failed"):
         return 0.0
-    return retry_delay(error, 0.0 if outcome == "interrupted" else job.backoff.delay(failures + 1, random))
+    if attempt.snooze is not None:
+        return attempt.snooze
+    return retry_delay(attempt.error, 0.0 if outcome == "interrupted" else job.backoff.delay(failures + 1, random))
 
 
 def settlement_of(
@@ -74,7 +86,7 @@ def settlement_of(
     """Return how the job table records an outcome. It turns that of a cancelled job into the cancellation."""
     if (error := attempt.error) is None:
         return Settlement(row.id, row.runs, "succeeded", 0.0, None, attempt.result, job.keep_result)
-    delay = delay_after(outcome, job, row.failures, error, random)
+    delay = delay_after(outcome, job, row.failures, attempt, random)
     failure = None if outcome in ("snoozed", "interrupted") else failure_of(error)
     if outcome in ("cancelled", "failed"):
         return Settlement(row.id, row.runs, "failed", failure=failure)

@@ -41,8 +41,16 @@ class JobWorker(AttemptWorker[Message], ChannelWorker):
     def __init__(self, client: ChannelClient, job: JobDefinition, runner: Runner) -> None:
         options = channel_options(client, job.channel, job.capacity)
         options["max_deliveries"] = job.retries + 1
-        super().__init__(client, job.channel, job.function, concurrency=job.concurrency, backoff=job.backoff, **options)
-        self._job = job
+        super().__init__(
+            client,
+            job.channel,
+            job.function,
+            concurrency=job.concurrency,
+            backoff=job.backoff,
+            pause_on=job.pause_on,
+            **options,
+        )
+        self._job, self._stores = job, client.stores
         self._origins = Origins(job.name, job.origin)
         self._running: dict[Message, Call] = {}
         self._failures: dict[Message, int] = {}
@@ -130,7 +138,7 @@ class JobWorker(AttemptWorker[Message], ChannelWorker):
             await self._conclude(run, message, attempt, is_wanted=message.is_in_flight)
         finally:
             outcome = self._decide(run, message, attempt)
-            delay = delay_after(outcome, self._job, message.failures_, error, run.context.system.random)
+            delay = delay_after(outcome, self._job, message.failures_, attempt, run.context.system.random)
             if is_lost := not message.is_in_flight:
                 self._remember(run, message, attempt)
             elif outcome in ("retrying", "failed"):  # The channel has the same limit on failures.

@@ -22,6 +22,7 @@ from actors._workers._handler import timeout_error
 from actors._workers._process import Attempt
 from actors.app._attempt._attempts import prepare
 from actors.app._attempt._django_connections import call_with_connections
+from actors.app._attempt._outcome import may_be_outage
 from actors.app._attempt._stop_signals import STOP_SIGNALS, last_stop_signal, note_stop_signal, program_signalled_at
 from actors.app._client._on_demand import on_demand
 from actors.app._current import CURRENT
@@ -234,7 +235,8 @@ def attempt(
     except BaseException as error:  # noqa: ASYNC103 (there is no Trio in this process)
         if os.getpid() != pid:  # The exception ends a forked child.
             raise
-        report = report_error(error if _State.interruption is None else _State.interruption.unwrap(error))
+        failure = error if _State.interruption is None else _State.interruption.unwrap(error)
+        report = report_error(failure)._replace(is_listed=may_be_outage(job, failure))
         signalled_at = max(last_stop_signal(), program_signalled_at(error))
         return Reply(report, "", b"", signalled_at, record.is_shown, record.is_announced)  # noqa: ASYNC104
     finally:

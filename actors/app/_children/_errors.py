@@ -33,6 +33,8 @@ class ErrorReport(NamedTuple):
     members: tuple[ErrorReport, ...] = ()
     location: str | None = None
     traceback: str = ""
+    is_listed: bool = False
+    """Whether the job's `pause_on` applies to it, which the class of a copy cannot tell."""
 
 
 def report_error(error: BaseException) -> ErrorReport:

@@ -42,7 +42,7 @@ _LENGTH_BYTES: Final = {0xC4: 1, 0xC5: 2, 0xC6: 4, 0xD9: 1, 0xDA: 2}
 class Reason(NamedTuple):
     """The reason that a job is waiting or stuck. `text` has no application data, and `detail` may."""
 
-    code: Literal["paused", "not_served", "lock", "newer_code", "limit", "isolation", "queued", "no_worker"]
+    code: Literal["paused", "not_served", "outage", "lock", "newer_code", "limit", "isolation", "queued", "no_worker"]
     text: str
     detail: str = ""
 

@@ -18,6 +18,7 @@ import trio
 
 from actors._job_table._values import Failure, Settlement
 from actors._workers._handler import JobHandler, timeout_error
+from actors._workers._outage import MAX_INTERVAL
 from actors._workers._process import Attempt
 from actors.app._attempt._attempts import (
     StoredCall,
@@ -29,7 +30,7 @@ from actors.app._attempt._attempts import (
     read_arguments,
 )
 from actors.app._attempt._django_connections import django_connections
-from actors.app._attempt._outcome import decide, settlement_of
+from actors.app._attempt._outcome import decide, may_be_outage, settlement_of
 from actors.app._children._interruption import Interruption
 from actors.app._framework import Framework
 from actors.app._retry import is_retry
@@ -81,7 +82,7 @@ class ManualAttempt:
             flag_and_interrupt()
 
     def run(self, random: Random) -> tuple[Settlement, BaseException | None]:
-        """Return what to record, and the error unless it is that of a cancellation or a `Retry` that is granted."""
+        """Return what to record, and the error unless it ends in a cancellation, a snooze or a granted `Retry`."""
         job, row, record = self._job, self.row, self._record
         described = row.id, row.failures, row.scheduled_at
         try:
@@ -93,13 +94,19 @@ class ManualAttempt:
             record.error = error
         if self._was_interrupted:
             return Settlement(row.id, row.runs, "failed", failure=Failure(error="The attempt was cancelled")), None
-        outcome = decide(job, row.failures, record.error, is_cancelled=self._is_cancelled)
+        if is_excused := record.error is not None and may_be_outage(job, record.error):
+            record.snooze = MAX_INTERVAL
+        outcome = decide(job, row.failures, record.error, is_cancelled=self._is_cancelled, is_excused=is_excused)
         stored = StoredCall(*described, read_arguments(arguments_of, row.arguments), row.headers)
         announcement = announcement_for(job, stored, record, outcome)
         if announcement is not None and not isinstance(record.error, KeyboardInterrupt):
             fresh_context().run(announcement.make, job)
         settlement, failure = settlement_of(outcome, job, row, record, random), record.error
-        if isinstance(failure, Exception) and outcome != "failed" and (outcome == "cancelled" or is_retry(failure)):
+        if (
+            isinstance(failure, Exception)
+            and outcome != "failed"
+            and (outcome in ("cancelled", "snoozed") or is_retry(failure))
+        ):
             failure = None
         return settlement, failure
 

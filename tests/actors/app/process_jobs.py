@@ -93,6 +93,15 @@ def retry() -> None:
         raise Retry(after=0, counts=runs == 2)
 
 
+@app.job(process=True, retries=0, pause_on=OSError)
+def connect() -> None:
+    is_first = not Path("notes").exists()
+    note(current_job().attempt)
+    if is_first:
+        raise ExceptionGroup("all addresses", [ConnectionRefusedError(), TimeoutError()])
+    os._exit(3)
+
+
 @app.job(process=True, retries=0, timeout=0.5)
 def overrun(how: str) -> None:
     if how == "quick":
