@@ -90,7 +90,7 @@ async def test_a_paused_worker_stops_at_once_and_the_next_has_all_deliveries(que
     await trio.sleep(100)
     with trio.fail_after(1):
         await first.shut_down()
-    assert first.system.report.is_healthy
+    assert first.system.report.is_healthy()
     await queue.start(fail, max_deliveries=3, backoff=Backoff(1), pause_on=OSError)
     await trio.sleep(60)
     assert calls == dict.fromkeys(jobs, 3)
