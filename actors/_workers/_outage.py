@@ -35,13 +35,15 @@ from lifecycle._util._struct import Struct
 
 PAUSE_AFTER: Final = 5
 """The errors in a row that pause a worker."""
-BURST: Final = 40
+BURST: Final = 44
 """The failing calls of an outage that need not keep `PACE`."""
 MAX_REMEMBERED: Final = 10_000
 STARTS_PER_PROBE: Final = 4
-"""Probes use one in this many starts of a rate limit, because that often stands for a quota that failures use too."""
+"""Probes use one in this many starts of a rate limit whose gap is `SCARCE_GAP` or more. Such a limit stands for a small
+quota that failures use too, and it makes a run of bad jobs slow to pass anyway."""
 
 # All in seconds.
+SCARCE_GAP: Final = 5.0
 PACE: Final = 6.0
 MIN_INTERVAL: Final = 1.0
 MAX_INTERVAL: Final = 30.0
@@ -67,7 +69,7 @@ class Outage:
     """What one worker knows about its handler's dependency. `start_gap` is that of its rate limit."""
 
     def __init__(self, start_gap: float = 0.0) -> None:
-        self._min_gap = min(max(STARTS_PER_PROBE * start_gap, MIN_INTERVAL), MAX_INTERVAL)
+        self._min_gap = min(STARTS_PER_PROBE * start_gap, MAX_INTERVAL) if start_gap >= SCARCE_GAP else MIN_INTERVAL
         self._jobs: OrderedDict[str, _History] = OrderedDict()
         self._round = 1
         # The numbers of the last attempt that has begun, and of the last one that has succeeded.
@@ -83,6 +85,8 @@ class Outage:
         self._first_after = self._paused_after = 0
         """The numbers of the last attempt that had begun at that error, and at the pause."""
         self._streak = self._failed_jobs = 0
+        self._has_suspects = False
+        """Whether a job has failed despite the last proof."""
         self._paid_until = -inf
         """When the calls so far would have ended if each took `PACE`."""
         self._repeat_at = self._latest_repeat_at = self._round_ends_at = inf
@@ -108,7 +112,7 @@ class Outage:
             self._latest_repeat_at = now + MAX_REPEAT_INTERVAL
             wait = min(PACE, interval)  # If it succeeds by then, the jobs that are due with it need no further delay.
         self.take_at = now + max(wait, self._min_gap)
-        self._repeat_at, self._round_ends_at = min(now + interval, self._latest_repeat_at), inf
+        self._repeat_at, self._round_ends_at = min(now + self._repeat_interval(now), self._latest_repeat_at), inf
         return None
 
     def begin(self) -> int:
@@ -140,6 +144,7 @@ class Outage:
         if self.is_paused:
             return self._delay(self._repeat_at - now)
         has_failed_despite_proof = 0 <= previous < self._proven
+        self._has_suspects |= has_failed_despite_proof
         if not has_failed_despite_proof:
             self._streak += 1
         elif history.is_suspect:
@@ -148,7 +153,7 @@ class Outage:
             history.is_suspect = True
         if self._streak >= PAUSE_AFTER:
             self.is_paused, self._paused_after, self.take_at = True, self._begun, now + self._min_gap
-            self._repeat_at, self._latest_repeat_at = now + self._interval(now), now + MAX_REPEAT_INTERVAL
+            self._repeat_at, self._latest_repeat_at = now + self._repeat_interval(now), now + MAX_REPEAT_INTERVAL
         return self._delay(self._interval(now))
 
     def forget(self, job: str) -> None:
@@ -156,7 +161,7 @@ class Outage:
         self._jobs.pop(job, None)
 
     def _history(self, job: str) -> _History:
-        history = self._jobs[job] = self._jobs.pop(job, None) or _History()
+        history = self._jobs[job] = self._jobs.pop(job, _History())
         if len(self._jobs) > MAX_REMEMBERED:
             self._jobs.popitem(last=False)
         return history
@@ -179,6 +184,10 @@ class Outage:
     def _interval(self, now: float) -> float:
         """Return the length of the outage, within limits. Waiting that long each time doubles the interval."""
         return min(max(now - self._since, MIN_INTERVAL), MAX_INTERVAL)
+
+    def _repeat_interval(self, now: float) -> float:
+        """Return the time until a failed job may be a probe. Suspects stay away longer, or they crowd out new jobs."""
+        return MAX_INTERVAL if self._has_suspects else self._interval(now)
 
     def _delay(self, seconds: float) -> float:
         return max(seconds, MIN_INTERVAL, DELAY_PER_JOB * min(self._failed_jobs, MAX_REMEMBERED))

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final, final
 
 import trio
 
+from lifecycle._util._rate_limited_log import INTERVAL
 from lifecycle._util._text import MAX_DESCRIPTION, describe_error
 
 from ._outage import PAUSE_AFTER, Outage
@@ -33,6 +34,7 @@ class Pause:
         self.changed: trio.Event = trio.Event()
         """Set, and replaced, when the worker pauses or resumes."""
         self._run = run
+        self._warned_at = -inf
         self._is_taking = False
         self._waiting = trio.lowlevel.ParkingLot()
 
@@ -76,12 +78,16 @@ class Pause:
     def failed(self, job: str, attempt: Attempt) -> None:
         """Record a listed error, which may pause the worker, and set the attempt's `snooze`."""
         assert attempt.error is not None
-        was_paused = self.outage.is_paused
-        attempt.snooze = self.outage.failed(job, attempt.number, trio.current_time())
+        was_paused, warnings, now = self.outage.is_paused, self._run.warnings, trio.current_time()
+        attempt.snooze = self.outage.failed(job, attempt.number, now)
         if self.outage.is_paused and not was_paused:
-            cause = describe_error(attempt.error, MAX_DESCRIPTION)
-            self._run.warnings.warning("paused", _PAUSED, self._run.context.path, cause, failing="pause")
             self._announce()
+        # A pause that closely follows another is logged late, or not at all if it ends first.
+        is_unlogged = self.outage.is_paused and "pause" not in warnings.recovery
+        if is_unlogged and now >= self._warned_at + INTERVAL:
+            cause = describe_error(attempt.error, MAX_DESCRIPTION)
+            warnings.warning("paused", _PAUSED, self._run.context.path, cause, failing="pause")
+            self._warned_at = trio.current_time()
 
     def _announce(self) -> None:
         context = self._run.context

@@ -70,7 +70,7 @@ async def test_a_backlog_that_was_claimed_ahead_costs_few_calls_and_keeps_the_or
     assert all(sender.sent.index(n) < sender.sent.index(n + 250) for n in range(250))
 
 
-@pytest.mark.parametrize("options", [{"global_concurrency": 1}, {"rate_limit": "1/s"}], ids=str)
+@pytest.mark.parametrize("options", [{"global_concurrency": 1}, {"rate_limit": "30/m"}], ids=str)
 async def test_100_urgent_calls_for_a_dead_host_delay_a_healthy_one_by_under_ten_minutes(autojump_clock, options):
     sender = Sender(is_up=True, **options)
     async with sender.app.open():

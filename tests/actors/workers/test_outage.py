@@ -105,14 +105,23 @@ def test_an_outage_uses_no_attempt_and_costs_at_most_200_calls_in_any_15_minutes
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_each_bad_job_at_the_head_delays_the_healthy_ones_by_at_most_six_seconds(seed):
+def test_100_bad_jobs_at_the_head_delay_the_healthy_ones_by_at_most_ten_minutes_and_others_in_proportion(seed):
     random = Random(seed)
     model, size, priority = Model.draw(random), random.choice([100, 100, 100, 20, 130, 400]), random.choice([0, 5])
     bad = [Job(is_bad=True, priority=priority) for _ in range(size)]
     healthy = [Job() for _ in range(random.choice([1, 3, 50]))]
     more_bad = [Job(random.uniform(1, 600), is_bad=True) for _ in range(random.choice([0, 200]))]
-    model.run(bad + healthy + more_bad, until=6 * size)
-    assert max(job.done_at for job in healthy) <= 6 * size
+    delay = 600 if size == 100 else size * (6 + 2 * model.start_gap)  # Urgent retries use starts too.
+    limit = delay + len(healthy) * max(model.start_gap, model.time_to_succeed)
+    model.run(bad + healthy + more_bad, until=limit)
+    assert max(job.done_at for job in healthy) <= limit
+
+
+@pytest.mark.parametrize("start_gap", [2, 3, 4.5])
+def test_a_rate_limit_does_not_slow_the_probes_unless_its_starts_are_scarce(start_gap):
+    healthy = [Job() for _ in range(10)]
+    Model(8, False, 0.01, 0.01, start_gap).run([*(Job(is_bad=True) for _ in range(100)), *healthy], until=600)
+    assert all(job.done_at <= 600 for job in healthy)
 
 
 @pytest.mark.parametrize("seed", SEEDS)

@@ -56,6 +56,21 @@ async def test_an_outage_of_15_minutes_costs_few_calls_and_no_job(queue, caplog)
     assert "has resumed" in resumed
 
 
+async def test_a_pause_that_closely_follows_another_is_logged_too(queue, caplog):
+    caplog.set_level(logging.INFO, "tenure.actors")
+    server = Server(is_up=False)
+    await queue.put(*numbered("first", 5))
+    await queue.start(server.send, pause_on=OSError)
+    await trio.sleep(0.5)
+    server.is_up = True
+    await trio.sleep(10)
+    server.is_up = False
+    await queue.put(*numbered("second", 5))
+    await trio.sleep(100)
+    levels = [each.levelname for each in caplog.records if each.name == "tenure.actors"]
+    assert levels == ["WARNING", "INFO", "WARNING"]
+
+
 async def test_100_jobs_for_a_dead_host_delay_a_healthy_one_by_under_ten_minutes(queue):
     server = Server(is_up=True)
     await queue.put(*numbered("dead", 100), "healthy", *numbered("dead too", 20))
