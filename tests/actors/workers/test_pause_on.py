@@ -71,6 +71,18 @@ async def test_a_pause_that_closely_follows_another_is_logged_too(queue, caplog)
     assert levels == ["WARNING", "INFO", "WARNING"]
 
 
+async def test_a_process_with_a_broken_network_leaves_the_jobs_to_the_others(queue):
+    cut_off, server, jobs = Server(is_up=False), Server(is_up=True), numbered("job", 100)
+    await queue.start(cut_off.send, concurrency=4, max_deliveries=1, pause_on=OSError)
+    await queue.start(server.send, concurrency=4, max_deliveries=1, pause_on=OSError)
+    await trio.sleep(1)
+    for job in jobs:
+        await queue.put(job)
+    await trio.sleep(90)
+    assert cut_off.refused >= 5
+    assert sorted(server.done) == sorted(jobs)
+
+
 async def test_100_jobs_for_a_dead_host_delay_a_healthy_one_by_under_ten_minutes(queue):
     server = Server(is_up=True)
     await queue.put(*numbered("dead", 100), "healthy", *numbered("dead too", 20))
