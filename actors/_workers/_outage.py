@@ -50,7 +50,7 @@ MAX_INTERVAL: Final = 30.0
 MAX_REPEAT_INTERVAL: Final = 300.0
 """Probes with new jobs postpone those with other jobs for at most this long, because all new jobs may be bad."""
 ROUND_WAIT: Final = 2.0
-"""How long to look for a job that has not had its turn, before the next round begins."""
+"""The wait for a job that has not been a probe in this round. After it, the next round begins."""
 DELAY_PER_JOB: Final = 0.05
 """Each failed job of an outage lengthens the delay of all, which bounds the rate of their writes to the store."""
 
@@ -66,7 +66,7 @@ class _History(Struct):
 
 @final
 class Outage:
-    """What one worker knows about its handler's dependency. `start_gap` is that of its rate limit."""
+    """The state of `pause_on` in one worker, as pure rules. `start_gap` is that of its rate limit."""
 
     def __init__(self, start_gap: float = 0.0) -> None:
         self._min_gap = min(STARTS_PER_PROBE * start_gap, MAX_INTERVAL) if start_gap >= SCARCE_GAP else MIN_INTERVAL
