@@ -20,6 +20,7 @@ from actors.node import DeliveryUnknown
 
 from ._call_chain import waiting_turn
 from ._errors import path_of
+from ._listing import AsyncListing
 from ._partition_map import (
     CHANNEL_PREFIX,
     GENERATED_ID_PREFIX,
@@ -36,7 +37,7 @@ from ._stores._memory import MemoryEntityClient
 from ._stores._protocol import IMMEDIATELY
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterable
+    from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 
     from actors._core._cell import Cell
     from actors._core._message import Asked
@@ -50,10 +51,12 @@ if TYPE_CHECKING:
     from ._runtime._router import Router
     from ._snapshot import EntitiesSnapshot
     from ._stores._protocol import EntityId, StoredMessage
+    from ._stores._scan import KeyRange, Row
 
 M = TypeVar("M")
 M_contra = TypeVar("M_contra", contravariant=True)
 R = TypeVar("R")
+S = TypeVar("S")
 
 
 def is_in_turn() -> bool:
@@ -111,6 +114,43 @@ class Entities:
         encoded = encode_text("An entity key", key, MAX_KEY_BYTES)
         return EntityRef(self._context, self._router, self._context.type_of(entity_type), encoded)
 
+    def states(self, entity_type: type[Entity[Any, S]], /, *, prefix: str = "") -> AsyncIterator[tuple[str, S]]:
+        """Iterate over the keys that begin with `prefix`, in the order of `sorted`, each with its committed state.
+
+        It reads the store a page at a time, and activates no entity, so a reminder that is due may not have run yet.
+        Each state is a copy, upgraded to the current `version`. An entity that has no stored state is not listed.
+        This is no snapshot: a key that exists throughout appears once, with a state that it had in that time.
+
+        Reading a page is a checkpoint. The iterator holds no transaction, so you can leave the loop at any time.
+
+        Example::
+
+            class Counter(Entity[Call["Counter"], int]):
+                @method
+                def add(self, amount: int) -> None:
+                    self.state += amount
+
+            async with open_entities(system, Counter, store="embedded:") as entities:
+                for key in ("acme/b", "acme/a", "other/a"):
+                    await entities.ref(Counter, key).send(Counter.add(1))
+                assert [key async for key, _ in entities.states(Counter, prefix="acme/")] == ["acme/a", "acme/b"]
+
+        Raises like `ref`. The iteration raises `StoreError` if it cannot read a page, and `InvalidState` for an
+        unreadable state. If you continue with the same iterator, it reads that page again, or skips that state.
+        """
+        return AsyncListing(self._context.type_of(entity_type), prefix, self.scan_)
+
+    async def scan_(self, keys: KeyRange) -> list[Row]:
+        """Call `EntityStore.scan` in the entities' own run."""
+        context = self._context
+        if context.system.slice.thread == get_ident() and trio.lowlevel.in_trio_task():
+            return await context.store.scan(keys)
+        if context.bridge is not None:
+            return await context.bridge.call(partial(context.store.scan, keys))
+        if context.system.slice.thread != get_ident():
+            raise WrongThread(keys.kind)
+        raise RuntimeError("From asyncio, iterate over states() in a coroutine that you pass to actors.aio.call().")
+
     def add_job_end_(self, end: EndMessage) -> None:
         """Take a message from a job table in memory."""
         if isinstance(store := self._context.store, MemoryEntityClient):
@@ -128,12 +168,18 @@ class Entities:
         return (await context.store.due(partitions, IMMEDIATELY, limit, [(kind, key) for key in skipped]))[0]
 
     async def serve_(
-        self, request: StoredRequest, deadline: float, blame: int | None, record: Callable[[int], Awaitable[None]]
+        self,
+        request: StoredRequest,
+        waited: float,
+        deadline: float,
+        blame: int | None,
+        record: Callable[[int], Awaitable[None]],
     ) -> bytes:
         """Route the request of a process that hosts no entities, and return the reply. Raises like `EntityRef.ask`.
 
-        `blame` is None unless a host has died with it, and then the highest value that such a host has recorded, or 0.
-        Before its handler starts here, `record` gets the blame that it will have if this process is lost.
+        `waited` is the seconds since it was made. `blame` is None unless a host has died with it, and then the highest
+        value that such a host has recorded, or 0. Before its handler starts here, `record` gets the blame that it will
+        have if this process is lost.
         """
         entity, settings = (request.kind, request.key), self._context.settings
         if self._router.is_draining:
@@ -149,11 +195,12 @@ class Entities:
             has_generated_id=request.request_id.startswith(GENERATED_ID_PREFIX),
             may_be_applied=blame is not None,
             has_strict_deadline=True,
+            sender=None,
             blame=0 if blame is None else max(blame, BYSTANDER_BLAME),
         )
         call.announce_stake = lambda stake: record(call.blame + stake)
         try:
-            return await self._router.request(call)
+            return await self._router.request(call, waited)
         finally:
             call.announce_stake = None  # It forms a reference cycle.
 

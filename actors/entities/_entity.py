@@ -96,10 +96,15 @@ class Entity(Generic[M_contra, S]):
     ) -> None:
         """Schedule `msg` for this entity, replacing any reminder called `name`. It fires even after downtime.
 
-        A reminder that is due runs before any later request, however long that takes, unless it has failed. Only a
-        chain of overdue reminders, in which each sets the next, has a limit: until the chain has caught up, each
-        request waits for it for about 10 seconds. A request counts from when it reaches the entity, and a message from
-        `tell` or a `JobEnded` from when it was sent. So a timeout does not overtake the result that would cancel it.
+        A reminder that is due runs before any request that is made later, however long that takes, unless it has
+        failed. Only a chain of overdue reminders, in which each sets the next, has a limit: until the chain has caught
+        up, each request waits for it for about 10 seconds. A message from `tell` or a `JobEnded` counts from when it
+        was sent, so a timeout does not overtake the result that would cancel it.
+
+        A request that was made before the due time runs first if it reaches the entity before the reminder does. The
+        time that it has waited for the store, an owner or a host does not make it late, but its time on the network
+        does. So that it can arrive, reminders wait for 2 to 7 seconds after an outage of the store, and briefly when
+        their entity moves. A request that is held up for longer can still lose; see :doc:`/concepts/entities`.
 
         Args:
             after: The delay in seconds. Defaults to `every`.

@@ -5,6 +5,7 @@ from __future__ import annotations
 import codecs
 import time
 from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar, final
 
 from leases import LeasesError
@@ -23,6 +24,8 @@ from ._store import check_format, open_jobs
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Coroutine, Sequence
+
+    from psycopg.pq.abc import PGresult
 
     from leases.postgres._connection import Connection
 
@@ -64,6 +67,11 @@ class BlockingPostgres:
     async def write(self, operation: str, sql: str, *arguments: bytes | None) -> Reader:
         deadline = time.monotonic() + self._timeout
         return self._call(operation, lambda table: table.write(operation, sql, *arguments), deadline)
+
+    def query(self, operation: str, sql: str, parameters: Sequence[bytes | None] | None) -> PGresult:
+        """Read other tables of the database, as in `ConnectionPool.run`. It needs no privilege on the job table."""
+        run = partial(run_blocking, self._pool.run, operation, sql, parameters)
+        return self._pool.call(operation, run, time.monotonic() + self._timeout, cutoff())
 
     async def announce_rescan(self) -> None:
         with suppress(LeasesError):  # Workers also poll.

@@ -17,10 +17,11 @@ from actors.app._client._on_demand import OnDemand
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
 
-    from actors._job_table._protocol import JobStore
     from actors._job_table._values import Inserted, NewJob
     from actors.app._client._base import Command
+    from actors.app._client._route import RunningApp
     from actors.app._registry._definition import Registry
+    from actors.entities._for_app import KeyRange, Row
 
 T = TypeVar("T")
 
@@ -43,13 +44,16 @@ class WorkerClient(OnDemand):
     async def _insert(self, feature: str, rows: Sequence[NewJob], is_batch: bool, deadline: float) -> Inserted:
         return cast("Inserted", await self._table.insert_all(rows))
 
+    async def scan_states(self, keys: KeyRange) -> list[Row]:
+        return cast("list[Row]", await self._table.scan_states(keys))
+
     async def run(self, feature: str, command: Command[T]) -> T:
         return await command(self._table)
 
 
 @final
 class _RemoteTable:
-    """The child's end of the socket. It has the methods of `JobControl`, and `JobStore.insert_all`."""
+    """The child's end of the socket. It has the methods of `JobControl`, `insert_all` and `scan_states`."""
 
     def __init__(self, fd: int) -> None:
         self._socket = socket.socket(fileno=fd)
@@ -73,15 +77,16 @@ class _RemoteTable:
         return reply
 
 
-async def serve_calls(jobs: JobStore | None, connection: socket.socket) -> None:
+async def serve_calls(app: RunningApp, connection: socket.socket) -> None:
     """In the worker, answer a `WorkerClient` until its process ends."""
     with trio.socket.from_stdlib_socket(connection) as own, suppress(trio.BrokenResourceError, EOFError):
         stream = trio.SocketStream(own)
-        while jobs is not None:
+        while (jobs := app.jobs) is not None:
             size = int.from_bytes(await _read(stream, _LENGTH_BYTES))
             name, args, kwargs = pickle.loads(await _read(stream, size))
+            target = {"insert_all": jobs, "scan_states": app}.get(name, jobs.control)
             try:
-                reply = await getattr(jobs if name == "insert_all" else jobs.control, name)(*args, **kwargs)
+                reply = await getattr(target, name)(*args, **kwargs)
             except Exception as error:
                 reply = error
             await stream.send_all(_frame(reply))

@@ -121,7 +121,7 @@ class ChildPool:
 
     def __init__(self, app: RunningApp, imports: Imports, recycle_after: int | None) -> None:
         self.system: System = app.system
-        self._jobs = app.jobs
+        self._app = app
         self._registry = app.registry
         self._recycle_after = recycle_after or inf
         if backend_of(store := app.url) == "sqlite":  # A job may change its working directory.
@@ -281,7 +281,7 @@ class ChildPool:
                 async with trio.open_nursery() as nursery:
                     reading = trio.CancelScope(shield=True)
                     nursery.start_soon(logs.run, reading)
-                    nursery.start_soon(serve_calls, self._jobs, calls)
+                    nursery.start_soon(serve_calls, self._app, calls)
                     nursery.start_soon(self._watch, child)
                     try:
                         if await self._load(child, theirs, start):

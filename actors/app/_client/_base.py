@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from actors._job_table._values import NewJob
     from actors.app._queues import JobRequest
     from actors.app._registry._definition import Registry
+    from actors.entities._for_app import KeyRange, Row
 
 T = TypeVar("T")
 Command: TypeAlias = "Callable[[JobControl], Awaitable[T]]"
@@ -177,6 +178,10 @@ class Client(ABC):
     @abstractmethod
     async def insert_request(self, row: NewJob, seconds: float) -> bool:
         """Try once to store a request to an entity, and return whether its queue had room. Raises store errors."""
+
+    @abstractmethod
+    async def scan_states(self, keys: KeyRange) -> list[Row]:
+        """Return a page of the entities' stored states. Raises like `App.states`."""
 
     @abstractmethod
     async def run(self, feature: str, command: Command[T]) -> T:

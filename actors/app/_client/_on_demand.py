@@ -29,6 +29,7 @@ if TYPE_CHECKING:
     from actors._job_table._values import NewJob
     from actors.app._queues import JobRequest
     from actors.app._registry._definition import Registry
+    from actors.entities._for_app import KeyRange, Row
 
 T = TypeVar("T")
 
@@ -86,6 +87,12 @@ class OnDemand(Client):
     async def insert_request(self, row: NewJob, seconds: float) -> bool:
         return not (await self._insert("Calling an entity", [row], False, self.caller.clock() + seconds)).full_queue
 
+    async def scan_states(self, keys: KeyRange) -> list[Row]:
+        with no_fork:
+            from actors.entities._for_app import scan_on_demand
+
+        return await scan_on_demand(self.url, self._store("Listing entities"), keys)
+
     async def run(self, feature: str, command: Command[T]) -> T:
         return await command(self._store(feature).control)
 
@@ -135,6 +142,12 @@ class _Simulated(OnDemand):
     async def _insert(self, feature: str, rows: Sequence[NewJob], is_batch: bool, deadline: float) -> Inserted:
         return await self._with_table(feature, lambda jobs: jobs.insert_all(rows))
 
+    async def scan_states(self, keys: KeyRange) -> list[Row]:
+        from actors.entities._for_app import open_entity_store
+
+        async with open_entity_store(self.url, None) as store:
+            return await store.scan(keys)
+
     async def run(self, feature: str, command: Command[T]) -> T:
         return await self._with_table(feature, lambda jobs: command(jobs.control))
 
@@ -167,6 +180,9 @@ class ManualClient(OnDemand):
 
     async def insert_request(self, row: NewJob, seconds: float) -> bool:
         raise RuntimeError(f"In a test, call the entities of app {self.registry.name!r} inside `with app.testing()`")
+
+    async def scan_states(self, keys: KeyRange) -> list[Row]:
+        raise RuntimeError(f"In a test, list the entities of app {self.registry.name!r} inside `with app.testing()`")
 
 
 def client_in_tests(chosen: Client) -> Client:

@@ -41,6 +41,7 @@ if TYPE_CHECKING:
     from actors.app._registry._definition import Registry
     from actors.app._settings import AppSettings
     from actors.entities import Entities
+    from actors.entities._for_app import KeyRange, Row
 
     from ._borrowed import Inserter
 
@@ -93,6 +94,16 @@ class RunningApp(Client):
 
     async def insert_request(self, row: NewJob, seconds: float) -> bool:
         return not await self._table("Calling an entity").insert([row])
+
+    async def scan_states(self, keys: KeyRange) -> list[Row]:
+        if self.entities is not None:
+            return await self.entities.scan_(keys)
+        if self.declared.entities:
+            raise RuntimeError(
+                f"The entities of app {self.registry.name!r} have not started yet. List them in an actor."
+            )
+        client = on_demand(self.registry, self.url)  # The type was registered too late, so only other processes run it.
+        return await client.call(partial(client.scan_states, keys))
 
     async def run(self, feature: str, command: Command[T]) -> T:
         return await command(self._table(feature).control)

@@ -44,7 +44,7 @@ from actors.node import DeliveryUnknown, NotDelivered
 from leases import LeasesError, OutcomeUnknown, StoreUrlInvalid
 from lifecycle._util._environment import wall_time
 
-from ._request_jobs import EXPIRED, TIMED_OUT, request_job
+from ._request_jobs import EXPIRED, TIMED_OUT, request_headers, request_job
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -78,7 +78,8 @@ _STORE_ERRORS: Final = (LeasesError, CallTimedOut)
 
 
 @lru_cache(maxsize=256)
-def _describe(factory: Callable[[], Any]) -> tuple[EntityType, JobDefinition]:
+def describe(factory: Callable[[], Any]) -> tuple[EntityType, JobDefinition]:
+    """Return an entity type and the job of its requests. Raises like `EntityType`."""
     entity_type = EntityType(factory, MAX_VALUE_BYTES)
     return entity_type, request_job(entity_type.name, None)
 
@@ -92,7 +93,7 @@ class OnDemandRef(EntityRef[M]):
     def __init__(self, route: Route, settings: EntitySettings, cls: type[object], key: str, /) -> None:  # pyright: ignore[reportMissingSuperCall]
         self._app_route = route
         self._settings = settings
-        self._type, self._job = _describe(route.registry.entities[cls])
+        self._type, self._job = describe(route.registry.entities[cls])
         self._entity = self._type.name, encode_text("An entity key", key, MAX_KEY_BYTES)
 
     def _scope(self) -> object:
@@ -221,6 +222,8 @@ class _PendingRequest:
         request = attrs.evolve(self._request, timeout=left)
         arguments = msgspec.msgpack.encode(job.arguments.encode((), {"summary": summary, "request": request}))
         row = NewJob(self._id, job.channel, arguments, job.capacity, scheduled_at=now, secret="request")
+        if (waited := self._caller.clock() - self._began) >= MIN_POLL:  # An earlier insert has failed.
+            row = row._replace(headers=request_headers(waited))
         try:
             self._may_be_stored = True
             insert = partial(client.insert_request, row, left)

@@ -3,6 +3,10 @@
 Every process that hosts the type serves that queue, even one that serves no other jobs. An attempt routes the request
 like one of its own process, and returns the reply or the error as the job's result. The request has an ID, so a
 repeated attempt applies nothing. The caller's side is `_on_demand_ref`.
+
+Design: A request must not lose to a reminder that fell due while its caller was waiting for the store. So the job has a
+header with the length of that wait. A time would depend on the caller's clock, and an older host would refuse a new
+field of `StoredRequest`.
 """
 
 from __future__ import annotations
@@ -11,6 +15,7 @@ import re
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
+import msgspec
 import trio
 
 from actors._errors import ActorError, ActorStopped
@@ -22,6 +27,7 @@ from actors.app._retry import Retry
 from actors.entities._for_app import Response, StoredRequest, error_response, path_of, stored_name_of
 from actors.node import DeliveryUnknown, NotDelivered
 from leases import LeasesError
+from lifecycle._util._struct import Struct
 
 from ._request_blame import BlameRecords
 
@@ -39,6 +45,16 @@ KEEP_REPLY: Final = 60.0
 # A host's deadline can be earlier than the caller's, so that nothing starts after the caller has gone.
 EXPIRED: Final = error_response("it expired before a host could apply it")
 TIMED_OUT: Final = error_response("it timed out on its host")
+
+
+class _Headers(Struct):
+    waited: float = 0.0
+    """The seconds from the making of the request to the insert of its job."""
+
+
+def request_headers(waited: float) -> str:
+    """Return the headers of a job whose request was made `waited` seconds ago."""
+    return msgspec.json.encode(_Headers(waited)).decode()
 
 
 def request_jobs(registry: Registry, stores: StoreContext, running: Callable[[], RunningApp]) -> list[JobDefinition]:
@@ -85,9 +101,11 @@ async def _serve(running: Callable[[], RunningApp], records: BlameRecords, reque
         raise Retry(after=0.1, counts=False) from error
     if (left := min(found.job.enqueued_at, found.job.scheduled_at) + request.timeout - found.now) <= 0:
         return EXPIRED
+    waited_for_store = msgspec.json.decode(found.job.headers or "{}", type=_Headers).waited
+    waited = waited_for_store + max(0.0, found.now - found.job.enqueued_at)
     try:
         with records.recording(request, began + left) as record:
-            return Response(await app.entities.serve_(request, began + left, blame, record))
+            return Response(await app.entities.serve_(request, waited, began + left, blame, record))
     except (ActorError, ValueError, trio.TooSlowError) as error:
         if type(error) is trio.TooSlowError:
             return TIMED_OUT

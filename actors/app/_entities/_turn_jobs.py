@@ -7,15 +7,17 @@ from typing import TYPE_CHECKING, Final, final
 import msgspec
 import trio
 
+from actors._job_table._control import START
 from actors.app._queues import JobRequest
 from actors.mq import PayloadDamaged
+from leases import LeasesError
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from actors._job_table._protocol import JobStore
     from actors._job_table._values import NewJob
-    from actors.app._registry._definition import Registry
+    from actors.app._registry._definition import JobDefinition, Registry
     from actors.app._table._enqueuer import Enqueuer
 
 OUTBOX_FORMATS: Final = (1, 2)
@@ -26,12 +28,15 @@ OUTBOX_FORMATS: Final = (1, 2)
 class TurnJobs:
     """The `JobTable` of an app's entities, whose docstrings apply."""
 
-    def __init__(self, registry: Registry, jobs: JobStore, enqueuer: Enqueuer) -> None:
+    def __init__(
+        self, registry: Registry, jobs: JobStore, enqueuer: Enqueuer, requests: Sequence[JobDefinition]
+    ) -> None:
         self.app: str = registry.name
         self.outbox: str = registry.outbox
         self._registry = registry
         self._jobs = jobs
         self._enqueuer = enqueuer
+        self._requests = requests
         self._hints: dict[str | None, None] = {}
         self._has_hints = trio.Event()
 
@@ -52,6 +57,15 @@ class TurnJobs:
             self._enqueuer.count(job)
             self._hints[job.hint] = None
         self._has_hints.set()
+
+    async def has_waiting_requests(self) -> bool:
+        try:
+            for job in self._requests:
+                if await self._jobs.control.newest(job.channel, "waiting", 1, START, prefix=0):
+                    return True
+        except LeasesError:
+            return True
+        return False
 
     async def wake_workers(self) -> None:
         while True:

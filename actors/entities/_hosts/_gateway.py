@@ -18,6 +18,7 @@ from actors.entities._partition_map import partition_of
 from actors.entities._runtime._call import Call
 from actors.entities._runtime._router import TOTAL_LIMIT_FACTOR
 from actors.node._remoting._remote_cell import RemoteAsk
+from lifecycle._util._struct import Struct
 
 from ._protocol import AtStake, Invoke, MessagesDue, PartitionsMoved, Response, encode_result
 
@@ -31,6 +32,12 @@ if TYPE_CHECKING:
     from ._peers import Peers
 
 MAX_REMEMBERED: Final = 10_000
+
+
+class _Series(Struct):
+    """The calls of one host to one key, each of which was sent while the one before it was in flight."""
+
+    last_attempt: bytes = b""
 
 
 @final
@@ -49,8 +56,8 @@ class Gateway(Actor[Invoke | AtStake | MessagesDue | PartitionsMoved]):
         self._local = local
         self._on_due = on_due
         self._on_refusal = on_refusal
-        self._pending: dict[Call, tuple[Ask, DeferredReply[Response], bytes]] = {}
-        self._accepted: OrderedDict[bytes, None] = OrderedDict()
+        self._pending: dict[Call, tuple[Ask, DeferredReply[Response], bytes, _Series]] = {}
+        self._accepted: OrderedDict[bytes, _Series] = OrderedDict()
         """The attempts that a later call of their key may follow. Forgetting one only costs a retry."""
 
     @handles(Invoke)
@@ -79,6 +86,8 @@ class Gateway(Actor[Invoke | AtStake | MessagesDue | PartitionsMoved]):
             is_awaited=msg.is_awaited,
             trace=trace_of(item),
             blame=msg.blame,
+            made=shared.clock.now() - msg.waited,
+            sender=ask.session.node if msg.deadline is None else None,  # Only a stored request has a deadline.
         )
         if msg.blame:
             call.announce_stake = partial(self._peers.announce_stake, ask.session.node, msg)
@@ -89,14 +98,15 @@ class Gateway(Actor[Invoke | AtStake | MessagesDue | PartitionsMoved]):
             else:  # The link broke. The sender will repeat the call, and must then find this turn's reply.
                 call.may_be_applied = True
 
+        series = self._accepted.get(msg.after) or _Series()
         refusal = self._submit(call, msg.after) if self._admits(ask) else "this host does not know the sender yet"
         if refusal is not None:
             later.set(encode_result(call, refusal))
             return later
         deferred_of(cell).forwarded[ask] = abandon
-        self._pending[call] = ask, later, msg.attempt
+        self._pending[call] = ask, later, msg.attempt, series
         shared.forwarded += 1
-        self._accepted[msg.attempt] = None
+        self._accepted[msg.attempt], series.last_attempt = series, msg.attempt
         if len(self._accepted) > MAX_REMEMBERED:
             self._accepted.popitem(last=False)
         return later
@@ -124,14 +134,16 @@ class Gateway(Actor[Invoke | AtStake | MessagesDue | PartitionsMoved]):
         return refusal
 
     def finish(self, call: Call, result: Result | str, /) -> None:
-        ask, later, _ = self._pending.pop(call)
+        ask, later, _, _ = self._pending.pop(call)
         self._shared.forwarded -= 1
         deferred_of(self.context.cell_).forwarded.pop(ask, None)
         if not later.done:
             later.set(encode_result(call, result))
 
     def retry(self, call: Call, reason: str, /) -> None:
-        self._accepted.pop(self._pending[call][2], None)
+        _, _, attempt, series = self._pending[call]
+        # A later call may have moved ahead of this one, and is then not returned with it. None may follow that either.
+        self._accepted.pop(attempt if call.is_abandoned else series.last_attempt, None)
         self.finish(call, reason)
 
     @handles(AtStake)

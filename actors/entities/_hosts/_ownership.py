@@ -45,6 +45,7 @@ from actors.entities._stores._protocol import Renewal
 from leases import StoreError
 from lifecycle._util._struct import replace
 
+from ._head_start import AFTER_HANDOVER, AFTER_TAKEOVER, HeadStart
 from ._peers import LINK_TIMEOUT
 from ._placement import Host, HostRecord, Placement, closes_cycle, observe
 from ._unserved import UnservedTypes
@@ -86,7 +87,7 @@ class Ownership:
         self._record = record
         self._interval = min(record.ttl / 5, MAX_RENEWAL_INTERVAL)
         self._settles_at = trio.current_time() + SETTLING_TIME
-        self._sent_at = self._renewed_at = -inf
+        self._sent_at = self._renewed_at = self._host_lost_at = -inf
         self._others: dict[str, Host] | None = None
         self._owners: Mapping[str, tuple[int, str]] = {}
         self._unserved = UnservedTypes(self._context, self._partitions.must_renew.set)
@@ -106,6 +107,8 @@ class Ownership:
         with self._scope:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._watch_memory_store)
+                head_start = HeadStart(self._context, self._partitions, lambda: self._others or {})
+                await nursery.start(head_start.run)
                 await self._renew_until_stable()
                 if self._context.store_error is not None:  # A mistake in the set-up must not look like an outage.
                     raise self._context.store_error
@@ -177,6 +180,7 @@ class Ownership:
             context.store_error = None if isinstance(error, TRANSIENT_ERRORS) else error
             context.store_failed("renew the ownership of entity partitions", error)
             partitions.failures += 1
+            partitions.note_outage()
         else:
             # The others may have been locked out for as long as this host was.
             elapsed = None if partitions.failures else min(trio.current_time() - self._renewed_at, 1.5 * self._interval)
@@ -204,6 +208,8 @@ class Ownership:
         before, self._others = self._others, observe(self._others, owners, elapsed)
         self._others.pop(me, None)
         for host in (before or {}).values():
+            if host.id not in self._others and not host.is_responsive:
+                self._host_lost_at = trio.current_time()
             if host.id in renewal.evict and host.id not in self._others:
                 text = "Host %s has not renewed its entity partitions for %g s. Taking them over."
                 context.log.warning(host.id, text, host.record.node, host.record.ttl)
@@ -212,11 +218,14 @@ class Ownership:
         self._owners = owners.partitions
         lost = [each for name, each in partitions.open.items() if self._owners.get(name) != (each.epoch, me)]
         partitions.lose(lost, was_blocked=was_blocked)
+        head_start_until = self._head_start_end() if renewal.moves else -inf
         for name, (expected, successor) in renewal.moves.items():
             epoch, owner = self._owners.get(name, (0, ""))
             # An unchanged epoch means that the move was not applied, and old commits could still use that epoch.
             if successor == owner == me and epoch not in (0, expected):
-                partitions.add(name, epoch)
+                partitions.add(name, epoch, head_start_until)
+        if head_start_until > trio.current_time():
+            context.system.timers.add(head_start_until, self._on_serving)
         if any(successor != me for _, successor in renewal.moves.values()):
             self._peers.announce_move()
         self._poll_interval = FIRST_POLL_INTERVAL
@@ -224,6 +233,14 @@ class Ownership:
         self._on_serving()
 
     # -- decisions
+
+    def _head_start_end(self) -> float:
+        """Return the time by which the requests that have waited for a partition can reach its new owner, this host."""
+        may_have_requests = bool(self._others or self._router.in_flight)
+        after_takeover = self._host_lost_at + AFTER_TAKEOVER if may_have_requests else -inf
+        # Without links, a partition can keep moving, and a head start at each move would starve its reminders.
+        is_linked = bool(self._peers.linked()) and not self._peers.unreachable()
+        return max(after_takeover, trio.current_time() + AFTER_HANDOVER if is_linked else -inf)
 
     def _plan(self) -> Renewal:
         """Start and call off drains, and return the changes to make in the store."""

@@ -224,6 +224,7 @@ class Peer:
             after=next(reversed(self.in_flight.get(call.entity, ())), b""),
             blame=call.blame,
             deadline=self._on_its_clock(call.deadline) if call.has_strict_deadline else None,
+            waited=max(0.0, self._context.clock.now() - call.made),
         )
         box = self._gateway.mailbox_
         ask = _ForwardedCall(invoke, box.cell, call, self)

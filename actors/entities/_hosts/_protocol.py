@@ -42,7 +42,7 @@ class Response:
 
 @attrs.frozen
 class Invoke(Request[Response], _HostMessage):
-    """A forwarded `Call`. `timeout` is the remaining seconds.
+    """A forwarded `Call`. `timeout` is the remaining seconds, and `waited` is those since the request was made.
 
     `attempt` is unique. `after` is the previous attempt for this key, if that is still in flight. Unless the receiver
     has accepted that one, it refuses this one, so that calls cannot overtake each other.
@@ -65,6 +65,7 @@ class Invoke(Request[Response], _HostMessage):
     after: bytes
     blame: int = 0
     deadline: float | None = None
+    waited: float = 0.0
 
 
 @attrs.frozen

@@ -51,8 +51,12 @@ class Call(Struct, eq=False):
     trace: TracedMessage | None = None
     stored: StoredMessage | None = None
     """The reminder or outbox message that this call delivers, with this attempt counted."""
+    made: float = -inf
+    """When a request was made or a stored message was sent, by this host's wall clock. A retry keeps it."""
     arrived: float = -inf
     """The owner's wall-clock time at which a request was queued here, or at which a stored message was sent."""
+    sender: str | None = ""
+    """The node whose requests to this entity keep their order: empty for this one, and None if it has no order."""
     has_started: bool = False
     may_run_inline: bool = False
     """Whether the caller is on the stack, and offers to call `run_inline` as soon as the call is accepted."""

@@ -139,6 +139,10 @@ class EntityContext:
         except KeyError:
             raise InvalidSetting(f"Unknown entity type {cls!r}. Pass it to open_entities().") from None
 
+    async def has_stored_requests(self) -> bool:
+        """Return whether the job table may have requests of other processes that no host has taken yet."""
+        return self.jobs is not None and await self.jobs.has_waiting_requests()
+
     def store_failed(self, action: str, error: StoreError) -> None:
         """Count and log an error of the entity store. Raises it if it is fatal."""
         self.counters.store_errors += 1

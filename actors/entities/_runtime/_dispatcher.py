@@ -155,14 +155,18 @@ class Dispatcher:
 
     async def _dispatch_overdue(self, nursery: trio.Nursery) -> None:
         """Deliver the messages of entities whose calls wait for a reminder, whatever the limits; see `_overdue`."""
-        idle = [entity for entity in self._overdue if entity not in self._in_flight[entity[0]].recipients]
+        idle = [
+            entity
+            for entity, (partition, _, _) in self._overdue.items()
+            if entity not in self._in_flight[entity[0]].recipients and not self._partitions.holds_messages(partition)
+        ]
         taken = [(entity, self._overdue.pop(entity)) for entity in idle]
         for start in range(0, len(taken), OVERDUE_PER_READ):
             now = self._context.clock.now()
             waiting = {
                 entity: (partition, due, ids)
                 for entity, (partition, due, ids) in taken[start : start + OVERDUE_PER_READ]
-                if not partition.is_closed and ids & due.due_at(inf)
+                if not partition.is_closed and due.has_any(ids)
             }
             if not waiting:
                 continue
@@ -184,11 +188,11 @@ class Dispatcher:
         nursery.start_soon(self._deliver, entity, partition, group, is_awaited)
 
     async def _dispatch_page(self, nursery: trio.Nursery, kinds: Collection[str], omitted: Collection[str]) -> float:
-        context, kind_of = self._context, self._context.partition_names
+        context, kind_of, is_held = self._context, self._context.partition_names, self._partitions.holds_messages
         serving = {
             name: partition
             for name, partition in self._partitions.open.items()
-            if partition.is_serving and kind_of[name] in kinds and name not in omitted
+            if partition.is_serving and kind_of[name] in kinds and name not in omitted and not is_held(partition)
         }
         if not serving:
             return inf

@@ -2,7 +2,9 @@
 
 Invariants:
 
-- A call waits while its entity has a reminder that was due at `Call.arrived` and has not failed.
+- A call waits while its entity has a reminder that was due at `Call.made` and has not failed.
+- A queued request that was made before that reminder was due goes first, unless that would reorder one process's
+  requests. `_hosts._head_start` gives such requests the time to arrive.
 - A chain of reminders holds a call only while their times ascend, and only with the reminders that it sets within
   `MAX_CATCH_UP` of the call's arrival, so the wait ends.
 
@@ -16,6 +18,7 @@ Rejected:
 
 - Returning the request to its source. A reminder whose handler takes longer than its period would starve it.
 - Counting `MAX_CATCH_UP` from when the chain fell behind. The backlog of other entities uses it up before a call comes.
+- Counting it from `Call.made`. An outage would use it up.
 - Running the reminder without the dispatcher. Its attempts would not be counted, or be counted twice.
 """
 
@@ -29,6 +32,7 @@ from ._attempts import scheduled_time
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
+    from ._call import Call
     from ._committer import Turn
     from ._wakeup import Wakeup
 
@@ -38,18 +42,26 @@ MAX_CATCH_UP: Final = 10.0
 
 @final
 class DueTimes:
-    """The times from which one entity's reminders hold other calls, by message ID. `first` is the lowest."""
+    """The reminders of one entity that can hold other calls. None holds a call that has arrived before `first`."""
 
     __slots__ = ("_times", "changed", "first")
 
     def __init__(self, times: dict[bytes, float]) -> None:
-        self._times = times
+        self._times = {message_id: (due, due) for message_id, due in times.items()}
+        """By message ID, the earliest `arrived` and `made` of the calls that it holds."""
         self.first: float = min(times.values(), default=inf)
         self.changed: Wakeup | None = None
         """Exists while a call waits. It is set when a stored message arrives or a reminder is forgotten."""
 
-    def due_at(self, time: float) -> set[bytes]:
-        return {message_id for message_id, due in self._times.items() if due <= time}
+    def has_any(self, message_ids: Iterable[bytes]) -> bool:
+        return not self._times.keys().isdisjoint(message_ids)
+
+    def holding(self, call: Call) -> dict[bytes, float]:
+        """Return the due times of the reminders that must run before `call`, by message ID."""
+        if call.arrived < self.first:
+            return {}
+        times = self._times.items()
+        return {message_id: due for message_id, (start, due) in times if start <= call.arrived and due <= call.made}
 
     def follow(self, turn: Turn, now: float) -> None:
         """Apply the changes of a successful turn."""
@@ -64,12 +76,25 @@ class DueTimes:
                 holds_from = max(message.due, now - MAX_CATCH_UP)
             else:  # The chain makes no progress, so it holds only the calls that are still to come.
                 holds_from = nextafter(now, inf)
-            self._times[message.id] = holds_from
+            self._times[message.id] = holds_from, message.due
         self.forget(turn.consumed)
 
     def forget(self, message_ids: Iterable[bytes]) -> None:
         for message_id in message_ids:
             self._times.pop(message_id, None)
-        self.first = min(self._times.values(), default=inf)
+        self.first = min(self._times.values(), default=(inf,))[0]
         if self.changed is not None:
             self.changed.set()
+
+
+def first_made_before(due: float, queued: Iterable[Call]) -> Call | None:
+    """Return the first request that was made before `due`, and that follows no other request of its process."""
+    passed: set[str] = set()
+    for call in queued:
+        if call.stored is not None:
+            continue
+        if call.made < due and call.sender not in passed:
+            return call
+        if call.sender is not None:
+            passed.add(call.sender)
+    return None

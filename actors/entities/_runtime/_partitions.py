@@ -24,6 +24,8 @@ class Partition:
 
     name: str
     epoch: int
+    head_start_until: float = -inf
+    """The time until which requests may still be coming that have waited for this owner."""
     is_closed: bool = False
     was_lost_while_blocked: bool = False
     draining_since: float = inf
@@ -60,6 +62,11 @@ class PartitionTable:
         """The time until which no other host can take a partition."""
         self.failures = 0
         """The renewals that have failed in a row."""
+        self.outages = 0
+        """The failed renewals and the losses of epochs, in total."""
+        self.outage_noted = Wakeup()
+        self.is_recovering = False
+        """Whether requests may still be coming that have waited out an outage; see `_hosts._head_start`."""
         self.is_store_slow = False
         """Whether the store has left the current renewal unanswered while the event loop was running."""
         self.is_leaving = False
@@ -100,12 +107,24 @@ class PartitionTable:
         # Refusing a handler's ask could deadlock two draining partitions, but the asks must not prolong the drain.
         return call.is_awaited and (partition.asking > 0 or partition.oldest_turn <= partition.draining_since)
 
+    def holds_messages(self, partition: Partition) -> bool:
+        """Return whether its stored messages must wait, so that no reminder overtakes a request that was held up."""
+        context = self._context
+        has_head_start = self.is_recovering or context.trio_clock.current_time() < partition.head_start_until
+        return has_head_start and context.partition_names[partition.name] in context.types
+
+    def note_outage(self) -> None:
+        """Hold the stored messages of all entities until `HeadStart` releases them."""
+        self.outages += 1
+        self.is_recovering = True
+        self.outage_noted.set()
+
     async def wait_for_renewal(self) -> None:
         self.must_renew.set()
         await self.renewed.park()
 
-    def add(self, name: str, epoch: int) -> None:
-        self.open[name] = Partition(name, epoch)
+    def add(self, name: str, epoch: int, head_start_until: float) -> None:
+        self.open[name] = Partition(name, epoch, head_start_until)
         self.drained.discard(name)
         self._count(name, 1)
 
@@ -137,6 +156,7 @@ class PartitionTable:
         """Close partitions whose epoch the store no longer accepts."""
         if lost := [partition for partition in partitions if not partition.is_closed]:
             self._context.counters.fenced += len(lost)
+            self.note_outage()
             text = (
                 "Lost %d entity partitions, such as %s, so their unfinished turns will run again. The cause is a "
                 "takeover while this process was blocked or cut off, a database restart, or `tenure entities`."

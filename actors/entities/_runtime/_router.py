@@ -82,8 +82,9 @@ class Router:
     # -- callers
 
     @trio.lowlevel.enable_ki_protection
-    async def request(self, call: Call) -> bytes:
-        """Route a request and return the reply. Cancellation abandons it."""
+    async def request(self, call: Call, waited: float = 0.0) -> bytes:
+        """Route a request that was made `waited` seconds ago, and return the reply. Cancellation abandons it."""
+        call.made = self._context.clock.now() - waited
         task = current_task()
         results: list[Result] = []
 

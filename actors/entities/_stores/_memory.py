@@ -10,6 +10,7 @@
 from __future__ import annotations
 
 from bisect import bisect_left, insort
+from heapq import nsmallest
 from itertools import count, islice
 from math import inf
 from typing import TYPE_CHECKING, TypeVar, final
@@ -23,6 +24,7 @@ from lifecycle._util._struct import replace
 from ._common import is_empty
 from ._metadata import check_metadata, new_metadata_row
 from ._protocol import IMMEDIATELY, Owners, StoredEntity, StoredMessage, WriteBatch
+from ._scan import PAGE_ROWS, first_page
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
@@ -30,6 +32,7 @@ if TYPE_CHECKING:
     from lifecycle._util._environment import EntityStoreConnection
 
     from ._protocol import EntityId, Renewal, RequestKey, StoredReply, StoredState
+    from ._scan import KeyRange, Row
 
 T = TypeVar("T")
 
@@ -181,6 +184,9 @@ class MemoryEntityClient:
     async def backlog(self, now: float, limit: int) -> tuple[int, int]:
         return await self._call("backlog", lambda: self._tables.backlog(now, limit))
 
+    async def scan(self, keys: KeyRange) -> list[Row]:
+        return await self._call("list entities", lambda: self._tables.scan(keys))
+
     async def has_data(self, kind: str) -> bool:
         return await self._call("has_data", lambda: self._tables.has_data(kind))
 
@@ -313,6 +319,11 @@ class MemoryTables:
 
     def backlog(self, now: float, limit: int) -> tuple[int, int]:
         return min(self._count_due(now), limit), min(len(self._messages) - len(self._messages_by_due), limit)
+
+    def scan(self, keys: KeyRange) -> list[Row]:
+        in_range = (key for kind, key in self._states if kind == keys.kind and keys.start <= key < keys.end)
+        states = ((key, self._states[keys.kind, key]) for key in nsmallest(PAGE_ROWS, in_range))
+        return first_page((key, state.version, state.data) for key, state in states)
 
     def has_data(self, kind: str) -> bool:
         return any(each[0] == kind for each in self._states) or any(m.kind == kind for _, m in self._messages.values())

@@ -11,7 +11,10 @@ import trio
 
 from actors import Request, handles
 from actors.entities import Entity, open_entities
+from actors.entities._runtime._call import Call
+from actors.entities._runtime._overdue import first_made_before
 from actors.testing import open_test_system
+from leases import StoreUnavailable
 from lifecycle._util._struct import replace
 
 from ._journal import Journal, Read, Script, Write, in_order, read
@@ -155,6 +158,33 @@ async def test_a_chain_of_missed_deadlines_catches_up_first(autojump_clock, serv
     await trio.sleep(1000)
     async with serve(Ticker) as entities:
         assert await entities.ref(Ticker, "a").ask(Count()) == 3
+
+
+async def test_a_request_that_has_waited_out_an_outage_still_waits_for_a_chain(autojump_clock, serve, faults):
+    async def end_outage():
+        await trio.sleep(20)
+        faults.errors["renew"].clear()
+
+    async with serve(Ticker) as entities:
+        ref, now = entities.ref(Ticker, "a"), datetime.now(UTC).timestamp()
+        await ref.ask(Start(after=7, next_at=(now + 8, now + 9, now + 15)))
+        faults.errors["renew"] += [StoreUnavailable("store", "renew", "it is down") for _ in range(200)]
+        await trio.sleep(5)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(end_outage)
+            nursery.start_soon(ref.ask, Count())  # An idle host renews only for a request.
+            await trio.sleep(5)
+            assert await ref.ask(Count()) == 3
+
+
+@pytest.mark.parametrize(
+    ("senders", "expected"), [("ab", 1), ("aa", None), ("aab", 2), ([None, None], 1), (["a", None], 1)], ids=str
+)
+def test_an_earlier_request_never_overtakes_one_of_its_own_process(senders, expected):
+    """Differences in latency can make the second request of a process look older than its first."""
+    queued = [Call(("Journal", b"a"), "", "", b"", None, 0, made=4.9, sender=sender) for sender in senders]
+    queued[0].made = 5.1
+    assert first_made_before(5, queued) is (None if expected is None else queued[expected])
 
 
 @pytest.mark.parametrize("arrives_after", [0, 5, 15, 25])

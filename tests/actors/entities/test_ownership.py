@@ -211,3 +211,32 @@ async def test_outbox_message_of_a_repeated_commit_is_delivered_once(simulation)
         simulation.heal()
     await trio.sleep(3)
     assert await b.ask_all(Read(), ["sink"]) == [["x"]]
+
+
+async def test_a_request_that_waits_for_a_failover_stays_ahead_of_a_reminder(simulation):
+    a, b, _ = await start(simulation, "abc")
+    await a.ask_all(Script(remind="r", after=2))
+    b.host.pause()
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(a.ask_all, Write("punctual"))
+        await trio.sleep(TTL - 1.5)
+        a.host.pause()  # The third host takes over first.
+        await trio.sleep(2)
+        a.host.resume()
+    assert await a.ask_all(Read()) == each(["punctual", "r"])
+
+
+async def test_a_request_that_waits_for_a_handover_stays_ahead_of_a_reminder(simulation):
+    a, b, _ = await start(simulation, "abc")
+    await a.ask_all(Script(remind="r", after=3))
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(a.ask_all, Script(sleep=4), map(str, range(200)))
+        await trio.sleep(0.3)
+        nursery.start_soon(b.stop)
+        await trio.sleep(1)
+        nursery.start_soon(a.ask_all, Write("punctual"))
+        await trio.sleep(2.6)
+        a.host.pause()  # The third host gets its partitions first.
+        await trio.sleep(0.5)
+        a.host.resume()
+    assert await a.ask_all(Read()) == each(["punctual", "r"])

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, final
 
 from actors.entities._stores._common import single_state, without_skipped_channels
 from actors.entities._stores._metadata import FORMAT, adopt_count, check_metadata
+from actors.entities._stores._scan import scan_sqlite
 from leases import SqliteStore
 
 from . import _queries
@@ -27,6 +28,7 @@ if TYPE_CHECKING:
         StoredReply,
         WriteBatch,
     )
+    from actors.entities._stores._scan import KeyRange, Row
 
 
 @asynccontextmanager
@@ -92,6 +94,9 @@ class SqliteEntityStore:
 
     async def backlog(self, now: float, limit: int) -> tuple[int, int]:
         return await self._file.run_sql_("backlog", _queries.backlog, now, limit)
+
+    async def scan(self, keys: KeyRange) -> list[Row]:
+        return await self._file.run_sql_("list entities", scan_sqlite, keys)
 
     async def has_data(self, kind: str) -> bool:
         return await self._file.run_sql_("has_data", _queries.has_data, kind)

@@ -164,6 +164,8 @@ class Shop:
         if spelling == "asyncio":
             return asyncio.run(self.call_async(call))
         try:
+            if call.method == "states":
+                return Outcome([*self.app.states_sync(Counter, **call.kwargs)])
             with _connect(call.options.get("connection")) as connection:
                 target, args = self._resolve(call, connection)
                 return Outcome(getattr(target, f"{call.method}_sync")(*args, **call.kwargs))
@@ -173,6 +175,8 @@ class Shop:
     async def call_async(self, call, entity=None):
         """Await a call on this event loop, and return the `Outcome`. An entity enqueues as part of its turn."""
         try:
+            if call.method == "states":
+                return Outcome([each async for each in self.app.states(Counter, **call.kwargs)])
             async with _connect_async(call.options.get("connection")) as connection:
                 target, args = self._resolve(call, connection)
                 if entity is not None and call.method == "enqueue":

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from uuid import uuid4
+
 import pytest
 import trio
 
@@ -9,7 +11,7 @@ from actors import ActorCrashed, MessageRefused
 from actors.node import NotSerializable
 
 from ._routes import on
-from ._shop import Add, Echo, Order
+from ._shop import Add, Call, Echo, Order
 
 pytestmark = on(but=["connection"])  # A request takes no connection.
 
@@ -38,6 +40,14 @@ def test_a_request_that_times_out_rolls_back(route):
     with pytest.raises(trio.TooSlowError):
         counter.ask(Add(sleep=3600), timeout=0.03)
     assert counter.ask(Add(0)) == 0
+
+
+def test_the_states_with_a_prefix_are_listed_in_the_order_of_their_keys(route):
+    prefix = uuid4().hex
+    for amount, name in enumerate(["/é", "/a", "0"], 1):
+        route.counter(prefix + name).send(Add(amount))
+    listed = route.call(Call("counter", {}, "states", kwargs={"prefix": prefix + "/"}))
+    assert [(key[32:34], state) for key, state in listed] == [("/a", 2), ("/é", 1)]
 
 
 def test_a_message_without_a_handler_is_refused(route):

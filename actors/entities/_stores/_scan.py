@@ -1,0 +1,110 @@
+"""Read the states of one entity type in the order of their keys, a page at a time.
+
+Keys are bytes in every store, so a prefix is a range of the primary key, whatever the database's collation is.
+"""
+
+from __future__ import annotations
+
+import os.path
+from contextlib import closing
+from typing import TYPE_CHECKING, Final, TypeAlias, cast
+
+from leases import NotAStore
+from leases.postgres._binary import decode_rows
+from leases.postgres._settings import SET_PLANNER
+from lifecycle._util._parse import is_postgres_url
+from lifecycle._util._struct import Struct
+
+from ._metadata import SELECT_METADATA, check_metadata
+from ._sqlite._schema import read_metadata
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+    from sqlite3 import Connection
+
+    from actors._job_table._blocking import BlockingStore
+    from actors._job_table._postgres._blocking import BlockingPostgres
+    from actors._job_table._sqlite._blocking import BlockingSqlite
+    from actors._job_table._sqlite._transaction import JobTransaction
+
+Row: TypeAlias = tuple[bytes, int, bytes]
+"""An entity's key, and the version and the data of its state."""
+
+PAGE_ROWS: Final = 1000
+PAGE_BYTES: Final = 4_000_000
+"""A page also ends with the state that brings it to this size."""
+
+_NO_TABLES: Final = "it has no entity tables; check the path, or run the app on it once"
+
+
+class KeyRange(Struct, frozen=True):
+    """The keys of one entity type from `start` to before `end`."""
+
+    kind: str
+    start: bytes
+    end: bytes
+
+
+def is_full(page: list[Row]) -> bool:
+    """Return whether the range may have more rows than this page."""
+    return len(page) >= PAGE_ROWS or sum(len(data) for _, _, data in page) >= PAGE_BYTES
+
+
+def first_page(rows: Iterable[Row]) -> list[Row]:
+    """Take rows until they have `PAGE_BYTES`."""
+    page: list[Row] = []
+    size = 0
+    for row in rows:
+        page.append(row)
+        if (size := size + len(row[2])) >= PAGE_BYTES:
+            break
+    return page
+
+
+def _select(kind: str, start: str, end: str) -> str:
+    return f"""SELECT key, version, data FROM tenure_entity_states
+        WHERE kind = {kind} AND key >= {start} AND key < {end} ORDER BY key LIMIT {PAGE_ROWS}"""
+
+
+def scan_sqlite(connection: Connection, keys: KeyRange) -> list[Row]:
+    """Return a page of a SQLite store."""
+    with closing(connection.execute(_select("?", "?", "?"), (keys.kind, keys.start, keys.end))) as rows:
+        return first_page(rows)
+
+
+def postgres_script(keys: KeyRange) -> str:
+    """Return a script whose result is a page in binary format.
+
+    Without the settings, a table whose statistics are out of date would be sorted for each page. A stored function
+    could also have them, but a role with only data privileges could not create it.
+    """
+    kind, start, end = (f"decode('{value.hex()}', 'hex')" for value in (keys.kind.encode(), keys.start, keys.end))
+    return f"""DO $$ BEGIN
+            IF pg_is_in_recovery() THEN
+                RAISE read_only_sql_transaction USING MESSAGE = 'the server is a standby';
+            END IF;
+            PERFORM {SET_PLANNER};
+        END $$;
+        DECLARE page BINARY NO SCROLL CURSOR FOR SELECT key, version, data FROM (
+            SELECT *, sum(length(data)) OVER (ORDER BY key ROWS UNBOUNDED PRECEDING) - length(data) AS earlier_bytes
+            FROM ({_select(f"convert_from({kind}, 'UTF8')", start, end)}) candidates
+        ) sized WHERE earlier_bytes < {PAGE_BYTES} ORDER BY key;
+        FETCH ALL page"""
+
+
+async def scan_on_demand(url: str, store: BlockingStore, keys: KeyRange) -> list[Row]:
+    """Return a page through the connections of a process that does not run its app. It blocks. Raises `StoreError`."""
+    if is_postgres_url(url):
+        query = cast("BlockingPostgres", store).query
+        check_metadata(store.uid, decode_rows(query("list entities", SELECT_METADATA, ())), None)
+        return decode_rows(query("list entities", postgres_script(keys), None))
+    if not os.path.exists(store.uid.removeprefix("sqlite:")):  # noqa: ASYNC240 (a read must not create the file)
+        raise NotAStore(store.uid, _NO_TABLES)
+    return await cast("BlockingSqlite", store).read("list entities", _scan_checked, store.uid, keys)
+
+
+def _scan_checked(transaction: JobTransaction, uid: str, keys: KeyRange) -> list[Row]:
+    if (metadata := read_metadata(transaction.connection)) is None:
+        raise NotAStore(uid, _NO_TABLES)
+    check_metadata(uid, metadata, None)
+    return scan_sqlite(transaction.connection, keys)
