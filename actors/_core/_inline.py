@@ -40,9 +40,10 @@ from actors._mailbox._envelopes import INLINE
 from actors._mailbox._queue import NO_HANDLERS
 from lifecycle import ContractViolation
 from lifecycle._util._callables import refuse_coroutine
-from lifecycle._util._error_observers import report_received
+from lifecycle._util._error_observers import report_caught, report_received
 from lifecycle._util._exceptions import with_ordinary_errors
 
+from ._current import current_cell
 from ._handlers import COROUTINE, PLAIN_HANDLER
 from ._open_scopes import INNERMOST_SCOPE, close_inline_scopes
 from ._recovery import recovery_of
@@ -156,12 +157,13 @@ def _crashed(cell: Cell, item: MessageEnvelope, exc: BaseException, scope: objec
     cell.mailbox.inline = NO_HANDLERS
     cell.inline_error = exc
     recovery_of(cell).inline_type = type(item[0])
+    report_caught(exc, cell.path, cell.system)
     cell.mailbox.wake()
     if stashed:
         return
     message, sender, ask = item
     if sender is INLINE:
-        report_received(exc)
+        report_received(exc, current_cell())
         raise ActorCrashed(cell.path, message, exc) from exc
     if ask is None:
         cell.dead_letter(message, sender, "crashed")

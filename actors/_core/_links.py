@@ -50,7 +50,7 @@ class Links:
         self._check_accepts(Terminated if message is None else type(message))
         if other.exit is not None:
             if not cell.mailbox.has_notice(other):
-                cell.mailbox.post(_notice(other, message), other)
+                cell.mailbox.post(_notice(other, message, cell), other)
         elif cell not in (watchers := links_of(other).watchers):
             watchers[cell] = message
             self.watching.add(other)
@@ -104,7 +104,7 @@ class Links:
         for watcher, message in watchers.items():
             if watcher.links is not None:
                 watcher.links.watching.discard(cell)
-            watcher.mailbox.post(_notice(cell, message), cell)
+            watcher.mailbox.post(_notice(cell, message, watcher), cell)
         self.unwatch_all()
         self.leave_groups()
 
@@ -123,7 +123,7 @@ def _is_same(one: object, other: object) -> bool:
         return False
 
 
-def _notice(ended: Cell, message: object) -> object:
+def _notice(ended: Cell, message: object, watcher: Cell) -> object:
     assert ended.exit is not None
-    report_received(ended.exit.cause)
+    report_received(ended.exit.cause, watcher)
     return Terminated(ended.ref, ended.exit) if message is None else message

@@ -115,6 +115,6 @@ def _fail_if_declared(cell: Cell, item: MessageEnvelope | None, raised: BaseExce
 
 def log_unreceived(cell: Cell, message_type: type[object], error: BaseException) -> None:
     """Log a declared exception that no caller gets."""
-    report_caught(error, cell.path, cell.system)
+    report_caught(error, cell.path, cell.system, excuse="declared")
     text = "raised %r while handling %s, and no caller received it"
     cell.system.log_(cell, logging.WARNING, text, error, message_type.__qualname__, error=error)

@@ -25,7 +25,8 @@ import trio
 
 from actors._core._current import CURRENT
 from actors._core._message import Request
-from actors._errors import ActorError, MessageDropped, MessageRefused
+from actors._errors import ActorCrashed, ActorError, MessageDropped, MessageRefused
+from lifecycle._util._error_observers import report_caught
 
 if TYPE_CHECKING:
     from actors._core._cell import Cell
@@ -99,7 +100,9 @@ class Input(ABC):
             actor.end("drain", explicit=False)
         except MessageDropped:
             actor.end("drain", explicit=False)
-        except ActorError:  # The actor has crashed or is stopping, which is reported elsewhere.
+        except ActorCrashed as crashed:  # It is logged, but this task has received it in place of the application.
+            report_caught(crashed, actor.path, actor.system)
+        except ActorError:  # The actor is stopping.
             pass
         finally:
             self._timeouts.is_awaiting_actor = False

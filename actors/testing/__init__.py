@@ -1,7 +1,7 @@
 """The test kit: virtual time, probes, fault injection, schedule exploration, power loss and cluster simulation.
 
 All randomness comes from a seed, so failures are reproducible. Test systems are checked for leaks and unobserved
-failures when they close. With pytest and pytest-trio, the fixtures `actor_system`, `actor_system_both` and
+errors when they close. With pytest and pytest-trio, the fixtures `actor_system`, `actor_system_both` and
 `inline_dispatch` are also available.
 """
 

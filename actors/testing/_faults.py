@@ -20,6 +20,7 @@ from actors._core._deferred import deferred_of, sender_of
 from actors._core._handlers import HandlerTable
 from lifecycle._util._callables import resolved
 from lifecycle._util._durations import to_seconds
+from lifecycle._util._error_observers import report_outage
 
 from ._errors import InjectedCrash
 
@@ -266,7 +267,10 @@ class Injector:
             raise InjectedCrash(fault.path, fault.message, fault.number)
         if fault.kind == "duplicate":
             self._duplicate(cell, fault.message)
+        elif fault.kind == "delay":
+            report_outage(trio.TooSlowError)
         elif fault.kind == "drop":
+            report_outage(MessageDropped, trio.TooSlowError)
             _drop(cell, fault.message)
             return True
         return False

@@ -9,7 +9,9 @@ from typing import TYPE_CHECKING, Literal, get_args
 
 import attrs
 
+from leases._errors import HoldingError, StoreError
 from lifecycle._util._durations import to_seconds
+from lifecycle._util._error_observers import report_outage
 
 from .._errors import ArgumentRefused
 
@@ -188,6 +190,7 @@ class MemoryFaults:
                     del self._scripted[name]
                 break
         if fault is not None:
+            report_store_outage()
             self._injected.append(InjectedFault(operation, fault.kind, fault.delay))
         return fault
 
@@ -227,3 +230,8 @@ def _check(operation: Operation, kind: FaultKind, delay: tuple[float, float]) ->
     least, most = delay
     if not 0.0 <= least <= most < float("inf"):
         raise ArgumentRefused("delay", f"must be a finite, non-negative, ascending range (got {least} to {most})")
+
+
+def report_store_outage() -> None:
+    """Keep the errors that an injected fault causes from failing the test."""
+    report_outage(StoreError, HoldingError)

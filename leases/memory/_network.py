@@ -10,6 +10,7 @@ import trio
 from lifecycle._util._struct import Struct
 
 from .._errors import OutcomeUnknown, StoreClosed, StoreUnavailable
+from ._faults import report_store_outage
 from ._server import capture_result
 
 if TYPE_CHECKING:
@@ -109,6 +110,7 @@ class SimulatedNetwork:
 
     def partition(self, *, lasting: float = inf, patience: float = 0.0) -> None:
         """Disconnect for `lasting` seconds. Each request waits up to `patience` seconds before failing."""
+        report_store_outage()
         self._partition_end = trio.current_time() + lasting
         self._patience = patience
         self._partitions += 1

@@ -76,7 +76,7 @@ class TaskTreeState:
         error = interrupted_error(cancelled)
         if error is not None:
             self.interrupted_errors += 1
-            report_caught(error, task.path)
+            report_caught(error, task.path, excuse="possibly handled")
             text = "task %s was cancelled while handling %r"
             _log.warning(text, task.path, error, exc_info=error, extra=place(task.path))
 

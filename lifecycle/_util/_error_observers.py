@@ -1,45 +1,92 @@
-"""Let the test kit see the exceptions of application code that Tenure logs instead of raising.
+"""Let a test see the exceptions of application code that Tenure logs instead of raising.
 
-Call `report_caught` wherever such an exception is absorbed, or a failed `assert` there cannot fail a test. The kit does
-not read the log for this, because applications filter and disable it. In production there is no observer.
+Call `report_caught` once wherever such an exception is absorbed, or it cannot fail a test. Do so before any code is
+given the exception. The test kit does not read the log for this, because applications filter and disable it.
+
+These functions work in any thread, and do nothing in production. `UnseenFailures` has the rules.
 """
 
 from __future__ import annotations
 
-from typing import Final, Protocol
+from typing import TYPE_CHECKING, Literal, Protocol, TypeAlias
 
 import trio
 
+from _tenure.observation import OBSERVATIONS
 
-class ErrorObserver(Protocol):
-    """The receiver of the reports below."""
+if TYPE_CHECKING:
+    from collections.abc import Hashable
 
-    def caught(self, error: BaseException, place: str, system: object) -> None: ...
+    from _tenure.observation import Observation
 
-    def received(self, error: BaseException) -> None: ...
-
-    def interrupted(self, error: BaseException) -> None: ...
-
-
-ERROR_OBSERVERS: Final = trio.lowlevel.RunVar[tuple[ErrorObserver, ...]]("tenure_error_observers", default=())
+Excuse: TypeAlias = Literal["declared", "possibly handled"]
+"""The application has said that it expects the error, or a cancellation has cut short the code that was handling it."""
 
 
-def report_caught(error: BaseException | None, place: str, system: object = None) -> None:
-    """Report that `error` was absorbed at `place`, such as an actor's path. `system` is that of the actor, if any."""
-    if error is not None and trio.lowlevel.in_trio_run():
-        for observer in ERROR_OBSERVERS.get():
-            observer.caught(error, place, system)
+class Receiver(Protocol):
+    """An actor that is given an error."""
+
+    is_probe: bool
 
 
-def report_received(error: BaseException | None) -> None:
-    """Report that application code was given `error`, with its members and causes: as an asker, watcher or caller."""
-    if error is not None and trio.lowlevel.in_trio_run():
-        for observer in ERROR_OBSERVERS.get():
-            observer.received(error)
+def is_observed() -> bool:
+    """Return whether a test is running, for a caller whose report takes work to prepare."""
+    return bool(OBSERVATIONS)
+
+
+def report_caught(
+    error: BaseException | None,
+    place: str,
+    system: object = None,
+    *,
+    job: Hashable = None,
+    excuse: Excuse | None = None,
+) -> None:
+    """Report that `error` was absorbed at `place`, such as an actor's path.
+
+    `system` is that of the actor, if any. `job` identifies the job or stored message whose attempt has failed.
+    """
+    if OBSERVATIONS and error is not None and (owner := _owner(system)) is not None:
+        owner.failures.add(error, place, job, excuse)
+
+
+def report_received(error: BaseException | None, receiver: Receiver | None = None) -> None:
+    """Report that an asker, watcher or caller was given `error`. Without a `receiver`, that is the test's own code."""
+    if OBSERVATIONS and error is not None:
+        for each in [*OBSERVATIONS]:
+            each.failures.note_received(error, by_test=receiver is None or receiver.is_probe)
+
+
+def report_job_read(job: Hashable, receiver: Receiver | None) -> None:
+    """Report that application code was told about the failed attempts of `job`."""
+    for each in [*OBSERVATIONS]:
+        if each.has_reports:
+            each.failures.note_job(job, by_test=receiver is None or receiver.is_probe)
+
+
+def report_job_succeeded(job: Hashable) -> None:
+    """Report that an attempt has overcome the earlier failures of `job`, if there were any."""
+    for each in [*OBSERVATIONS]:
+        if each.has_reports:
+            each.failures.note_job(job, by_test=False)
+
+
+def report_outage(*errors: type[BaseException]) -> None:
+    """Report that the test has injected a fault, which causes these errors from now on."""
+    for each in [*OBSERVATIONS]:
+        each.failures.outages.update(errors)
 
 
 def report_interrupted(error: BaseException | None) -> None:
     """Report that a shutdown ended an `open_runtime` or `open_system` block with `error`, which is not raised."""
-    if error is not None:
-        for observer in ERROR_OBSERVERS.get():
-            observer.interrupted(error)
+    if OBSERVATIONS and error is not None and (owner := _owner(None)) is not None:
+        owner.interrupted(error)
+
+
+def _owner(system: object) -> Observation | None:
+    """Return the observation of `system`, or else the newest of this Trio run, or else the newest of all."""
+    newest_first = OBSERVATIONS[::-1]
+    run = trio.lowlevel.current_trio_token() if trio.lowlevel.in_trio_run() else None
+    of_system = [each for each in newest_first if system is not None and each.system is system]
+    of_run = [each for each in newest_first if run is not None and each.run is run]
+    return next(iter(of_system or of_run or newest_first), None)

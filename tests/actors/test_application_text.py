@@ -68,6 +68,7 @@ async def tenure(capsys, *arguments):
     return status, output
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 @pytest.mark.parametrize("text", [LONG, SHORT + "line\n" * 2**18], ids=["one line", "many lines"])
 async def test_crash_is_logged_and_dumped_whatever_its_text(actor_system, log_file, text):
     error = ValueError("the last error")
@@ -161,6 +162,7 @@ class Till(Entity[Order, int]):
         self.remind(SHORT, Order(), after=0)
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 async def test_entity_key_and_error_are_stored_and_shown(tmp_path, capsys, log_file):
     url = f"sqlite:{tmp_path}/store.db"
 

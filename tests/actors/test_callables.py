@@ -318,6 +318,7 @@ async def test_partialmethod_and_annotated_handlers():
         assert (await ref.ask(Double(2)), received.receive_nowait()) == (6, "text")
 
 
+@pytest.mark.actor_system(unread_failures=TypeError)
 @pytest.mark.parametrize("way", ["inline", "queued", "tell"])
 async def test_plain_handler_that_returns_a_coroutine_crashes(way, autojump_clock):
     class Subject(Actor[Double]):

@@ -88,6 +88,7 @@ async def test_cron_ticks_start_clean(autojump_clock):
     assert seen[:2] == [CLEAN] * 2
 
 
+@pytest.mark.actor_system(unread_failures=TimeoutError)
 async def test_handler_keeps_its_variables_to_its_end_and_no_longer(queue):
     seen = []
 
@@ -110,6 +111,7 @@ async def test_handler_keeps_its_variables_to_its_end_and_no_longer(queue):
     assert seen == [CLEAN, ("thread of acme", "acme")] * 2
 
 
+@pytest.mark.actor_system(unread_failures=LookupError)
 @pytest.mark.parametrize("is_async", [True, False], ids=["async", "def"])
 async def test_failure_is_logged_with_the_variables_of_its_job(queue, caplog, is_async):
     def handle(job):

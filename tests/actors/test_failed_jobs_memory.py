@@ -119,6 +119,7 @@ async def assert_freed(schedule=None):
     assert (Download.made >= JOBS, len(Download.alive)) == (True, 0)
 
 
+@pytest.mark.actor_system(unread_failures=ConnectionError)
 @pytest.mark.parametrize("handler", [*FAILURES, upload, refuse, hang, hang_in_cleanup])
 async def test_channel_worker(handler):
     timeout = 0.002 if handler in (hang, hang_in_cleanup) else None
@@ -129,6 +130,7 @@ async def test_channel_worker(handler):
         await assert_freed()
 
 
+@pytest.mark.actor_system(unread_failures=ConnectionError)
 @pytest.mark.parametrize("handler", [upload_async, upload, refuse])
 async def test_tube_worker(handler, tmp_path):
     address = f"unix:{tmp_path}/s"
@@ -142,6 +144,7 @@ async def test_tube_worker(handler, tmp_path):
         await assert_freed()
 
 
+@pytest.mark.actor_system(unread_failures=ConnectionError)
 @pytest.mark.parametrize("job", [*FAILURES, hang, hang_in_cleanup])
 @pytest.mark.parametrize("on_failure", ["continue", "raise"])
 async def test_scheduled_job(job, on_failure):

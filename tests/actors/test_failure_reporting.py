@@ -10,6 +10,8 @@ from actors import ActorCrashed, Backoff, Child, Exit, StartFailed, one_for_all,
 from ._systems import Ask, Break, Crash, Do, Doer, DoNow, Note, Recorder, supervised
 from ._trees import Member, calls, crash, raises, settled, sleeps, small_system, virtual
 
+pytestmark = pytest.mark.actor_system(unread_failures=Crash)
+
 
 def logged(caplog):
     """Return the actors to which a `Crash` was attributed."""

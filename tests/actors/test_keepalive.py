@@ -115,6 +115,7 @@ async def test_leases_survive_a_timely_restart() -> None:
     assert system.report.is_healthy()
 
 
+@pytest.mark.actor_system(unread_failures=Crash)
 @virtual
 async def test_a_manager_that_fails_is_a_crash_of_its_actor() -> None:
     faults = [5.0, 8.0]
@@ -394,6 +395,7 @@ async def test_a_hub_has_one_actor_at_a_time() -> None:
     assert system.report.is_healthy()
 
 
+@pytest.mark.actor_system(unread_failures=Crash)
 @virtual
 async def test_a_restart_with_its_siblings_keeps_all_leases() -> None:
     store, manager = MemoryStore(), LeaseManager()

@@ -10,6 +10,7 @@ import pytest
 import trio
 
 from actors import Backoff, Child, Group, Mailbox, Request, Topic, one_for_all, one_for_one, rest_for_one
+from tests.actors._systems import Crash
 
 from ._systems import Doer
 from ._trees import Member, calls, crash, settled
@@ -20,6 +21,7 @@ def survivors(objects):
     return len(objects)
 
 
+@pytest.mark.actor_system(unread_failures=Crash)
 @pytest.mark.parametrize("backoff", [None, Backoff(1)])
 @pytest.mark.parametrize("strategy", [one_for_one, one_for_all, rest_for_one])
 async def test_crashed_instances_are_released_after_the_restart_window(actor_system, caplog, strategy, backoff):

@@ -207,6 +207,7 @@ async def test_write_that_finishes_during_a_restart_keeps_its_outcome() -> None:
         assert await ref.ask(AwaitDurable(await submit(ref, "c", 1))) == 1
 
 
+@pytest.mark.actor_system(unread_failures=ZeroDivisionError)
 async def test_a_writer_that_breaks_is_a_crash_of_its_actor(monkeypatch: pytest.MonkeyPatch) -> None:
     store = Store()
     one = writer(store)

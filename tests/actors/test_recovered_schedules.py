@@ -36,6 +36,7 @@ async def report_of(*schedules, reason="signal", after=10):
     return context.runtime.report
 
 
+@pytest.mark.actor_system(unread_failures=ConnectionError)
 @pytest.mark.parametrize("reason", ["signal", "pre_stop"])
 @pytest.mark.parametrize(
     ("results", "options"), [(".F.F.", {}), ("HH.", {"max_run_time": 1}), ("FF.", {"on_failure": "raise"})]
@@ -47,17 +48,20 @@ async def test_the_stop_of_a_service_only_notes_the_failures(autojump_clock, rea
     assert ShutdownReport.from_json(report.to_json()) == report
 
 
+@pytest.mark.actor_system(unread_failures=ConnectionError)
 @pytest.mark.parametrize("reason", ["finished", "requested", "drain"])
 async def test_a_program_that_ends_by_itself_fails_for_any_run(autojump_clock, reason):
     assert (await report_of(schedule(".F."), reason=reason)).totals().failed == 1
 
 
+@pytest.mark.actor_system(unread_failures=ConnectionError)
 async def test_a_schedule_whose_last_run_has_failed_counts_beside_one_of_the_same_name(autojump_clock):
     report = await report_of(schedule("F."), schedule(".F", period=4))
     assert "a run of schedule 'export' failed" in report.render()
     assert not report.is_healthy()
 
 
+@pytest.mark.actor_system(unread_failures=ConnectionError)
 async def test_a_failure_after_the_stop_request_always_counts(autojump_clock):
     async def job():
         runs.append(is_first := not runs)
@@ -70,6 +74,7 @@ async def test_a_failure_after_the_stop_request_always_counts(autojump_clock):
     assert (runs, report.is_healthy()) == ([True, False], False)
 
 
+@pytest.mark.actor_system(unread_failures=ConnectionError)
 async def test_a_failure_during_the_drain_delay_counts(autojump_clock):
     async with open_runtime(RuntimeConfig(signals=False, drain_delay=5)) as context:
         context.schedules("exports").add(schedule("..F."))
@@ -79,6 +84,7 @@ async def test_a_failure_during_the_drain_delay_counts(autojump_clock):
     assert (context.runtime.report.totals().failed, context.runtime.report.is_healthy()) == (1, False)
 
 
+@pytest.mark.actor_system(unread_failures=(ConnectionError, OSError))
 async def test_another_failure_is_not_excused(autojump_clock):
     class Broken(Actor[Call["Broken"]]):
         async def stopping(self, reason):
@@ -91,6 +97,7 @@ async def test_another_failure_is_not_excused(autojump_clock):
     assert (system.report.totals().failed, system.report.is_healthy()) == (1, False)
 
 
+@pytest.mark.actor_system(unread_failures=ConnectionError)
 async def test_a_registry_recovers_too(autojump_clock):
     async with open_runtime() as context:
         context.schedules("exports").add(schedule("F."))
@@ -100,7 +107,7 @@ async def test_a_registry_recovers_too(autojump_clock):
 
 
 async def test_a_test_fails_for_any_run(autojump_clock):
-    with pytest.raises(UncleanSystem, match="failed runs of schedule 'export'"):
+    with pytest.raises(UncleanSystem, match="schedule export raised ConnectionError"):
         async with open_test_system() as system:
             await system.spawn(ScheduledTask, schedule("F."))
             await trio.sleep(10)

@@ -52,6 +52,7 @@ def on_mock_clock(main):
     trio.run(main, clock=trio.testing.MockClock(autojump_threshold=0))
 
 
+@pytest.mark.actor_system(unread_failures=(ConnectionError, ValueError))
 @pytest.mark.parametrize("run", [run_virtual, on_mock_clock])
 @pytest.mark.parametrize(
     ("place", "expected"),
@@ -73,6 +74,7 @@ def test_one_line_follows_a_series_of_crashes(recoveries, run, place, expected):
     assert len(recoveries()) == len(expected)
 
 
+@pytest.mark.actor_system(unread_failures=(ConnectionError, ValueError))
 @pytest.mark.parametrize(("seconds", "lines"), [(15.5, 1), (18, 1), (27, 2)])
 async def test_stop_logs_a_recovery_only_if_the_actor_runs(actor_system, recoveries, seconds, lines):
     (ref := await start_feed(actor_system, "task")).tell("bad")
@@ -82,6 +84,7 @@ async def test_stop_logs_a_recovery_only_if_the_actor_runs(actor_system, recover
     assert len(recoveries()) == lines
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 async def test_slow_crash_loop_is_not_logged_as_recovered_after_each_restart(actor_system, recoveries):
     ref = await start_feed(actor_system)
     for text in "xxxxx111":
@@ -91,6 +94,7 @@ async def test_slow_crash_loop_is_not_logged_as_recovered_after_each_restart(act
     assert "91.0 s after the first of 4 crashes" in last
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 async def test_identical_crashes_print_one_traceback_in_ten_minutes_and_keep_their_exceptions(actor_system, caplog):
     ref = await start_feed(actor_system)
     for texts, tracebacks in ("aaa", 1), ("abab", 2):
@@ -105,6 +109,7 @@ async def test_identical_crashes_print_one_traceback_in_ten_minutes_and_keep_the
         assert not any(callable(value) for record in crashes for value in vars(record).values())
 
 
+@pytest.mark.actor_system(unread_failures=ConnectionError)
 async def test_repeated_traceback_shows_nothing_that_a_formatter_redacts(autojump_clock, caplog):
     class Redacting(logging.Formatter):
         def formatException(self, ei):
@@ -119,6 +124,7 @@ async def test_repeated_traceback_shows_nothing_that_a_formatter_redacts(autojum
     assert repeated == [f"ERROR\nConnectionError (same traceback as {age} s ago)" for age in (1.0, 2.0)]
 
 
+@pytest.mark.actor_system(unread_failures=ConnectionError)
 async def test_schedule(autojump_clock, recoveries, caplog):
     async def poll():
         if 2 <= trio.current_time() < 7:

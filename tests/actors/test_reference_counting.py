@@ -139,6 +139,7 @@ async def test_actor_that_has_deferred_a_reply_and_changed_its_behavior_is_freed
     assert garbage() == []
 
 
+@pytest.mark.actor_system(unread_failures=Crash)
 @pytest.mark.parametrize("restart", ["temporary", "permanent"])
 @pytest.mark.parametrize("request_type", [Do, DoNow])
 async def test_crashed_actor_is_freed(actor_system, caplog, garbage, restart, request_type):

@@ -74,6 +74,7 @@ async def test_schedule_keeps_timing_and_counters_across_a_restart() -> None:
         assert (snapshot.runs, snapshot.cancelled, snapshot.failures, snapshot.skips) == (2, 1, 1, 0)
 
 
+@pytest.mark.actor_system(unread_failures=Crash)
 @virtual
 async def test_ticks_that_come_before_the_restart_are_missed_ticks() -> None:
     job = Job(0, fails=(2,))
@@ -101,6 +102,7 @@ async def test_a_pause_outlives_a_restart() -> None:
     assert job.starts == [0, 30]
 
 
+@pytest.mark.actor_system(unread_failures=Crash)
 @virtual
 async def test_failed_run_crashes_the_actor_only_if_configured() -> None:
     quiet, loud = Job(0, fails=(1, 2)), Job(0, fails=(1, 2))

@@ -10,6 +10,7 @@ import trio
 from actors import ActorStopped, Backoff, Group, Mailbox, MailboxFull, one_for_one
 from lifecycle import Budget
 from tests.actors._policies import policies
+from tests.actors._systems import Crash
 
 from ._systems import Ask, AskSlowly, Break, Doer, Note, Recorder, busy, outcome_of
 from ._trees import calls, settled, sleeps
@@ -64,6 +65,7 @@ async def test_equal_queued_message_does_not_suppress_a_tick(actor_system):
     assert log == [1, 1]
 
 
+@pytest.mark.actor_system(unread_failures=Crash)
 @pytest.mark.parametrize("router", ROUTERS)
 async def test_routers_skip_full_and_restarting_members(actor_system, router):
     log = []
@@ -98,6 +100,7 @@ async def test_blocked_pool_send_takes_the_first_free_member(actor_system, route
     await settled(110)
 
 
+@pytest.mark.actor_system(unread_failures=Crash)
 @pytest.mark.parametrize("change", ["join", "restart", "stop"])
 async def test_blocked_pool_send_sees_membership_changes(actor_system, change):
     outcomes = []

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from actors import StartFailed, open_system
+from actors import ActorStopped, StartFailed, open_system
 from actors.testing import eventually
 from actors.tubes import GetAddresses, TubeServer, TubeSettings
 from examples import everything
@@ -149,6 +149,7 @@ def test_dashboard_shows_the_actors_until_sigint() -> None:
 # -- server restarts
 
 
+@pytest.mark.actor_system(unread_failures=ActorStopped)
 async def test_failed_or_cancelled_start_releases_the_data_directory(tmp_path: Path) -> None:
     def server(*addresses: tuple[str, int]) -> TubeServer:
         return TubeServer(TubeSettings(slots=4, directory=tmp_path), listen=[("127.0.0.1", 0), *addresses])

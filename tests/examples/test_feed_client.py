@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 
+import pytest
 import trio
 from trio_websocket import serve_websocket
 
@@ -11,6 +12,7 @@ from actors import Child, keep_restarting, open_system
 from examples.feed_client import FeedClient
 
 
+@pytest.mark.actor_system(unread_failures=OSError)
 async def test_input_that_is_queued_at_a_crash_does_not_reach_the_next_instance(nursery):
     connections, has_read, texts = [], trio.Event(), []
     is_received = trio.Event()

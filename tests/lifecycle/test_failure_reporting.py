@@ -36,6 +36,7 @@ async def test_plain_cancellation_logs_no_warning(autojump_clock, caplog):
     assert "WARNING" not in caplog.text
 
 
+@pytest.mark.actor_system(unread_failures=KeyError)
 async def test_failing_callbacks_do_not_interrupt_the_shutdown(autojump_clock, caplog):
     with pytest.RaisesGroup(ZeroDivisionError):
         async with open_runtime() as context:
@@ -54,6 +55,7 @@ async def test_timed_out_run_is_logged_with_its_exception(autojump_clock, caplog
     assert "schedule job timed out" in caplog.text
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 async def test_every_run_that_fails_during_cancellation_is_logged(autojump_clock, caplog):
     async def job():
         try:
@@ -81,6 +83,7 @@ async def test_lane_failure_that_races_with_cancellation_is_logged_and_counted(c
     assert caplog.text.count("ZeroDivisionError") == lane.snapshot().failed == 1
 
 
+@pytest.mark.actor_system(unread_failures=ZeroDivisionError)
 async def test_failed_metadata_write_and_callback_are_logged(tmp_path, caplog):
     async with open_runtime() as context:
         writer = MetadataWriter.of(context, "metadata")

@@ -58,6 +58,7 @@ async def test_cancellable_task_may_shut_down_its_group(autojump_clock):
     assert trio.current_time() == 0
 
 
+@pytest.mark.actor_system(unread_failures=ContractViolation)
 async def test_job_cannot_remove_its_own_schedule(autojump_clock, caplog):
     async with open_runtime() as context:
         schedules = context.schedules("jobs")

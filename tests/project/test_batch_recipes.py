@@ -13,6 +13,7 @@ from tests.project.tutorial_runner import write_files
 from tools.conformance import ROOT
 
 
+@pytest.mark.actor_system(unread_failures=ZeroDivisionError)
 @pytest.mark.parametrize("slowdown", [2.5, 100])
 @pytest.mark.parametrize(
     ("page", "file", "expected"),

@@ -19,12 +19,14 @@ def _no_crash_logs(caplog):
     caplog.set_level(logging.CRITICAL, "tenure.actors")
 
 
+@pytest.mark.actor_system(unread_failures=TypeError)
 async def test_the_pool_survives_errors_that_its_members_do_not_declare(autojump_clock, capsys):
     bad_requests = {'(("one", 0.2),': '(*[("bad", "not a number")] * 20, ("one", 0.2),'}
     await definitions("class Fetcher(Actor[Call", replacing=bad_requests)["main"]()
     assert sorted(capsys.readouterr().out.splitlines()) == ["fetched one", "fetched three", "fetched two"]
 
 
+@pytest.mark.actor_system(unread_failures=ConnectionError)
 async def test_the_pollers_outlast_an_outage_and_a_url_that_always_fails(autojump_clock):
     polled = set()
 
@@ -45,6 +47,7 @@ async def test_the_pollers_outlast_an_outage_and_a_url_that_always_fails(autojum
     assert system.report.is_healthy()
 
 
+@pytest.mark.actor_system(unread_failures=OSError)
 async def test_resuming_does_not_start_a_failed_background_task_again(autojump_clock):
     class Poller(Actor[Call["Poller"]]):
         polls = 0
@@ -126,6 +129,7 @@ async def test_bad_messages_do_not_drop_the_connection(autojump_clock, capsys):
     assert (len(connections), capsys.readouterr().out) == (1, "received: good\n")
 
 
+@pytest.mark.actor_system(unread_failures=ConnectionRefusedError)
 async def test_an_outage_in_a_shutdown_is_retried_until_the_timeout_and_reported(autojump_clock):
     recipe, attempts = definitions("async def start_client("), []
 
@@ -179,6 +183,7 @@ async def test_a_client_that_connects_on_demand_survives_an_outage_in_a_shutdown
         await connections[-1].send_all(b"after the shutdown")
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 @pytest.mark.parametrize(("outage", "end"), [(19, "system.drain()"), (600, "await system.wait_idle()")])
 async def test_the_batches_survive_bad_lines_and_an_outage_of_most_of_the_shutdown(autojump_clock, capsys, outage, end):
     backlog = {'["1", "2", "oops", "3", "4", "5"]': '["oops"] * 10 + [str(row) for row in range(150)]'}

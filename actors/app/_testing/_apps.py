@@ -47,6 +47,8 @@ if TYPE_CHECKING:
 OpenApp: TypeAlias = "Callable[[], AbstractAsyncContextManager[object]]"
 Host: TypeAlias = "Callable[[], AbstractAsyncContextManager[Entities]]"
 
+MAX_MESSAGE_ERRORS: Final = 10_000
+
 # In seconds.
 ENTITY_TIMEOUT: Final = 30.0
 ROUNDING: Final = 1e-5
@@ -64,8 +66,8 @@ class BlockApps:
     ) -> None:
         self.loops: AsyncioLoops = loops
         self.jobs: JobStore = table.jobs
-        self.message_errors: deque[BaseException] = deque(maxlen=1)
-        """The last error that no call of the test has raised, as that of a turn without a caller."""
+        self.message_errors: deque[BaseException] = deque(maxlen=MAX_MESSAGE_ERRORS)
+        """The errors that no call of the test has raised, such as those of turns without a caller."""
         self._route = route
         self._open_app = open_app
         self._url = table.uid

@@ -36,6 +36,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar, cast, final
 import trio
 
 from actors.app._attempt._django_connections import django_connections
+from lifecycle._util._error_observers import report_outage
 from lifecycle._util._exception_tree import related_errors
 from lifecycle._util._text import error_text
 from lifecycle._util._tracebacks import module_of
@@ -135,6 +136,7 @@ class AsyncioLoops:
             if self._calls:
                 await asyncio.wait(self._calls, timeout=RESPONSE_TIMEOUT)
             for task in self._calls:
+                report_outage(asyncio.CancelledError)  # That crash is caused by the end of the test.
                 task.cancel()
             await asyncio.gather(*self._calls, return_exceptions=True)
 

@@ -7,11 +7,13 @@ from typing import TYPE_CHECKING, Final
 import attrs
 import trio
 
+from actors._core._current import current_cell
 from actors._core._message import Request
 from actors._errors import MailboxFull, MessageRefused
 from actors.entities._errors import InvalidState, OwnersLost, TooManyRequests, TurnFailed, owners_lost, path_of
 from actors.node import DeliveryUnknown, NotDelivered, RemoteFailure
 from actors.node._remoting._error_codec import remote_failure
+from lifecycle._util._error_observers import report_received
 from lifecycle._util._text import encodable
 
 if TYPE_CHECKING:
@@ -133,6 +135,7 @@ def _encode_error(error: Exception | str) -> tuple[str, ...]:
         case OwnersLost():
             return ("owners_lost",)
         case InvalidState():
+            report_received(error, current_cell())  # The caller gets a copy, which a test cannot trace to this error.
             return "invalid_state", error.problem
         case MessageRefused():
             return ("refused",)

@@ -10,8 +10,9 @@ from typing import TYPE_CHECKING, Final, TypeAlias, final
 import trio
 from trio.lowlevel import Abort, current_task, reschedule, wait_task_rescheduled
 
+from actors._core._current import current_cell
 from actors._core._timer_queue import TimerEntry
-from actors._errors import ActorCrashed, ActorStopped, MailboxFull
+from actors._errors import ActorStopped, MailboxFull
 from actors.entities._errors import TooManyRequests, path_of, rejected_by_store
 from actors.node import DeliveryUnknown, NotDelivered
 from lifecycle._util._backoff import backoff_delay
@@ -111,8 +112,8 @@ class Router:
             return result
         if isinstance(result, trio.TooSlowError):
             self._context.counters.timeouts += 1
-        elif isinstance(result, ActorCrashed):
-            report_received(result.cause)
+        else:
+            report_received(result, current_cell())
         try:
             raise result
         finally:

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import attrs
 
+from actors._core._current import current_cell
 from actors.mq._channel._keys import DEAD, PAGE_SIZE, ChannelKeys
 from actors.mq._channel._records import Batch, DeadLetterInfo, Meta, read, size_of
 from actors.mq._errors import ChannelNotFound, PayloadDamaged
@@ -14,6 +15,7 @@ from actors.mq._payload._codec import SECRET_HEADER, Content, Scalar, Unpacked, 
 from actors.mq._payload._typed import SerializedObject, decode_as
 from leases import LeaseNotFound, NewerFormat, RecordDamaged
 from lifecycle._util._contents import class_only
+from lifecycle._util._error_observers import report_job_read
 
 if TYPE_CHECKING:
     from actors._job_table._values import StoredJob
@@ -90,6 +92,8 @@ async def list_dead_letters(
                 batch = _batch(control.uid, letter)
                 found.append(await _copy(context, keys, meta, letter, batch))
                 size += size_of(batch.bodies[0]) if isinstance(batch, Batch) else 0
+    for each in found:
+        report_job_read(each.id, current_cell())
     return tuple(found)
 
 

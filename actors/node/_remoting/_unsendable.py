@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from actors._core._recovery import recovery_of
+from lifecycle._util._error_observers import report_caught
 from lifecycle._util._logs import get_logger
 
 if TYPE_CHECKING:
@@ -24,6 +25,7 @@ def note_unsendable(proxy: Cell, recipient: Cell, message: object, sender: Cell 
     _log.warning("Dropped a queued message: %s", error)
     count_as_lost(proxy)
     system = recipient.system
+    report_caught(error, recipient.path, system)
     if system.census is not None:
         system.census.dead_letter(recipient)
     system.dead_letters.add_without_advice_(recipient, message, sender, "refused")

@@ -11,6 +11,7 @@ import attrs
 from actors import InvalidSetting
 from lifecycle import LocalFiles
 from lifecycle._util._callables import check_synchronous
+from lifecycle._util._error_observers import report_outage
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection
@@ -185,7 +186,9 @@ class _Counter:
 
     def _fail(self, call: FileCall) -> None:
         if self.action is None:
-            raise OSError(self.errno, os.strerror(self.errno), str(call.path))
+            error = OSError(self.errno, os.strerror(self.errno), str(call.path))
+            report_outage(type(error))
+            raise error
         self.action(call)
 
 

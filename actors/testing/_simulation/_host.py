@@ -12,8 +12,8 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 
 from actors import InvalidSetting
-from actors.testing._assertions import assertion_in
 from lifecycle import leaves
+from lifecycle._util._allowed_failures import assertion_in
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._environment import ENVIRONMENT
 from lifecycle._util._validation import is_number

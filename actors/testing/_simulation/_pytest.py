@@ -8,6 +8,8 @@ from typing import Any
 
 import pytest
 
+from lifecycle._util._allowed_failures import AllowedFailures
+
 from ._run import run_simulation
 from ._trace import SimulationFailed
 
@@ -24,6 +26,7 @@ def simulate_test(request: Any) -> None:
         if mark.args or not set(mark.kwargs) <= set(OPTIONS):
             pytest.fail(f"The tenure_simulation marker accepts only {'=, '.join(OPTIONS)}=", pytrace=False)
         options = {**mark.kwargs, **options}
+    options["unread_failures"] = AllowedFailures(options.get("unread_failures"), "@pytest.mark.tenure_simulation({})")
     first, count = config.getoption("tenure_seed"), config.getoption("tenure_seeds")
     if first is not None or count is not None:
         options["seeds"] = range(first or 0, (first or 0) + (1 if count is None else count))

@@ -15,18 +15,19 @@ from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn, final
 import trio
 
 from actors import InvalidSetting
-from actors.testing._assertions import TEST, UnseenAssertions
-from actors.testing._errors import UNSEEN_ASSERTION
 from actors.testing._explore._ready_list import ready_list
 from actors.testing._locations import task_location
+from actors.testing._observation import TEST, RunObservation
 from actors.testing._open import unshield
 from actors.testing._scheduler import seeded_scheduler, without_automatic_collection
 from lifecycle import leaves
+from lifecycle._util._allowed_failures import UnreadFailures, allowed_failures, assertion_in
 from lifecycle._util._callables import name_of
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._environment import ENVIRONMENT
 
 from ._disk import HostDisk
+from ._outages import outage_errors
 from ._patches import simulated_machine
 from ._process import Process
 from ._scheduler import Scheduler
@@ -36,6 +37,9 @@ from ._world import TimelineHandler, World
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Collection, Iterable
+
+    from lifecycle._util._allowed_failures import AllowedFailures
+    from lifecycle._util._unseen_failures import UnseenFailures
 
     from ._escapes import Escape
 
@@ -60,7 +64,7 @@ def run_simulation(
     seeds: int | Iterable[int] = 10,
     faults: Collection[int] | None = None,
     time_limit: float | timedelta = 3600.0,
-    unread_failures: bool = False,
+    unread_failures: UnreadFailures = False,
     check_replay: bool = True,
 ) -> list[SimulationTrace]:
     """Run `await test(simulation)` for each seed, each time in a new Trio run, and return one trace per seed.
@@ -75,16 +79,16 @@ def run_simulation(
         seeds: The seeds, or how many to run starting from 0.
         faults: The numbers of the random faults to inject, from a failure report. This turns off fault reduction.
         time_limit: Virtual seconds after which a run fails.
-        unread_failures: Whether to allow failed assertions that a supervisor, worker, schedule or `restart_on` absorbs
-            and that no asker or watcher receives.
+        unread_failures: The absorbed errors to allow, as for `open_test_system`. The errors that faults cause, such as
+            `OSError`, timeouts and those of an unreachable store or node, are always allowed.
         check_replay: Whether to run the first seed once more at the end, and issue a `RuntimeWarning` if it differs.
 
     Raises:
-        SimulationFailed: The test or a host raised an exception, an assertion was skipped or failed unseen, a host
-            used something that cannot be simulated, or the run hung. It hangs if it reaches `time_limit`, or if tasks
-            keep running without letting time pass (a livelock). The seed is first rerun up to 100 times to remove the
-            random faults that the failure does not need. The error gives those faults, a timeline with Tenure's log
-            records, and the replay command.
+        SimulationFailed: The test or a host raised an exception, Tenure absorbed one that no code received, an
+            assertion was skipped, a host used something that cannot be simulated, or the run hung. It hangs if it
+            reaches `time_limit`, or if tasks keep running without letting time pass (a livelock). The seed is first
+            rerun up to 100 times to remove the random faults that the failure does not need. The error gives those
+            faults, a timeline with Tenure's log records, and the replay command.
         InvalidSetting: There are no seeds, or `time_limit` is not positive and finite.
     """
     __tracebackhide__ = True
@@ -94,7 +98,8 @@ def run_simulation(
         raise InvalidSetting(f"seeds must be at least 1, or a nonempty list (got {seeds!r})")
     if not 0 < time_limit < inf:
         raise InvalidSetting(f"time_limit must be positive and finite (got {time_limit!r})")
-    run = partial(_run_once, test, time_limit, not unread_failures)
+    allowed, outages = allowed_failures(unread_failures, "run_simulation(..., {})"), outage_errors()
+    run = partial(_run_once, test, time_limit, allowed, outages)
     traces: list[SimulationTrace] = []
     escapes: dict[str, Escape] = {}
     with simulated_machine():
@@ -103,7 +108,7 @@ def run_simulation(
             escapes = result.escapes | escapes
             if result.error is not None:
                 options = "" if time_limit == 3600 else f", time_limit={time_limit}"
-                options += ", unread_failures=True" if unread_failures else ""
+                options += f", {argument}" if (argument := allowed.argument()) else ""
                 _raise_failure(
                     partial(run, seed), result, name_of(test, qualified=True), options, is_replay=faults is not None
                 )
@@ -169,38 +174,42 @@ def _signature(error: BaseException | None) -> set[tuple[type[BaseException], in
 def _run_once(
     test: Callable[[Simulation], Awaitable[object]],
     time_limit: float,
-    checks_assertions: bool,
+    allowed: AllowedFailures,
+    outages: Collection[type[BaseException]],
     seed: int,
     faults: Collection[int] | None,
 ) -> _Result:
-    scheduler, logger, assertions = Scheduler(seed), logging.getLogger("tenure"), UnseenAssertions()
+    scheduler, logger = Scheduler(seed), logging.getLogger("tenure")
 
-    async def run_test(world: World, process: Process) -> None:
+    async def run_test(world: World, process: Process, failures: UnseenFailures) -> None:
         ENVIRONMENT.set(process)
         simulation = Simulation(world)
         error = await process.run(partial(test, simulation))
         if error is None and not world.finished.is_set():
-            error = Context().run(_unseen_failure, simulation, assertions.unseen() if checks_assertions else [])
+            error = Context().run(_unseen_failure, simulation, failures)
         world.finish(error)
 
     async def main() -> _Result:
+        observation = RunObservation(allowed)
+        stack.enter_context(observation)  # It also takes the errors of the teardown, which fail no test.
+        observation.failures.outages.update(outages)
         async with trio.open_nursery() as nursery:
             world = World(seed, faults, time_limit, scheduler, nursery)
-            world.checks_assertions = checks_assertions
+            world.checks_assertions = not allowed.allows_assertions
             logger.addHandler(handler := TimelineHandler(world))
             stack.callback(logger.removeHandler, handler)
             trio.socket.set_custom_socket_factory(world.sockets)
             trio.socket.set_custom_hostname_resolver(world.sockets)
             scheduler.on_livelock = partial(world.finish, TimeoutError("Livelock: tasks keep running and never block"))
             process = Process(world, TEST, 1, HostDisk().files)
-            nursery.start_soon(run_test, world, process)
+            nursery.start_soon(run_test, world, process, observation.failures)
             try:
-                with assertions.observing(), trio.move_on_after(time_limit):
+                with trio.move_on_after(time_limit):
                     await world.finished.wait()
                 place = "" if process.task is None else task_location(process.task)
                 world.finish(TimeoutError(f"The test exceeded time_limit={time_limit:g} virtual seconds. {place}"))
                 if world.error is not None:
-                    assertions.explain(world.error)
+                    observation.explain(world.error)
                 digest = scheduler.digest.hexdigest()
                 trace = SimulationTrace(seed, trio.current_time(), dict(world.faults), tuple(world.timeline), digest)
             finally:
@@ -222,10 +231,11 @@ def _run_once(
     return result
 
 
-def _unseen_failure(simulation: Simulation, assertions: list[tuple[str, BaseException]]) -> BaseException | None:
+def _unseen_failure(simulation: Simulation, failures: UnseenFailures) -> BaseException | None:
     """Return the reason why a test that has returned must fail, if there is one."""
-    for place, error in assertions:
-        error.add_note(f"This assertion failed in {place}. {UNSEEN_ASSERTION}")
+    if unseen := failures.pending():
+        error = assertion_in(unseen[0].error) or unseen[0].error
+        error.add_note(failures.verdict(unseen))
         return error
     return simulation.unwinding_failure_()
 

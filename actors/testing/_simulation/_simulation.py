@@ -11,7 +11,7 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 
 from actors import InvalidSetting
-from actors.testing._assertions import TEST
+from actors.testing._observation import TEST
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._validation import is_number
 

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final, final
 
 import trio
 
-from actors.testing._assertions import TEST
+from actors.testing._observation import TEST
 from lifecycle._util._environment import simulated_environment
 from lifecycle._util._text import try_format
 

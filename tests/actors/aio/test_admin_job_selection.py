@@ -34,6 +34,7 @@ async def act(client, action, after="", **body):
     return count
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 async def test_a_search_reports_its_progress_in_parts(autojump_clock):
     async with mounted() as (shop, client):
         ids = await fail(shop, "visa", *["amex"] * 7, "visa")
@@ -64,6 +65,7 @@ async def test_cancelling_a_state_spares_the_jobs_that_have_reached_it_since(aut
         assert [(await shop.export.get(id)).state for id in (waiting, due, new)] == ["cancelled", "waiting", "waiting"]
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 async def test_a_redacted_client_cannot_search_and_has_nothing_decoded(autojump_clock, monkeypatch):
     async with mounted() as (shop, client):
         (failed,) = await fail(shop, "visa")

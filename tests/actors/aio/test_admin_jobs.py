@@ -57,6 +57,7 @@ async def listed(client, headers=STAFF):
     return (await client.get("/jobs/failed.json?job=charge", headers=headers)).json()["failed"]
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 async def test_the_tab_shows_counts_and_flags_an_unserved_backlog(autojump_clock):
     async with mounted() as (shop, client):
         await shop.export.enqueue()
@@ -109,6 +110,7 @@ async def test_the_backlog_of_a_removed_job_is_not_blamed_on_the_workers(tmp_pat
     assert rows(update["part"])[-1]["State"] == "not in this version"
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 async def test_the_store_is_polled_only_while_the_tab_is_open_and_an_outage_is_stale_data(autojump_clock, monkeypatch):
     calls, state, counts = [], "up", ChannelJobs.counts
 
@@ -146,6 +148,7 @@ async def test_the_store_is_polled_only_while_the_tab_is_open_and_an_outage_is_s
         assert calls == []
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 async def test_arguments_and_errors_need_authorization(autojump_clock, tmp_path):
     async with mounted(write_token(tmp_path)) as (shop, client):
         (id_,) = await fail(shop, SECRET)
@@ -160,6 +163,7 @@ async def test_arguments_and_errors_need_authorization(autojump_clock, tmp_path)
         assert SECRET not in (await client.get("/tree.json")).text + str(await watch(client))
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 async def test_failed_jobs_are_retried_and_discarded(autojump_clock, caplog):
     async with mounted() as (shop, client):
 
@@ -207,6 +211,7 @@ async def test_job_actions_need_authorization_and_the_same_origin(autojump_clock
             assert (await client.post(f"/jobs/{action}", json=ALL, headers=headers)).status_code == 200, headers
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 async def test_the_list_and_its_text_are_bounded_and_printable(autojump_clock):
     async with mounted() as (shop, client):
         await fail(shop, "\0\x1b[2J\u202e" + "x" * 5000)
@@ -227,6 +232,7 @@ async def test_the_list_and_its_text_are_bounded_and_printable(autojump_clock):
             assert (error.text[:-1].isprintable(), len(error.text) <= 1001) == (True, True)
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 async def test_failures_are_listed_in_either_order(autojump_clock):
     async with mounted() as (shop, client):
         ids = await fail(shop, "a", "b")
@@ -249,6 +255,7 @@ async def test_failures_are_listed_in_either_order(autojump_clock):
             assert (await client.get(f"/jobs/{query}")).status_code == 404
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 async def test_every_route_redacts_arguments_keys_results_and_tracebacks(autojump_clock):
     async with mounted() as (shop, client):
         (failed,) = await fail(shop, SECRET)

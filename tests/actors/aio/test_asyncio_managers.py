@@ -155,7 +155,7 @@ def test_virtual_clock_waits_only_for_entry_and_exit():
             await trio.sleep(3600)
 
     events = []
-    run_virtual(main, wait_for_blocking_calls=True)
+    run_virtual(main)
     assert events == [None]
 
 

@@ -80,6 +80,7 @@ class Reconnecting(Actor[Note]):
         raise Crash
 
 
+@pytest.mark.actor_system(unread_failures=Crash)
 @pytest.mark.parametrize("place", ["start", "task"])
 async def test_outage_backs_off_step_by_step_to_30_seconds_even_after_many_crashes(autojump_clock, place):
     app, starts, failing = App("notes", store="embedded:"), [], set()
@@ -120,6 +121,7 @@ async def test_failing_task_backs_off_although_a_request_is_in_progress(autojump
         assert 8 < app.ref(Busy).generation < 15
 
 
+@pytest.mark.actor_system(unread_failures=ZeroDivisionError)
 async def test_proxy_of_a_remote_actor_restarts_promptly_too(autojump_clock):
     async with open_pair(b_grants={"a": ["spawn", "stop"]}, there_unread_failures=True) as pair:
         pair.b.allow(Shop)

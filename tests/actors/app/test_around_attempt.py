@@ -86,6 +86,7 @@ async def test_hooks_nest_in_the_thread_or_task_of_the_attempt(store, kind):
     assert len(places) == 1
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 @pytest.mark.parametrize("kind", KINDS)
 async def test_what_leaves_the_hooks_is_the_result(store, kind):
     app, seen, calls = App("shop", store), [], []
@@ -126,6 +127,7 @@ async def test_a_suppressed_error_is_a_success(store, kind, caplog):
     assert "ZeroDivisionError" not in caplog.text
 
 
+@pytest.mark.actor_system(unread_failures=TimeoutError)
 @pytest.mark.parametrize("loop", ["trio", "asyncio"])
 async def test_a_hook_sees_a_timeout_as_the_error_that_fails_the_attempt(store, loop):
     app, seen = App("shop", store, loop=loop), []
@@ -183,6 +185,7 @@ async def test_a_hook_cannot_turn_the_cancellation_of_a_shutdown_into_a_result(s
     assert attempts == [1, 1]
 
 
+@pytest.mark.actor_system(unread_failures=TypeError)
 @pytest.mark.tenure_simulation(seeds=1)
 @pytest.mark.parametrize("url", [SIMULATED, "etcd://store:2379"], ids=["table", "channels"])
 async def test_a_hook_sees_an_argument_that_cannot_be_decoded(simulation, url):
@@ -229,6 +232,7 @@ async def test_hooks_wrap_the_coroutine_that_a_def_returns(store):
     assert seen == ["acme"]
 
 
+@pytest.mark.actor_system(unread_failures=TypeError)
 async def test_a_hook_that_returns_no_context_manager_fails_the_attempt_with_advice(store):
     app = App("shop", store)
     work = job_of(app, "def", lambda: None, retries=0)

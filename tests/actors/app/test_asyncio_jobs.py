@@ -36,6 +36,7 @@ async def errors_of(app, job):
     return [each.fate.error for each in found]
 
 
+@pytest.mark.actor_system(unread_failures=TimeoutError)
 def test_a_job_that_blocks_the_loop_is_named_and_makes_no_other_time_out(run, app, caplog):
     steps = []
 
@@ -66,6 +67,7 @@ def test_a_job_that_blocks_the_loop_is_named_and_makes_no_other_time_out(run, ap
     assert "handler quick" not in caplog.text
 
 
+@pytest.mark.actor_system(unread_failures=RuntimeError)
 def test_a_cancellation_that_a_job_has_caused_itself_fails_only_that_job(run, app):
     @app.job(retries=0)
     async def work():

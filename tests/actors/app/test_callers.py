@@ -97,6 +97,7 @@ def test_the_host_and_every_kind_of_job_can_enqueue_and_ask(tmp_path, host, kind
     assert seen == [("local", "durable"), job_id]
 
 
+@pytest.mark.actor_system(unread_failures=RuntimeError)
 @pytest.mark.parametrize("host", ["trio", "asyncio"])
 @pytest.mark.parametrize(("loop", "needed"), [("trio", "asyncio"), ("asyncio", "trio")])
 @pytest.mark.parametrize("seconds", [0, 0.01])
@@ -119,6 +120,7 @@ def test_awaiting_the_other_library_fails_with_the_option_to_use(tmp_path, host,
     assert f"Pass loop='{needed}'" in letter.fate.error
 
 
+@pytest.mark.actor_system(unread_failures=TimeoutError)
 async def test_an_asyncio_job_is_cancelled_at_its_timeout():
     app, cancelled = App("shop", store="embedded:", loop="asyncio"), []
 
@@ -136,6 +138,7 @@ async def test_an_asyncio_job_is_cancelled_at_its_timeout():
     assert cancelled[0] == job_id
 
 
+@pytest.mark.actor_system(unread_failures=RuntimeError)
 async def test_a_def_job_that_uses_trio_fails_instead_of_running_again():
     app, runs = App("shop", store="embedded:"), []
 

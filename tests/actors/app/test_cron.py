@@ -375,6 +375,7 @@ async def test_a_run_that_hangs_leaves_a_bounded_backlog(simulation, store):
     assert schedule.ticks == [*range(10, 120, 10), 320, 330]
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 async def test_a_failed_tick_is_kept_and_not_retried_by_default(simulation):
     app, runs = App("shop", store=SIMULATED), []
 

@@ -70,6 +70,7 @@ async def test_each_way_to_pass_arguments_gives_the_same_call(autojump_clock):
     assert calls == [(1, 2, 3, 4)] * 3
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 async def test_five_retries_are_six_attempts_and_the_id_survives_them_and_a_redrive(simulation, store):
     app, attempts = App("shop", store=store), []
 
@@ -241,6 +242,7 @@ async def test_enqueue_in_an_outage_raises_after_30_seconds_and_tells_the_truth(
     assert all(("may be stored" in str(error)) == error.may_be_stored for error in errors)
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 async def test_dropping_an_old_failed_job_logs_an_error(tmp_path, caplog):
     url = f"sqlite:{tmp_path}/shop.db"
     app = App("shop", store=url)
@@ -319,6 +321,7 @@ async def test_a_worker_leaves_a_job_whose_arguments_it_lacks_for_one_that_has_t
     assert await failed_jobs(store, "ship") == ()
 
 
+@pytest.mark.actor_system(unread_failures=TypeError)
 async def test_a_job_that_its_function_no_longer_fits_is_kept_with_the_reason(simulation, store):
     app, ship = old_release(store, [])
     async with app.open(jobs="none"):

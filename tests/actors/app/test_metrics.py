@@ -12,6 +12,7 @@ from tests._prometheus import numbers_of
 from ._support import SIMULATED
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 @pytest.mark.tenure_simulation(seeds=1)
 @pytest.mark.parametrize("store", [SIMULATED, "etcd://store:2379"])
 async def test_outcomes_and_backlog(simulation, store):

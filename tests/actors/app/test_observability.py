@@ -171,6 +171,7 @@ async def test_headers_are_bounded_and_survive_a_snooze(simulation, url):
     assert seen == [(id, "b=1", ["a", "b", "t"])] * 2
 
 
+@pytest.mark.actor_system(unread_failures=Exception)
 async def test_a_tracer_does_not_change_the_result_of_a_job(store, spans, monkeypatch, caplog):
     @dataclass(frozen=True)
     class Declined(Exception):
@@ -236,6 +237,7 @@ def test_tracing_starts_when_the_application_sets_a_provider():
     assert (done.returncode, done.stdout) == (0, "send work;process work;request;"), done.stderr
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 @pytest.mark.parametrize("kind", KINDS)
 async def test_log_records_carry_the_job_unless_the_application_has_set_the_fields(store, kind, caplog):
     app, log, factory = App("shop", store), logging.getLogger("shop.mail"), logging.getLogRecordFactory()
@@ -285,6 +287,7 @@ def sentry_events():
     sentry_sdk.get_global_scope().set_client(None)
 
 
+@pytest.mark.actor_system(unread_failures=(KeyError, TimeoutError, ValueError))
 @pytest.mark.parametrize("kind", KINDS)
 async def test_sentry_gets_one_event_for_each_failure(store, kind, sentry_events):
     app, calls = App("shop", store, loop="asyncio" if kind == "asyncio" else "trio"), []

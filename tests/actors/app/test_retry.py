@@ -35,6 +35,7 @@ def errors(caplog):
     return [each for each in caplog.records if each.levelno >= logging.ERROR or each.exc_info]
 
 
+@pytest.mark.actor_system(unread_failures=Retry)
 async def test_retry_replaces_the_backoff_and_only_the_last_attempt_is_logged_as_an_error(simulation, store, caplog):
     app, attempts, times = App("shop", store), [], []
     caplog.clear()  # The simulation runs the test twice.
@@ -123,6 +124,7 @@ async def test_a_group_waits_for_its_longest_delay_and_counts_if_a_member_does(s
     assert again == ([expected] if expected else [])
 
 
+@pytest.mark.actor_system(unread_failures=Retry)
 async def test_a_tick_can_snooze_although_it_has_no_retries(simulation, store):
     app, attempts = App("shop", store), []
 

@@ -255,6 +255,7 @@ async def test_a_singleton_runs_in_one_process_at_a_time(simulation, event, with
     assert len(set(beats[handover:])) == 1
 
 
+@pytest.mark.actor_system(unread_failures=OSError)
 async def test_a_singleton_that_cannot_start_is_tried_again(autojump_clock, caplog):
     app, active, failures = App("shop", store="embedded:"), [], [OSError("feed is down") for _ in range(2)]
 

@@ -58,6 +58,7 @@ async def test_singleton_that_keeps_failing_moves_to_a_standby(simulation, place
     assert (east.ref.alive, west.ref.alive, west.handled) == (False, True, [1])
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 async def test_singleton_stays_and_keeps_its_queued_messages_through_an_outage(simulation):
     east, west = await hosts(simulation, "east", "west")
     east.failing = "start"

@@ -25,6 +25,7 @@ async def shown(jobs, id, condition, target="other:app"):
     return found
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 async def test_a_failed_job_is_shown_with_its_traceback_and_times(jobs, url):
     (id,) = await fail(jobs, (charge, "a"))
     text = await jobs("--show", f" {id.upper()}\n")
@@ -129,6 +130,7 @@ async def test_large_actions_show_their_progress(jobs, url, capsys):
     assert "--cancel takes an id, waiting" in await jobs("--cancel", "failed", status=2)
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 @pytest.mark.parametrize(
     "arguments", [["--show", "ID"], ["--list", "failed"], ["--retry", "ID"], ["charge", "--pause"]]
 )

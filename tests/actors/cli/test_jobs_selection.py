@@ -92,6 +92,7 @@ async def test_a_search_finds_what_a_list_shows(run, url, other_app, texts, expe
     assert [each["id"] for each in (await run("--match", ids["c"].upper(), "--json"))["jobs"]] == [ids["c"]]
 
 
+@pytest.mark.actor_system(unread_failures=(KeyError, TimeoutError))
 @on_every_store
 async def test_only_one_cause_is_retried_and_each_job_once(run, store, other_app):
     runs = []

@@ -66,6 +66,7 @@ async def test_a_lost_lock_kills_the_child_before_another_starts(autojump_clock)
         assert events[3:] == ["west finishes", "east starts"]
 
 
+@pytest.mark.actor_system(unread_failures=OSError)
 @pytest.mark.parametrize("restart", ["permanent", "transient", "temporary"])
 @pytest.mark.parametrize("fails", ["at its start", "later"])
 async def test_a_child_that_cannot_run_passes_the_lock_on(autojump_clock, fails, restart):
@@ -136,6 +137,7 @@ async def test_a_keepalive_of_leases_serves_a_leader_and_its_standby_through_a_s
     assert events == ["east starts", "east finishes", "west starts", "west finishes"]
 
 
+@pytest.mark.actor_system(unread_failures=TimeoutError)
 async def test_a_child_that_fails_every_few_seconds_passes_the_lock_on(autojump_clock):
     async def cut_off(inbox):
         inbox.ready()
@@ -150,6 +152,7 @@ async def test_a_child_that_fails_every_few_seconds_passes_the_lock_on(autojump_
         assert events == ["west starts"]
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 async def test_bad_messages_do_not_cost_the_rest_of_the_mailbox(autojump_clock):
     async def parser(inbox):
         if inbox.context.ref.generation == 1:

@@ -36,6 +36,7 @@ async def divider(inbox, results, seconds=0.01):
         results.append(1 / number)
 
 
+@pytest.mark.actor_system(unread_failures=ConnectionError)
 async def test_many_children_outlast_a_long_outage_and_recover_within_five_seconds(autojump_clock):
     server = Server()
     async with open_system() as system:
@@ -48,6 +49,7 @@ async def test_many_children_outlast_a_long_outage_and_recover_within_five_secon
         assert server.sent == ["queued"] * 8
 
 
+@pytest.mark.actor_system(unread_failures=ZeroDivisionError)
 async def test_a_crash_on_a_message_delays_the_next_by_at_most_a_second(autojump_clock):
     results = []
     async with open_system() as system:
@@ -58,6 +60,7 @@ async def test_a_crash_on_a_message_delays_the_next_by_at_most_a_second(autojump
         assert results == [1]
 
 
+@pytest.mark.actor_system(unread_failures=ConnectionError)
 @pytest.mark.parametrize("strategy", [keep_restarting(), KEEP_RESTARTING], ids=["keep_restarting", "App"])
 async def test_restarts_near_the_deadline_are_paced_and_use_a_late_recovery(autojump_clock, strategy):
     server = Server()
@@ -71,6 +74,7 @@ async def test_restarts_near_the_deadline_are_paced_and_use_a_late_recovery(auto
     assert server.connections < 330  # at most ten a second in the shutdown
 
 
+@pytest.mark.actor_system(unread_failures=ZeroDivisionError)
 @pytest.mark.parametrize(
     ("bad", "seconds", "is_healthy"), [(3, 0.01, True), (4, 0.01, False), (20, 0.01, False), (8, 2, True)]
 )
@@ -84,6 +88,7 @@ async def test_more_than_three_crashes_in_five_seconds_of_a_drain_are_a_loss(aut
     assert system.report.is_healthy() == is_healthy
 
 
+@pytest.mark.actor_system(unread_failures=ZeroDivisionError)
 async def test_crashes_before_the_drain_are_no_loss(autojump_clock):
     results = []
     async with open_system() as system:

@@ -154,6 +154,7 @@ async def test_own_cancel_scope_still_ends_the_wait_at_once(mock_clock, gate):
         await gate.open()
 
 
+@pytest.mark.actor_system(unread_failures=OSError)
 @pytest.mark.parametrize("place", ["handler", "abandoned", "task"])
 @pytest.mark.parametrize("how", ["stop", "kill", "group restart", "crash"])
 async def test_resources_hooks_and_restarts_wait_for_the_thread(mock_clock, gate, place, how):
@@ -254,6 +255,7 @@ async def test_hook_can_still_end_the_call_of_a_background_task(mock_clock, gate
     assert caplog.text.count("start_thread(fn, name=..., wake=...)") == 1
 
 
+@pytest.mark.actor_system(unread_failures=OSError)
 async def test_restart_of_a_parent_waits_for_the_call_of_a_childs_task(mock_clock, gate):
     class Reader(Actor):
         async def started(self):

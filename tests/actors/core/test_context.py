@@ -9,7 +9,7 @@ import trio
 
 from actors import ActorStopped, System, open_system
 from lifecycle import ServiceContext
-from tests.actors._systems import Do, Doer, DoNow, cell_of, supervised
+from tests.actors._systems import Crash, Do, Doer, DoNow, cell_of, supervised
 from tests.actors._trees import calls, crash, settled, small_system, spawns, virtual
 
 request: ContextVar[str] = ContextVar("request", default="none")
@@ -61,6 +61,7 @@ async def test_an_inline_handler_sees_its_actors_variables(actor_system_both: Sy
     assert await ref.ask(calls(now)) == "actor"
 
 
+@pytest.mark.actor_system(unread_failures=Crash)
 async def test_context_variables_outlive_a_restart(actor_system: System) -> None:
     ref = await supervised(actor_system, Doer)
     await ref.ask(put("kept"))
@@ -93,6 +94,7 @@ async def test_actors_of_two_systems_may_ask_each_other() -> None:
         assert await here.ask(Do(asks)) == ("two", here)
 
 
+@pytest.mark.actor_system(unread_failures=Crash)
 async def test_child_components_stop_with_the_incarnation(actor_system: System) -> None:
     ended: list[str] = []
 

@@ -117,6 +117,7 @@ class World:
             await trio.sleep(60)
 
 
+@pytest.mark.actor_system(unread_failures=Crash)
 @pytest.mark.parametrize("seed", range(scaled(3, 30, soak=1000)))
 def test_the_search_is_skipped_only_if_it_could_find_no_cycle(caplog, seed):
     caplog.set_level(logging.CRITICAL, "tenure")

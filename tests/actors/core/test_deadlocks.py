@@ -7,7 +7,7 @@ import trio
 
 from actors import AskCycle, Child, Mailbox, StartFailed, WouldDeadlock, WrongThread, one_for_all, open_system
 from lifecycle import Budget
-from tests.actors._systems import Do, Doer, outcome_of
+from tests.actors._systems import Crash, Do, Doer, outcome_of
 from tests.actors._trees import calls, crash, settled, sleeps, spawns
 
 NOTHING = calls(lambda _: None)
@@ -100,6 +100,7 @@ async def test_killing_an_asker_is_no_deadlock(actor_system):
     assert (errors, two.alive) == ([], False)
 
 
+@pytest.mark.actor_system(unread_failures=Crash)
 async def test_asking_a_sibling_that_restarts_later_raises(actor_system):
     outcomes = []
 

@@ -183,6 +183,7 @@ async def test_later_rejects_other_threads(system: System) -> None:
         await trio.to_thread.run_sync(trio.from_thread.run_sync, later.set, 5)
 
 
+@pytest.mark.actor_system(unread_failures=Crash)
 async def test_message_stashed_before_a_crash_is_still_answered(system: System) -> None:
     lives: list[int] = []
 

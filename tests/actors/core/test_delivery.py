@@ -41,6 +41,7 @@ from tests.actors._systems import (
 )
 
 
+@pytest.mark.actor_system(unread_failures=Crash)
 async def test_delivery_is_at_most_once(system: System) -> None:
     log: list[int] = []
     target = await supervised(system, Recorder, log)
@@ -62,6 +63,7 @@ async def test_tell_never_runs_the_receiver(system: System) -> None:
     assert log == list(range(10))
 
 
+@pytest.mark.actor_system(unread_failures=Crash)
 async def test_the_mailbox_outlives_a_restart(system: System) -> None:
     log: list[int] = []
     target = await supervised(system, Recorder, log)
@@ -73,6 +75,7 @@ async def test_the_mailbox_outlives_a_restart(system: System) -> None:
     assert target.generation == 2
 
 
+@pytest.mark.actor_system(unread_failures=Crash)
 @pytest.mark.parametrize("message", [Break(1), BreakSlowly(1)])
 async def test_message_that_caused_a_crash_is_not_redelivered(system: System, message: Any) -> None:
     log: list[int] = []
@@ -128,6 +131,7 @@ class Unknown(Request[int]):
     pass
 
 
+@pytest.mark.actor_system(unread_failures=MessageRefused)
 async def test_a_message_without_a_handler_is_refused(system: System) -> None:
     log: list[int] = []
     target: Ref[Any] = await system.spawn(Recorder, log, name="target")
@@ -144,6 +148,7 @@ async def test_a_message_without_a_handler_is_refused(system: System) -> None:
     }
 
 
+@pytest.mark.actor_system(unread_failures=MessageRefused)
 async def test_function_actor_rejects_messages_outside_its_annotation(system: System) -> None:
     seen: list[object] = []
 
@@ -161,6 +166,7 @@ async def test_function_actor_rejects_messages_outside_its_annotation(system: Sy
     assert system.dead_letters.by_reason == {"refused": 2}
 
 
+@pytest.mark.actor_system(unread_failures=MessageRefused)
 async def test_function_actor_may_refuse_the_current_message(system: System) -> None:
     async def body(inbox: Inbox[Ask]) -> None:
         async for msg in inbox:

@@ -7,6 +7,7 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
 
 import attrs
+import pytest
 import trio
 from hypothesis import given, settings, strategies as st
 from trio.testing import wait_all_tasks_blocked
@@ -222,6 +223,7 @@ def check_order(plan: Plan, world: RunRecord) -> None:
         assert aside == sorted(aside), (sender, aside)
 
 
+@pytest.mark.actor_system(unread_failures=Crash)
 @settings(max_examples=scaled(30, 300))
 @given(PLANS)
 def test_every_message_has_exactly_one_outcome(plan: Plan) -> None:

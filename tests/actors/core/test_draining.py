@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 import trio
 
 from actors import Child, Exit, System, one_for_all
@@ -18,6 +19,8 @@ from tests.actors._trees import (
     until_ended,
     virtual,
 )
+
+pytestmark = pytest.mark.actor_system(unread_failures=Crash)
 
 
 async def test_drain_continues_after_an_abandoned_ask(actor_system: System) -> None:
@@ -48,6 +51,7 @@ async def test_a_supervised_actor_that_crashes_while_it_drains_finishes_its_mail
     assert actor_system.dead_letters.by_reason == {"crashed": 3}
 
 
+@pytest.mark.actor_system(unread_failures=(Crash, KeyError))
 async def test_crash_during_drain_does_not_restart_siblings(actor_system: System) -> None:
     journal: list[str] = []
     strategy = one_for_all(on={KeyError: "resume"})

@@ -163,6 +163,7 @@ async def test_start_that_never_ends_is_named_once(autojump_clock, caplog, body,
     assert f"waiting at {__file__}:" in message
 
 
+@pytest.mark.actor_system(unread_failures=OSError)
 async def test_restart_that_never_ends_is_named(autojump_clock, caplog):
     async def once(inbox):
         if inbox.context.ref.generation == 1:

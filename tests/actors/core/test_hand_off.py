@@ -102,6 +102,7 @@ async def test_an_endless_exchange_lets_other_tasks_run(slices):
         system.stop()
 
 
+@pytest.mark.actor_system(unread_failures=ZeroDivisionError)
 async def test_a_crash_is_that_of_the_receiver(system):
     (a, b), log = await supervised(system, 2, "permanent"), []
     fatal = Do(lambda _: 1 / 0)
@@ -111,7 +112,7 @@ async def test_a_crash_is_that_of_the_receiver(system):
     assert [(each.message, each.reason) for each in system.dead_letters.recent] == [(fatal, "crashed")]
 
 
-@pytest.mark.actor_system(unread_failures=True)
+@pytest.mark.actor_system(unread_failures=(ContractViolation, True))
 async def test_a_scope_that_the_receiver_leaves_open_fails_only_the_receiver(system):
     a, b = await supervised(system, 2)
     await from_handler(a, lambda _: b.tell(Do(lambda _: trio.CancelScope().__enter__())))
@@ -119,7 +120,7 @@ async def test_a_scope_that_the_receiver_leaves_open_fails_only_the_receiver(sys
     assert await a.ask(Do(lambda _: "alive")) == "alive"
 
 
-@pytest.mark.actor_system(unread_failures=True)
+@pytest.mark.actor_system(unread_failures=(True, ZeroDivisionError))
 async def test_a_crash_of_the_sender_loses_none_of_its_tells(system):
     (a, b), log = await supervised(system, 2), []
     await from_handler(a, lambda _: (b.tell(Do(lambda _: log.append("handled"))), 1 / 0))
@@ -185,6 +186,7 @@ async def run_script(system, script):
         assert order == sorted(order)
 
 
+@pytest.mark.actor_system(unread_failures=LookupError)
 @settings(max_examples=scaled(40, 300), deadline=None)
 @given(SCRIPTS, st.booleans(), st.integers(0, 1000))
 def test_messages_end_once_and_keep_their_order(script, inline, seed):
@@ -203,6 +205,7 @@ def explore_hand_offs(monkeypatch):
     )
 
 
+@pytest.mark.actor_system(unread_failures=LookupError)
 def test_the_same_holds_under_every_schedule(explore_hand_offs):
     reply = (("tell", 0, ()), ("crash", 3, ()), ("tell", 3, ()))
     script = (("tell", 1, reply), ("stash", 2, reply), ("tell_async", 1, reply), ("unstash", 2, ()), ("stop", 1, reply))

@@ -24,7 +24,7 @@ from actors import (
     one_for_one,
     open_system,
 )
-from tests.actors._systems import BreakSlowly, Do, Doer, DoNow, Note, Recorder, Urgent, busy, supervised
+from tests.actors._systems import BreakSlowly, Crash, Do, Doer, DoNow, Note, Recorder, Urgent, busy, supervised
 
 OUT_OF_TIME = "the work did not end in time, so shrink the backlog or raise shutdown_within"
 
@@ -79,6 +79,7 @@ async def test_second_watch_with_another_message_logs_a_warning(system, caplog):
         assert caplog.text.count("Call unwatch()") == warnings
 
 
+@pytest.mark.actor_system(unread_failures=Crash)
 @pytest.mark.parametrize("tick", [Note(1), Urgent(1)])
 async def test_restart_removes_queued_ticks_and_keeps_other_messages(system, tick):
     log = []

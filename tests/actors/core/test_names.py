@@ -17,7 +17,7 @@ from actors import (
     System,
     one_for_one,
 )
-from tests.actors._systems import Doer, Note, Recorder, cell_of
+from tests.actors._systems import Crash, Doer, Note, Recorder, cell_of
 from tests.actors._trees import Member, calls, crash, ignore_cancel, settled, spawns, supervises
 
 
@@ -125,6 +125,7 @@ async def test_named_supervisor_adds_a_path_segment(actor_system: System) -> Non
     await actor_system.spawn(Doer, name="till")
 
 
+@pytest.mark.actor_system(unread_failures=Crash)
 async def test_a_restart_keeps_the_name(actor_system: System) -> None:
     supervision = await actor_system.supervise(one_for_one(), Child(Doer))
     (ref,) = supervision.children()

@@ -6,7 +6,7 @@ import enum
 
 import pytest
 
-from actors import Actor, Inbox, handles
+from actors import Actor, Inbox, MessageRefused, handles
 
 
 class Level(enum.IntEnum):
@@ -46,6 +46,7 @@ class FloatsAndObjects(Floats):
         self.log.append("other")
 
 
+@pytest.mark.actor_system(unread_failures=MessageRefused)
 @pytest.mark.parametrize(
     ("body", "expected"),
     [

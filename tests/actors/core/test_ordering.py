@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 import attrs
+import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
@@ -14,6 +15,7 @@ from tests.actors._systems import (
     AskSlowly,
     Base,
     Break,
+    Crash,
     Derived,
     Do,
     Doer,
@@ -245,6 +247,7 @@ async def test_function_actor_processes_one_message_at_a_time(system: System) ->
     assert [-n for n in log[1::2]] == log[::2]
 
 
+@pytest.mark.actor_system(unread_failures=Crash)
 async def test_a_restart_keeps_the_order(system: System) -> None:
     log: list[int] = []
     target = await supervised(system, Recorder, log)

@@ -102,6 +102,7 @@ async def test_failing_manager_crashes_its_actor_even_under_resume(system):
     assert system.crashes == 1
 
 
+@pytest.mark.actor_system(unread_failures=Crash)
 async def test_actor_that_restarts_in_a_drain_enters_its_managers_again(system):
     log = []
     ref = await supervised(system, Owner, log)
@@ -186,6 +187,7 @@ async def test_scope_that_is_left_open_fails_only_its_actor(autojump_clock, plac
         assert await (await system.spawn(Doer)).ask(DoNow(lambda _: "running")) == "running"
 
 
+@pytest.mark.actor_system(unread_failures=Declined)
 @pytest.mark.parametrize("truth", [lambda _: False, lambda _: 1 / 0], ids=["false", "raises"])
 async def test_exception_of_a_manager_is_kept_whatever_its_truth_value(autojump_clock, truth):
     kind = type("Declined", (Exception,), {"__bool__": truth})
@@ -225,6 +227,7 @@ async def test_failure_of_a_cancelled_entry_is_logged(system, caplog):
     assert "cannot close" in caplog.text
 
 
+@pytest.mark.actor_system(unread_failures=Crash)
 async def test_manager_sees_the_crash_after_another_has_timed_out(system):
     seen = []
 

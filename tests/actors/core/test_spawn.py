@@ -177,6 +177,7 @@ async def test_an_actor_that_has_ended_spawns_nothing() -> None:
     assert [type(error) for error in refused] == [ActorStopped, ActorStopped]
 
 
+@pytest.mark.actor_system(unread_failures=Crash)
 async def test_restarting_actor_cannot_spawn(actor_system: System) -> None:
     ref = await supervised(actor_system, Doer, backoff=Backoff(1))
     context = cell_of(ref).context

@@ -112,6 +112,7 @@ async def test_only_the_current_message_can_be_stashed(system: System) -> None:
     await target.stop()  # the message is still stashed
 
 
+@pytest.mark.actor_system(unread_failures=Crash)
 async def test_stashed_messages_outlive_a_restart(system: System) -> None:
     log: list[int] = []
     opened: list[bool] = []

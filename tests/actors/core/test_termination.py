@@ -268,6 +268,7 @@ async def test_stopping_is_called_when_mailbox_and_children_have_ended(actor_sys
     assert seen == [(Exit("stopped"), True, True)]
 
 
+@pytest.mark.actor_system(unread_failures=Crash)
 async def test_every_watcher_is_notified_once(actor_system: System) -> None:
     told: list[Exit] = []
 
@@ -309,6 +310,7 @@ async def test_a_failure_of_a_child_fails_its_parent() -> None:
     assert system.dead_letters.by_reason == {"crashed": 3}
 
 
+@pytest.mark.actor_system(unread_failures=Crash)
 async def test_a_supervised_parent_is_restarted_for_its_child(actor_system: System) -> None:
     parent = await supervised(actor_system, Member, [])
     child = await parent.ask(spawns(Member, []))
@@ -317,6 +319,7 @@ async def test_a_supervised_parent_is_restarted_for_its_child(actor_system: Syst
     assert parent.alive
 
 
+@pytest.mark.actor_system(unread_failures=Crash)
 @virtual
 async def test_a_failure_of_the_stopping_hook_is_not_lost() -> None:
     class Sloppy(Doer):

@@ -32,6 +32,7 @@ class Reader(Actor[Call["Reader"]]):
         raise KeyError
 
 
+@pytest.mark.actor_system(unread_failures=ConnectionError)
 async def test_an_exception_restarts_only_the_actor(caplog):
     def read(reader, stop):
         if reader.events.count("started") < 3:
@@ -56,6 +57,7 @@ async def test_without_a_supervisor_an_exception_fails_the_system_once():
             await system.wait_stopped()
 
 
+@pytest.mark.actor_system(unread_failures=KeyError)
 async def test_a_restart_wakes_the_thread_and_waits_for_it():
     def read(reader, stop):
         reader.events.append("reading")
@@ -85,6 +87,7 @@ async def test_a_refused_message_ends_only_the_thread_and_the_backlog_is_finishe
     assert (events, system.crashes, system.report.is_healthy()) == (["started", *accepted], 0, True)
 
 
+@pytest.mark.actor_system(unread_failures=OSError)
 async def test_an_exception_during_the_stop_makes_the_shutdown_unhealthy():
     def read(reader, stop):
         reader.events.append("reading")

@@ -10,7 +10,7 @@ import trio
 import trio.testing
 
 from actors import Actor, ActorStopped, Ref, System, Timer, TimerInvalid, TooManyTimers, handles
-from tests.actors._systems import Do, Doer, DoNow, Hold, Note, Recorder, cell_of, outcome_of, supervised
+from tests.actors._systems import Crash, Do, Doer, DoNow, Hold, Note, Recorder, cell_of, outcome_of, supervised
 from tests.actors._trees import calls, crash, settled, small_system, virtual
 
 
@@ -140,6 +140,7 @@ async def test_timers_end_with_their_actor(actor_system: System) -> None:
         context.send_after(1, Tick(), to=clock)
 
 
+@pytest.mark.actor_system(unread_failures=Crash)
 async def test_restart_cancels_timers(actor_system: System) -> None:
     times: list[float] = []
     ref = await supervised(actor_system, Clock, times)

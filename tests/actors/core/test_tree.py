@@ -191,6 +191,7 @@ async def test_a_helper_task_belongs_to_its_actor(actor_system: System) -> None:
     assert ended == ["two", "one"]
 
 
+@pytest.mark.actor_system(unread_failures=Crash)
 async def test_a_helper_that_fails_fails_its_actor(actor_system: System) -> None:
     async def fails(group: bool) -> None:
         if not group:
@@ -251,6 +252,7 @@ async def test_a_report_of_very_many_groups_counts_all_that_still_run() -> None:
     assert system.report.totals().nonzero() == {"timed_out": 2 * width, "leaked": 2 * width}
 
 
+@pytest.mark.actor_system(unread_failures=Crash)
 @virtual
 async def test_every_actor_is_counted_once_in_the_report() -> None:
     """Covers actors that stopped before the shutdown, during a parent's restart, and during the shutdown."""

@@ -95,6 +95,7 @@ DESCRIPTIONS = {
 }
 
 
+@pytest.mark.actor_system(unread_failures=ZeroDivisionError)
 @pytest.mark.parametrize("kind", DESCRIPTIONS)
 async def test_wait_ends_exactly_when_the_work_does(actor_system_both, kind):
     await start_work(actor_system_both, kind, 4)

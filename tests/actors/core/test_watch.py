@@ -156,6 +156,7 @@ async def test_unwatch_keeps_other_messages(system: System) -> None:
     assert seen == [Gone(1), Gone(1)]
 
 
+@pytest.mark.actor_system(unread_failures=Crash)
 async def test_restart_does_not_notify_watchers(system: System) -> None:
     seen: list[Any] = []
     watcher = await system.spawn(Watcher, seen)
@@ -190,6 +191,7 @@ async def test_watcher_restart_cancels_its_watches(system: System) -> None:
     assert seen == [(first, Exit("stopped"))]
 
 
+@pytest.mark.actor_system(unread_failures=Crash)
 @pytest.mark.parametrize("how", ["unwatch", "restart"])
 async def test_stashed_termination_notice_is_also_removed(system: System, how: str) -> None:
     class StashingActor(Watcher):

@@ -87,6 +87,7 @@ async def test_failing_key_uses_no_shared_restart_limit(autojump_clock, serve):
         assert entities.snapshot().types[0].activations == 2
 
 
+@pytest.mark.actor_system(unread_failures=ActorStopped)
 @pytest.mark.parametrize("path", ["/entities/host/active/Journal:a#1", "/entities/host/active"])
 @pytest.mark.parametrize("mode", ["stop", "kill"])
 async def test_requests_survive_the_loss_of_an_actor(autojump_clock, serve, faults, path, mode):

@@ -24,6 +24,7 @@ from typing_extensions import TypedDict
 from actors import InvalidSetting, Request, handles
 from actors.entities import Entity, InvalidState
 from actors.node import DeliveryUnknown
+from transport.wire._evolution import UnknownFields
 from transport.wire._values import ValueCodec
 
 from ._journal import Lines
@@ -326,6 +327,7 @@ class RefundWithoutPercent(pydantic.BaseModel, extra="forbid"):
     order: str
 
 
+@pytest.mark.actor_system(unread_failures=UnknownFields)
 @pytest.mark.parametrize(
     ("percent", "rolled_back", "expected"),
     [

@@ -156,6 +156,7 @@ async def test_backlog_is_scanned_rarely_but_does_not_starve_its_partition(autoj
         assert sum(bool(names and skip) for (names, _, _, skip), _ in faults.calls["due"]) <= 3
 
 
+@pytest.mark.actor_system(unread_failures=LookupError)
 async def test_failed_delivery_is_retried_and_then_kept_as_dead_letter(autojump_clock, serve, caplog):
     rejected = {"flaky", "poison"}
     async with serve(partial(Journal, rejected), max_attempts=4) as entities:

@@ -52,6 +52,7 @@ async def test_timeouts_and_overload_are_counted(serve, autojump_clock):
         assert scrape(entities)["timeouts_total",] == 2
 
 
+@pytest.mark.actor_system(unread_failures=LookupError)
 async def test_store_errors_and_dead_letters_are_counted(serve, faults, autojump_clock):
     async with serve(partial(Journal, rejected=["bad"]), max_attempts=1) as entities:
         faults.errors["commit"] += [StoreUnavailable("embedded:", "commit", "down")] * 2

@@ -120,6 +120,7 @@ async def test_a_request_that_was_queued_before_the_due_time_keeps_its_place(aut
         assert await read(entities, "a") == ["early", "r"]
 
 
+@pytest.mark.actor_system(unread_failures=LookupError)
 async def test_a_reminder_that_has_failed_delays_no_request(autojump_clock, serve):
     journal = partial(Journal, rejected={"r"})
     async with serve(journal) as entities:

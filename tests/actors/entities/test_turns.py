@@ -45,6 +45,7 @@ async def test_state_survives_restart(autojump_clock, serve):
         assert await read(entities, "b") == []
 
 
+@pytest.mark.actor_system(unread_failures=LookupError)
 async def test_no_reply_error_or_message_leaves_before_the_commit(autojump_clock, serve, faults):
     faults.delay = 5
     async with serve() as entities:

@@ -17,6 +17,7 @@ from actors import (
     Mailbox,
     MailboxFull,
     MessageDropped,
+    MessageRefused,
     Ref,
     Request,
     System,
@@ -32,6 +33,7 @@ from tests.actors._systems import (
     Base,
     Break,
     BreakSlowly,
+    Crash,
     Derived,
     Do,
     Doer,
@@ -347,6 +349,7 @@ async def test_control_messages_use_the_control_reserve(system: System) -> None:
 # -- releasing permits
 
 
+@pytest.mark.actor_system(unread_failures=Crash)
 async def test_a_handler_that_raises_leaves_no_charge(system: System, autojump_clock: MockClock) -> None:
     from tests.actors._systems import supervised
 
@@ -479,6 +482,7 @@ async def test_function_actor_releases_the_permit_on_later(system: System) -> No
     assert nothing_left(budget)
 
 
+@pytest.mark.actor_system(unread_failures=MessageRefused)
 async def test_function_actor_releases_the_permit_after_each_message(system: System) -> None:
     budget = Budget.root("root")
     steps: list[tuple[int, int]] = []
@@ -513,6 +517,7 @@ async def test_function_actor_releases_the_permit_after_each_message(system: Sys
     assert nothing_left(budget)
 
 
+@pytest.mark.actor_system(unread_failures=ZeroDivisionError)
 @pytest.mark.parametrize("fails", [False, True])
 async def test_function_actor_releases_the_permit_on_crash_or_kill(system: System, fails: bool) -> None:
     from tests.actors._systems import supervised
@@ -535,6 +540,7 @@ async def test_function_actor_releases_the_permit_on_crash_or_kill(system: Syste
     assert nothing_left(budget)
 
 
+@pytest.mark.actor_system(unread_failures=MessageRefused)
 async def test_messages_of_derived_classes_and_unknown_ones_leave_no_charge(system: System) -> None:
     class Takes(Actor[Base]):
         @handles(Base)

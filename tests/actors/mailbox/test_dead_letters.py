@@ -8,7 +8,7 @@ import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from actors import Actor, DeadLetter, Inbox, Mailbox, System, handles
+from actors import Actor, DeadLetter, Inbox, Mailbox, MessageRefused, System, handles
 from tests.actors._systems import Ask, Break, Crash, Doer, DoNow, Hold, Note, Recorder, busy, outcome_of, supervised
 
 
@@ -17,6 +17,7 @@ async def listen(inbox: Inbox[DeadLetter], letters: list[DeadLetter]) -> None:
         letters.append(letter)  # noqa: PERF401 (they are wanted as they come)
 
 
+@pytest.mark.actor_system(unread_failures=(Crash, MessageRefused))
 async def test_every_dead_letter_is_counted_by_reason(system: System) -> None:
     target = await supervised(system, Recorder, [], mailbox=Mailbox(limit=2, policy="drop_oldest"))
     ended = await system.spawn(Recorder, [])
@@ -48,6 +49,7 @@ async def test_dead_letter_has_sender_recipient_and_reason(system: System) -> No
     )
 
 
+@pytest.mark.actor_system(unread_failures=MessageRefused)
 async def test_refused_message_class_is_logged_once(system: System, caplog: pytest.LogCaptureFixture) -> None:
     target = await system.spawn(Recorder, [], name="target")
     wrong: Any = target
@@ -130,6 +132,7 @@ async def test_a_subscription_to_dead_letters_ends_with_its_actor(system: System
     assert system.dead_letters.count == 1
 
 
+@pytest.mark.actor_system(unread_failures=Crash)
 async def test_dead_letter_about_a_dead_letter_is_not_published(system: System) -> None:
     seen: list[DeadLetter] = []
 
@@ -151,6 +154,7 @@ async def test_dead_letter_about_a_dead_letter_is_not_published(system: System) 
     assert system.dead_letters.by_reason == {"stopped": 4, "crashed": 3}
 
 
+@pytest.mark.actor_system(unread_failures=MessageRefused)
 async def test_subscriber_does_not_receive_its_own_dead_letters(system: System) -> None:
     letters: list[DeadLetter] = []
     listener: Any = await system.spawn(listen, letters)

@@ -25,6 +25,7 @@ from tests.actors._policies import policies
 from tests.actors._systems import (
     Ask,
     Break,
+    Crash,
     Do,
     Doer,
     DoNow,
@@ -258,6 +259,7 @@ async def test_blocked_senders_fail_immediately_on_stop(system: System, mode: st
         release.set()
 
 
+@pytest.mark.actor_system(unread_failures=Crash)
 async def test_blocked_senders_survive_a_restart(system: System) -> None:
     log: list[int] = []
     target = await supervised(system, Recorder, log, mailbox=Mailbox(limit=1))

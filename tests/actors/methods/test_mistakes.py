@@ -131,6 +131,7 @@ async def test_wrong_calls_fail_in_the_caller(system):
         await meter.ask(Meter.record)
 
 
+@pytest.mark.actor_system(unread_failures=MessageRefused)
 @pytest.mark.parametrize("choose", [lambda self: self.record(), lambda self: self.flush(), lambda self: self.flush])
 async def test_a_direct_call_in_place_of_a_message_is_logged(system, caplog, choose):
     await (await system.spawn(Meter)).ask(Meter.tell_itself(choose))

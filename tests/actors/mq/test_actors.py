@@ -7,7 +7,7 @@ from contextlib import suppress
 import pytest
 import trio
 
-from actors import Actor, ActorCrashed, Backoff, Child, DeferredReply, handles, one_for_one, open_system
+from actors import Actor, ActorCrashed, Backoff, Child, DeferredReply, MessageRefused, handles, one_for_one, open_system
 from actors.mq import (
     ChannelWorker,
     ConsumerActor,
@@ -64,6 +64,7 @@ def actor_classes(request, monkeypatch):
         monkeypatch.setattr(f"actors.mq._client.{name}", cls)
 
 
+@pytest.mark.actor_system(unread_failures=TypeError)
 async def test_crash_during_a_put_is_reported_and_keeps_the_mailbox(actor_classes, a):
     async with a.kv.producer("jobs") as producer, a.kv.consumer("jobs") as consumer:
         with pytest.raises(ActorCrashed) as crash:
@@ -105,6 +106,7 @@ async def test_told_messages_are_put_in_order_before_the_producer_ends(actor_cla
         assert await consume(consumer, 50) == numbers(50)
 
 
+@pytest.mark.actor_system(unread_failures=MessageRefused)
 async def test_full_channel_applies_backpressure_to_senders(actor_classes, a):
     async with a.kv.producer("jobs", capacity=10) as producer:
         with trio.move_on_after(5) as scope:
@@ -127,6 +129,7 @@ async def test_abandoned_asks_are_cancelled(actor_classes, a):
         assert await is_empty(consumer)
 
 
+@pytest.mark.actor_system(unread_failures=MessageRefused)
 async def test_invalid_put_is_reported_without_a_restart(actor_classes, virtual_time, caplog):
     async with (
         open_system() as system,
@@ -140,6 +143,7 @@ async def test_invalid_put_is_reported_without_a_restart(actor_classes, virtual_
     assert "could not put 1 messages" in caplog.text
 
 
+@pytest.mark.actor_system(unread_failures=ZeroDivisionError)
 @pytest.mark.parametrize("shared", ["fetched"], indirect=True)
 async def test_crashed_actors_restart_behind_the_same_handles(a, b, caplog):
     async with a.kv.producer("jobs") as producer, b.kv.consumer("jobs") as consumer:
@@ -156,6 +160,7 @@ async def test_crashed_actors_restart_behind_the_same_handles(a, b, caplog):
     assert "a bug" in caplog.text
 
 
+@pytest.mark.actor_system(unread_failures=ZeroDivisionError)
 @pytest.mark.parametrize("mode", ["drain", "stop"])
 @pytest.mark.parametrize("crash_at", [-0.005, 0, 0.5], ids=["in backoff", "together", "later"])
 async def test_producer_that_crashes_at_a_shutdown_restarts_for_its_users(autojump_clock, mode, crash_at):
@@ -310,6 +315,7 @@ async def test_ack_just_before_the_shutdown_deadline_is_stored(a):
     assert (system.report.is_healthy(), system.crashes) == (True, 0)
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 async def test_worker_retries_with_backoff_and_then_dead_letters(virtual_time, caplog):
     attempts = []
 

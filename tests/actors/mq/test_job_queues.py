@@ -233,6 +233,7 @@ async def test_a_consumer_that_is_older_than_the_queue_gets_an_error(autojump_cl
             await anext(consumer)
 
 
+@pytest.mark.actor_system(unread_failures=SettingRefused)
 async def test_a_channel_worker_on_a_queue_fails(store, caplog):
     await enqueue(store, "a")
     async with open_system() as system, open_channels(store, cluster="shop", system=system) as client:

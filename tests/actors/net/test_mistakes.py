@@ -12,7 +12,7 @@ import trio.testing
 from actors import Actor, ActorStopped, InvalidMailbox, InvalidSetting, Mailbox, NameTaken, StartFailed
 from actors.net import Connection, listen
 from actors.testing import open_test_system
-from lifecycle import Budget, leaves
+from lifecycle import Budget, ContractViolation, leaves
 from tests.actors.net._clients import Echo, assert_served, connect, read_all
 
 
@@ -189,6 +189,7 @@ class RaisesInStarted(Echo):
         raise ValueError("no database")
 
 
+@pytest.mark.actor_system(unread_failures=(ContractViolation, ValueError))
 @pytest.mark.parametrize(
     ("connection", "text"),
     [
@@ -212,6 +213,7 @@ async def test_failure_is_reported_at_the_path_of_its_connection(autojump_clock,
     assert text in caplog.text
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 async def test_fault_in_a_stream_ends_only_its_own_connection(autojump_clock):
     async def fail():
         raise ValueError("a bug in the stream")

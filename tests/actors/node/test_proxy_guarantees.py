@@ -144,6 +144,7 @@ async def supervise(system, child):
     return await supervision.start(child)
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 @pytest.mark.parametrize(("how", "as_"), [("stop", None), ("crash", "end"), ("drain", "end"), ("kill", None)])
 async def test_messages_arrive_before_the_notice(elsewhere, how, as_):
     async with elsewhere() as (system, wrap):
@@ -177,6 +178,7 @@ async def test_messages_that_wait_for_space_arrive_before_the_notice(elsewhere):
         assert seen == ["other", *range(10), "end"]
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 async def test_messages_of_earlier_instances_arrive_before_the_notice(elsewhere):
     async with elsewhere() as (system, wrap):
         reporter = await supervise(system, Child(wrap(Reporter), restart="transient"))
@@ -319,6 +321,7 @@ async def test_proxy_below_a_nested_supervisor_keeps_its_ref_and_mailbox(elsewhe
     assert [line for line in lines(log) if not line.isdigit()] == LIFE * 3
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 @pytest.mark.parametrize("how", ["stop", "kill"])
 async def test_managers_exit_at_a_crash_and_at_the_end(elsewhere, how, tmp_path):
     log = tmp_path / "log"
@@ -335,6 +338,7 @@ class SlowImporter(Importer):
         await trio.sleep(5)
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 @pytest.mark.parametrize("ahead", [1, 8])
 @pytest.mark.parametrize("crashing", ["importer", "sibling"])
 async def test_slow_cleanup_on_another_node_loses_no_message(autojump_clock, ahead, crashing, tmp_path):
@@ -372,6 +376,7 @@ class Worker(Importer):
             self.context.later(msg).fail(ActorStopped(self.context.path))
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 @pytest.mark.parametrize("is_remote", [False, True])
 @pytest.mark.parametrize("end", ["halt", "crash"])
 async def test_restart_requeues_the_stash_but_no_handled_message(autojump_clock, is_remote, end, tmp_path):

@@ -8,7 +8,7 @@ import pytest
 import trio
 
 from actors import ActorCrashed, Child, Inbox, StartFailed, one_for_one
-from actors.node import DeliveryUnknown, NotGranted
+from actors.node import DeliveryUnknown, NodeLost, NotGranted
 from actors.testing import eventually
 
 from ._pair import Ask, Fail, Note, Pair, Slowly, open_pair
@@ -57,6 +57,7 @@ async def test_remote_proxy_spawn_ask_and_drain(autojump_clock: trio.abc.Clock) 
         assert "Counter" not in str(pair.there.dump())
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 async def test_local_supervisor_handles_remote_crash(autojump_clock: trio.abc.Clock) -> None:
     async with open_pair(**GRANTED, unread_failures=True) as pair:
         ref = await supervised(pair)
@@ -69,6 +70,7 @@ async def test_local_supervisor_handles_remote_crash(autojump_clock: trio.abc.Cl
         assert ref.generation == 2
 
 
+@pytest.mark.actor_system(unread_failures=NodeLost)
 async def test_node_loss_fails_only_message_in_flight(autojump_clock: trio.abc.Clock) -> None:
     async with open_pair(**GRANTED) as pair, trio.open_nursery() as nursery:
         ref = await supervised(pair)

@@ -16,6 +16,7 @@ SECRET = "card-4242"
 VIEW = {"Tenure-View": json.dumps({"viewer": "a", "wish": {"actor": "/app/charge"}})}
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 @pytest.mark.parametrize("has_token", [True, False], ids=["token file", "default settings"])
 async def test_application_data_needs_the_token_even_on_loopback(tmp_path, has_token):
     async def read(route, token):

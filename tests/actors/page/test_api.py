@@ -12,6 +12,7 @@ from actors import Child, StartFailed, one_for_all, one_for_one, rest_for_one
 from actors.page import LivePage, PageSettings, PageSources
 from actors.testing import eventually
 from lifecycle import ServiceLifecycle, open_runtime
+from tests.actors._systems import Crash
 from transport import AdminTokenRefused, ListenFailed
 
 from .._systems import Break, Do, Doer, DoNow, Note, Recorder, busy
@@ -21,6 +22,7 @@ from ._served import TOKEN, served, write_token
 ROW = {"path", "level", "body", "state", "restarts", "queued", "capacity", "handled", "message", "age", "error"}
 
 
+@pytest.mark.actor_system(unread_failures=Crash)
 async def test_api_returns_the_tree_as_json() -> None:
     async with served() as page:
         supervision = await page.system.supervise(one_for_one(), Child(Recorder, [], name="till"), name="bank")
@@ -160,6 +162,7 @@ async def test_restart_preserves_mailbox_and_siblings(tmp_path: Path) -> None:
         page.system.stop()
 
 
+@pytest.mark.actor_system(unread_failures=ZeroDivisionError)
 @pytest.mark.parametrize("strategy", [one_for_one, rest_for_one])
 async def test_restart_of_a_busy_actor_does_not_delay_a_sibling(tmp_path, strategy):
     async with served(PageSettings(admin_token_file=write_token(tmp_path))) as page:
@@ -177,6 +180,7 @@ async def test_restart_of_a_busy_actor_does_not_delay_a_sibling(tmp_path, strate
         assert await busy.ask(DoNow(lambda _: busy.generation)) == 2
 
 
+@pytest.mark.actor_system(unread_failures=ZeroDivisionError)
 async def test_group_restart_takes_over_a_manual_restart(tmp_path):
     journal, until = [], trio.Event()
     async with served(PageSettings(admin_token_file=write_token(tmp_path))) as page:

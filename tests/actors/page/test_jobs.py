@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import json
 
+import pytest
+
 from actors.page import PageSettings
 
 from ._served import served, write_token
@@ -12,6 +14,7 @@ from ._shop import Shop, fail, standalone
 LIST = "/jobs/failed.json?job=charge"
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 async def test_failed_jobs_are_listed_and_actions_need_the_token(tmp_path) -> None:
     shop = Shop()
     async with standalone(shop, PageSettings(admin_token_file=write_token(tmp_path))) as page:

@@ -146,6 +146,7 @@ def test_senders_that_wait_for_space_reach_the_next_actor(all_scripts, times, ki
     run_virtual(main, seed=seed)
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 @given(scripts("tell", "send", "ask", "drain", "crash"), RACES, KINDS, SEEDS)
 def test_a_crash_costs_only_its_message_or_the_report_is_unhealthy(all_scripts, times, kind, seed):
     async def main():
@@ -173,6 +174,7 @@ async def run_into_a_shutdown(system, race, kind, all_scripts, shutdown_at):
     await system.wait_stopped()
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 @given(scripts("tell", "send", "ask", "drain", "crash"), RACES, KINDS, SEEDS, st.sampled_from([0, 0.5, 1, 2, 3.5, 6]))
 def test_a_shutdown_loses_no_message_in_silence(all_scripts, times, kind, seed, shutdown_at):
     race = Race(*times)
@@ -188,6 +190,7 @@ def test_a_shutdown_loses_no_message_in_silence(all_scripts, times, kind, seed, 
     run_virtual(main, seed=seed)
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 @pytest.mark.parametrize("stop", [0, 1])
 @pytest.mark.parametrize("kind", [Race.class_actor, Race.function_actor])
 @pytest.mark.parametrize("disturbance", ["send", "crash", "drain"])
@@ -201,6 +204,7 @@ def test_messages_at_the_moment_of_the_expiry_arrive_in_every_interleaving(distu
     assert explore(scenario, schedules=scaled(10, 100), unread_failures=True) > 1
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 @pytest.mark.parametrize("kind", [Race.class_actor, Race.function_actor])
 def test_a_shutdown_at_the_moment_of_the_expiry_loses_nothing_in_any_interleaving(kind):
     all_scripts = [[(IDLE_TIMEOUT, key, action) for key in "aab"] for action in ("ask", "send", "crash")]

@@ -165,6 +165,7 @@ async def test_stopped_keys_refuse_messages(system):
     assert (system.dead_letters.count, keys.keys) == (2, ())
 
 
+@pytest.mark.actor_system(unread_failures=OSError)
 @pytest.mark.parametrize("has_messages", [False, True])
 async def test_key_that_cannot_start_is_unhealthy_only_if_it_loses_messages(autojump_clock, has_messages):
     async def broken(inbox, key):
@@ -193,6 +194,7 @@ async def test_hook_that_sends_to_a_stopped_key_starts_it_again(autojump_clock):
     assert trio.current_time() == 2  # The second actor of "b" has waited for the hook of the first.
 
 
+@pytest.mark.actor_system(unread_failures=OSError)
 async def test_supervisor_for_each_key_escalates_only_to_its_key(system):
     async def fail_once(inbox, key):
         starts.append(key)
@@ -244,6 +246,7 @@ async def test_names_do_not_show_the_key(system):
     assert keys.start_soon("secret").path == "/sessions/Writer-1"
 
 
+@pytest.mark.actor_system(unread_failures=OSError)
 async def test_poller_outlasts_an_outage_by_default(system):
     keys = await system.per_key(Unreachable, Ledger())
     ref = keys.start_soon("a")
@@ -252,6 +255,7 @@ async def test_poller_outlasts_an_outage_by_default(system):
     assert 600 <= trio.current_time() <= 605
 
 
+@pytest.mark.actor_system(unread_failures=OSError)
 async def test_drain_ends_a_poller_that_cannot_start(autojump_clock):
     async with open_system() as system:
         keys = await system.per_key(Unreachable, Ledger())
@@ -262,6 +266,7 @@ async def test_drain_ends_a_poller_that_cannot_start(autojump_clock):
     assert "lost 1 unprocessed message" in str(system.report)
 
 
+@pytest.mark.actor_system(unread_failures=OSError)
 @pytest.mark.parametrize(("action", "is_healthy"), [("tell", False), ("start_soon", False), ("ask", True)])
 async def test_restart_limit_is_unhealthy_unless_the_sender_gets_the_error(autojump_clock, action, is_healthy):
     async with open_system() as system:
@@ -306,6 +311,7 @@ async def test_stop_also_discards_the_backlog_of_the_draining_actor(system):
     assert (trio.current_time(), keys.keys) == (2, ())
 
 
+@pytest.mark.actor_system(unread_failures=OSError)
 async def test_keep_restarting_keeps_a_keys_messages_through_an_outage(system):
     ledger = Ledger()
     keys = await system.per_key(Unreachable, ledger, strategy=keep_restarting(), idle_timeout=60)
@@ -314,6 +320,7 @@ async def test_keep_restarting_keeps_a_keys_messages_through_an_outage(system):
     assert ledger.seen == [("a", 0, 0)]
 
 
+@pytest.mark.actor_system(unread_failures=OSError)
 async def test_keep_restarting_does_not_spin_in_a_shutdown(autojump_clock):
     async with open_system() as system:
         keys = await system.per_key(Unreachable, Ledger(), strategy=keep_restarting())
@@ -322,6 +329,7 @@ async def test_keep_restarting_does_not_spin_in_a_shutdown(autojump_clock):
     assert "lost 1 unprocessed message" in str(system.report)
 
 
+@pytest.mark.actor_system(unread_failures=OSError)
 @pytest.mark.parametrize("queued", [0, 1])
 async def test_directive_stop_is_unhealthy_only_if_it_loses_messages(autojump_clock, queued):
     async with open_system() as system:
@@ -344,6 +352,7 @@ async def test_pollers_stop_together(autojump_clock):
     assert system.report.is_healthy()
 
 
+@pytest.mark.actor_system(unread_failures=ActorStopped)
 @pytest.mark.parametrize(("seconds", "is_complete"), [(0.1, True), (1, False)])
 async def test_results_that_a_needed_actor_refuses_are_a_loss(autojump_clock, seconds, is_complete):
     async def record(inbox):

@@ -101,6 +101,7 @@ async def broadcast(system, mailbox=None):
     assert [group.broadcast(number) for number in range(3)] == [1, 1, 0]
 
 
+@pytest.mark.actor_system(unread_failures=KeyError)
 @pytest.mark.parametrize(
     ("main", "remedy"),
     [
@@ -119,6 +120,7 @@ def test_a_lost_message_fails_only_a_batch(main, remedy):
     assert actors.run(main, service=True) is None
 
 
+@pytest.mark.actor_system(unread_failures=KeyError)
 def test_sys_exit_with_success_does_not_hide_a_loss():
     async def main(system):
         await crash(system)

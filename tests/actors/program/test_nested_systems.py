@@ -7,7 +7,7 @@ import signal
 import pytest
 import trio
 
-from actors import Actor, open_system
+from actors import Actor, MessageRefused, open_system
 from actors.testing import run_virtual
 from lifecycle import RuntimeConfig, open_runtime
 
@@ -120,6 +120,7 @@ def test_a_message_to_an_outer_actor_that_has_stopped_fails_a_service():
     assert status_of(main, service=True) == 1
 
 
+@pytest.mark.actor_system(unread_failures=MessageRefused)
 @pytest.mark.parametrize("is_entered", [True, False])
 def test_a_message_that_an_inner_system_has_lost_fails_a_batch(is_entered):
     async def main(system):

@@ -202,6 +202,7 @@ def test_a_second_ctrl_c_cancels_the_work(capsys, service, status):
     assert "shutdown of system: NOT HEALTHY" in capsys.readouterr().err
 
 
+@pytest.mark.actor_system(unread_failures=OSError)
 @pytest.mark.parametrize("service", [False, True])
 def test_an_unhealthy_shutdown_prints_its_report_once_and_exits_with_1(capsys, unconfigured_logging, service):
     class Broken(Worker):

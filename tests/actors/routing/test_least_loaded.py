@@ -95,7 +95,7 @@ class World:
                 case 2:
                     context.stash()
                 case 3 | 4:
-                    context.unstash()
+                    context.unstash_all()
                 case 5:
                     context.stop()
                 case 6 | 7 | 8 if self.group.members:

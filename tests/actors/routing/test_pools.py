@@ -18,6 +18,7 @@ from actors import (
     Group,
     Lagged,
     Mailbox,
+    MessageRefused,
     NoMembers,
     Ref,
     Supervisor,
@@ -209,6 +210,7 @@ async def test_exported_pool_shares_work_applies_backpressure_and_can_be_stopped
         assert (sorted(log), pool.alive, pair.b.exports) == (list(range(-1, 3000)), False, {})
 
 
+@pytest.mark.actor_system(unread_failures=MessageRefused)
 async def test_failing_key_function_fails_only_the_message(autojump_clock):
     async with open_pair() as pair:
         pool = await pair.there.pool(Recorder, [], size=2)

@@ -217,6 +217,7 @@ async def test_stop_ends_the_collection(system):
     assert ((await parent.stop()).kind, results) == ("stopped", [0])
 
 
+@pytest.mark.actor_system(unread_failures=ZeroDivisionError)
 async def test_parent_that_crashes_in_its_drain_collects_from_its_new_children(system):
     results = []
     (parent,) = (await system.supervise(one_for_one(), Child(Parent, results))).children()

@@ -28,6 +28,7 @@ class Leaver(Actor):
     restarting = stopping
 
 
+@pytest.mark.actor_system(unread_failures=ZeroDivisionError)
 @pytest.mark.parametrize("place", ["entry", "nested entry", "nursery.start", "exit"])
 async def test_cycle_through_a_context_manager_is_detected(system, place):
     async def call(task_status=trio.TASK_STATUS_IGNORED):
@@ -82,6 +83,7 @@ async def test_manager_can_ask_its_actor_if_that_does_not_wait_for_it(system, ba
     assert outcomes == [1]
 
 
+@pytest.mark.actor_system(unread_failures=OSError)
 @pytest.mark.parametrize("call", ["ask", "ask with a timeout", "send", "ask through another"])
 @pytest.mark.parametrize("hook_is_first", [False, True])
 async def test_hook_that_waits_for_its_crashed_ancestor_does_not_delay_the_restart(system, call, hook_is_first):
@@ -113,6 +115,7 @@ async def test_hook_that_waits_for_its_crashed_ancestor_does_not_delay_the_resta
     assert (parent.generation, outcomes, system.crashes) == (2, [AskCycle], 1)
 
 
+@pytest.mark.actor_system(unread_failures=ZeroDivisionError)
 @pytest.mark.parametrize("restart", ["permanent", "temporary"])
 @pytest.mark.parametrize("depth", [0, 2])
 async def test_hook_that_asks_a_crashed_sibling_does_not_delay_the_group_restart(system, restart, depth):

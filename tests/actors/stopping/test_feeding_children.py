@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 import trio
 
-from actors import Actor, Child, handles, one_for_one, open_system
+from actors import Actor, ActorStopped, Child, handles, one_for_one, open_system
 
 
 class Importer(Actor[int]):
@@ -48,6 +48,7 @@ class Intermediate(Actor):
         await self.context.spawn(Feeder, *self.args)
 
 
+@pytest.mark.actor_system(unread_failures=ActorStopped)
 @pytest.mark.parametrize("how", ["shutdown", "drain"])
 @pytest.mark.parametrize("position", ["child", "grandchild", "supervised"])
 async def test_refusal_of_its_own_child_does_not_crash_the_parent(autojump_clock, position, how):
@@ -74,6 +75,7 @@ async def test_other_failure_of_the_child_still_crashes_the_parent(autojump_cloc
             await trio.sleep(2)
 
 
+@pytest.mark.actor_system(unread_failures=ActorStopped)
 async def test_backlog_of_a_refused_child_is_reported(autojump_clock):
     async def feeder(inbox, parent):
         async for seconds in inbox:

@@ -9,7 +9,20 @@ from typing import Never
 import pytest
 import trio
 
-from actors import Actor, ActorStopped, Child, Group, Inbox, Mailbox, Ref, Topic, handles, one_for_one, open_system
+from actors import (
+    Actor,
+    ActorStopped,
+    Child,
+    Group,
+    Inbox,
+    Mailbox,
+    Ref,
+    SystemStopped,
+    Topic,
+    handles,
+    one_for_one,
+    open_system,
+)
 from actors._stopping._chains import Chain
 from actors.scheduled import ScheduledTask
 from lifecycle import FixedRate, Schedule
@@ -437,6 +450,7 @@ USES = {
 }
 
 
+@pytest.mark.actor_system(unread_failures=SystemStopped)
 @pytest.mark.parametrize("use", USES)
 @pytest.mark.parametrize("place", ["task", "child's task", "child's timer", "polling child", "child's nursery"])
 async def test_background_code_of_an_idle_actor_costs_nobody_a_backlog(autojump_clock, use, place):
@@ -482,6 +496,7 @@ async def test_background_code_of_an_idle_actor_costs_nobody_a_backlog(autojump_
     assert (disk, system.report.is_healthy()) == (list(range(5)), True)
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 async def test_task_that_fails_in_an_idle_actor_is_reported_and_costs_nobody_a_backlog(autojump_clock):
     class Poller(Store):
         async def started(self):
@@ -499,6 +514,7 @@ async def test_task_that_fails_in_an_idle_actor_is_reported_and_costs_nobody_a_b
     assert "/poller lost 1 background task to ValueError" in str(system.report).splitlines()[0]
 
 
+@pytest.mark.actor_system(unread_failures=SystemStopped)
 async def test_handler_that_cannot_spawn_is_reported_and_costs_nobody_a_backlog(autojump_clock):
     async with open_system() as system:
         await system.spawn(Store, disk := [], name="store")

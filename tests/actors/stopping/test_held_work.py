@@ -9,7 +9,7 @@ import attrs
 import pytest
 import trio
 
-from actors import Actor, Call, Child, Mailbox, method, one_for_one, open_system
+from actors import Actor, ActorStopped, Call, Child, Mailbox, method, one_for_one, open_system
 from actors.entities import Entity, open_entities
 
 
@@ -220,6 +220,7 @@ async def test_a_ref_in_a_record_or_a_partial_orders_the_stop(autojump_clock, re
     assert (saved, system.report.is_healthy()) == ([7], True)
 
 
+@pytest.mark.actor_system(unread_failures=(ActorStopped, OSError))
 @pytest.mark.parametrize("failure", ["refused", "raised"])
 async def test_a_failed_hook_below_a_supervised_parent_is_reported(autojump_clock, failure):
     class Flushing(Actor):

@@ -52,6 +52,7 @@ async def routine(context):
     await killed.kill()
 
 
+@pytest.mark.actor_system(unread_failures=ZeroDivisionError)
 @pytest.mark.parametrize("work", [own_handler, child_handler, nested_handler, child_tick, child_hook, service, routine])
 @pytest.mark.parametrize("how", ["group restart", "stop", "drain", "shutdown"])
 async def test_transaction_rolls_back_only_if_work_under_it_is_interrupted(autojump_clock, caplog, work, how):
@@ -158,6 +159,7 @@ async def test_transaction_rolls_back_if_a_stop_replaces_the_restart_after_a_cra
     assert outcomes in ([ActorStopped], [ZeroDivisionError])
 
 
+@pytest.mark.actor_system(unread_failures=ZeroDivisionError)
 @pytest.mark.parametrize("is_busy", [False, True])
 async def test_transaction_rolls_back_if_a_job_of_a_child_is_interrupted(autojump_clock, is_busy):
     async def hang(_):
@@ -258,6 +260,7 @@ async def test_lost_claim_ends_the_work_of_a_stopping_leader(autojump_clock, act
     assert isinstance((await leader.wait_stopped()).cause, ClaimLost)
 
 
+@pytest.mark.actor_system(unread_failures=RuntimeError)
 async def test_cancelled_block_ends_the_children_before_the_handler_has_cleaned_up(system):
     async def lead(actor):
         await actor.context.enter(trio.move_on_after(2.5))
@@ -271,6 +274,7 @@ async def test_cancelled_block_ends_the_children_before_the_handler_has_cleaned_
     assert events == ["write"] * 2
 
 
+@pytest.mark.actor_system(unread_failures=(RuntimeError, ZeroDivisionError))
 async def test_cancelled_block_ends_a_restarting_hook(system):
     class Leader(Doer):
         async def restarting(self, cause):

@@ -7,7 +7,7 @@ import logging
 import pytest
 import trio
 
-from actors import Actor, Child, Group, Topic, handles, one_for_one, open_system
+from actors import Actor, ActorStopped, Child, Group, NoMembers, Topic, handles, one_for_one, open_system
 from actors.metadata_io import MetadataIo, SubmitNext
 from actors.testing import UncleanSystem, eventually, open_test_system
 from lifecycle import MetadataWriter, ShutdownReport
@@ -76,6 +76,7 @@ async def test_tell_from_outside_to_a_stopped_actor_is_unhealthy(autojump_clock,
     assert "stop sending when system.stopping is set" in caplog.text
 
 
+@pytest.mark.actor_system(unread_failures=(ActorStopped, NoMembers))
 @pytest.mark.parametrize("recipient", ["pool", "group"])
 async def test_crash_on_a_router_without_members_is_unhealthy(autojump_clock, recipient):
     async with open_system() as system:
@@ -173,6 +174,7 @@ async def test_recipient_that_stops_itself_raises_no_alarm_unless_it_just_return
     assert system.report.is_healthy() == (how != "return")
 
 
+@pytest.mark.actor_system(unread_failures=NoMembers)
 async def test_group_that_never_had_members_is_no_loss_of_the_shutdown(autojump_clock):
     async with open_system() as system:
         (await system.pool(forward, Group("stores").round_robin().tell, 1, size=1)).tell(0)

@@ -78,6 +78,7 @@ def assert_names_failed_schedules(report):
     assert (report.is_healthy(), report.totals().failed) == (False, 12)
 
 
+@pytest.mark.actor_system(unread_failures=KeyError)
 async def test_report_names_each_scheduled_task_whose_runs_have_failed(autojump_clock):
     async with open_system() as system:
         await system.supervise(one_for_one(), *(Child(ScheduledTask, each) for each in failing_schedules()))
@@ -85,6 +86,7 @@ async def test_report_names_each_scheduled_task_whose_runs_have_failed(autojump_
     assert_names_failed_schedules(system.report)
 
 
+@pytest.mark.actor_system(unread_failures=KeyError)
 async def test_report_names_each_failed_schedule_of_a_registry(autojump_clock):
     async with open_runtime() as context:
         registry = context.schedules("maintenance")

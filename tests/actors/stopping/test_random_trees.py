@@ -181,6 +181,7 @@ async def test_separately_started_actors_deliver_their_results(autojump_clock, s
     assert (sorted(disk), system.report.is_healthy()) == (sorted(expected), True)
 
 
+@pytest.mark.actor_system(unread_failures=OSError)
 @pytest.mark.parametrize("seed", SEEDS)
 async def test_group_restart_rolls_back_exactly_the_interrupted_transactions(autojump_clock, seed):
     tree = Tree(seed)

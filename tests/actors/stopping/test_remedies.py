@@ -63,6 +63,7 @@ async def test_forced_shutdown_advises_no_order(autojump_clock, caplog, how):
     assert "needs=" not in caplog.text
 
 
+@pytest.mark.actor_system(unread_failures=ActorStopped)
 @pytest.mark.parametrize("is_fixed", [False, True])
 async def test_remedy_for_a_lane_call_in_a_hook_works(caplog, is_fixed):
     class Closing(Actor):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 import trio
 
 from actors import Backoff, Child, Supervisor, keep_restarting, one_for_one, open_system
@@ -9,6 +10,7 @@ from actors import Backoff, Child, Supervisor, keep_restarting, one_for_one, ope
 from ._actors import Save, Store
 
 
+@pytest.mark.actor_system(unread_failures=OSError)
 async def test_failure_after_the_inbox_is_reported_and_not_restarted(autojump_clock):
     starts = []
 
@@ -25,6 +27,7 @@ async def test_failure_after_the_inbox_is_reported_and_not_restarted(autojump_cl
     assert not system.report.is_healthy()
 
 
+@pytest.mark.actor_system(unread_failures=OSError)
 async def test_child_of_a_supervisor_that_is_down_serves_a_later_sibling(autojump_clock):
     async def crashes(inbox):
         async for _ in inbox:
@@ -47,6 +50,7 @@ async def test_child_of_a_supervisor_that_is_down_serves_a_later_sibling(autojum
     assert trio.current_time() < 3
 
 
+@pytest.mark.actor_system(unread_failures=ConnectionRefusedError)
 async def test_client_keeps_its_backoff_while_a_message_waits_for_its_server(autojump_clock):
     async def client(inbox):
         inbox.ready()

@@ -265,6 +265,7 @@ async def take_over(leases, name):
         await trio.sleep(100)
 
 
+@pytest.mark.actor_system(unread_failures=OSError)
 @pytest.mark.parametrize("leader", [enters_claim, holds_claim])
 @pytest.mark.parametrize("how", ["shutdown", "stop", "drain"])
 async def test_stop_cancels_a_restart_that_waits_for_a_claim(autojump_clock, leader, how):
@@ -296,6 +297,7 @@ async def test_shutdown_cancels_a_first_start_that_waits_for_a_claim(autojump_cl
     assert system.report.is_healthy()
 
 
+@pytest.mark.actor_system(unread_failures=ZeroDivisionError)
 @pytest.mark.parametrize(("before", "entry", "queued"), [(8, 1, []), (4.5, 1, []), (0, 10, [1])])
 async def test_slow_restart_finishes_if_it_is_not_blocked_or_has_messages(
     autojump_clock, caplog, before, entry, queued

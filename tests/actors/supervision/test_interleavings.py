@@ -125,6 +125,7 @@ async def test_concurrent_failures_leave_children_running_and_asks_answered(syst
     assert [ref.generation for ref in refs] == numbers
 
 
+@pytest.mark.actor_system(unread_failures=Crash)
 @pytest.mark.parametrize("end", ["stop", "drain", "kill"])
 @pytest.mark.parametrize("strategy", STRATEGIES)
 @explored(schedules=scaled(8, 16), unhealthy=True, unread_failures=True)

@@ -15,6 +15,7 @@ from collections import Counter
 from contextlib import suppress
 
 import attrs
+import pytest
 import trio
 from hypothesis import example, given, settings, strategies as st
 
@@ -22,6 +23,7 @@ from actors import (
     ActorStopped,
     Backoff,
     Child,
+    ChildEnded,
     NoSuchActor,
     RestartLimitExceeded,
     StartFailed,
@@ -382,6 +384,7 @@ PAIR = [Leaf(), Leaf(delay=0.2)]
 ADDED_IN_BACKOFF = [("crash", 0, 0, 1), ("add", 0, 0, 0.1), ("add", 0, 0, 0.1), ("crash", 2, 0, 1)]
 
 
+@pytest.mark.actor_system(unread_failures=(ChildEnded, Crash, KeyError))
 @settings(max_examples=scaled(40, 400), deadline=None)
 @example(Tree(rest_for_one, PAIR, backoff=Backoff(5)), ADDED_IN_BACKOFF, "settle", 0)
 @example(Tree(one_for_one, PAIR), [("watch", 0, 1, 0.1), ("stop", 1, 0, 0)], "settle", 0)

@@ -19,6 +19,8 @@ from actors import (
 from tests.actors._systems import Ask, AskSlowly, Break, Crash, Doer, Note, Recorder
 from tests.actors._trees import Member, calls, crash, raises, sleeps
 
+pytestmark = pytest.mark.actor_system(unread_failures=Crash)
+
 
 def nested(depth, *children, strategy=None):
     child = Child(Supervisor, strategy or one_for_one(), *children)

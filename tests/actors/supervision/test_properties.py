@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 from unittest.mock import patch
 
 import attrs
+import pytest
 import trio
 from hypothesis import given, settings, strategies as st
 
@@ -17,6 +18,7 @@ from actors import (
     Child,
     ChildEnded,
     Exit,
+    MessageRefused,
     Ref,
     RestartLimitExceeded,
     StartFailed,
@@ -106,6 +108,7 @@ events = st.tuples(
 )
 
 
+@pytest.mark.actor_system(unread_failures=Crash)
 @settings(max_examples=scaled(25, 150))
 @given(
     kind=st.sampled_from(list(STRATEGIES)),
@@ -265,6 +268,7 @@ actions = st.tuples(
 )
 
 
+@pytest.mark.actor_system(unread_failures=(Crash, MessageRefused))
 @settings(max_examples=scaled(25, 150))
 @given(
     script=st.lists(actions, max_size=30),

@@ -15,6 +15,7 @@ from actors import (
     ChildEnded,
     Exit,
     Inbox,
+    MessageRefused,
     Ref,
     RestartLimitExceeded,
     System,
@@ -24,6 +25,8 @@ from actors import (
 )
 from tests.actors._systems import Ask, Crash, Do, Doer, Note, Recorder, cell_of, outcome_of, supervised
 from tests.actors._trees import Member, calls, crash, raises, settled, small_system, spawns, state_of, virtual
+
+pytestmark = pytest.mark.actor_system(unread_failures=Crash)
 
 
 def state(actor: Member) -> int:
@@ -44,6 +47,7 @@ async def test_a_restart_begins_with_fresh_state(actor_system: System) -> None:
     assert cell_of(ref).target is not first
 
 
+@pytest.mark.actor_system(unread_failures=(Crash, MessageRefused))
 async def test_ref_name_and_mailbox_outlive_a_restart(actor_system: System) -> None:
     log: list[int] = []
     ref = await supervised(actor_system, Recorder, log, backoff=Backoff(1))

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import pytest
 import trio
 
 from actors import Actor, Backoff, Child, handles, one_for_all
+from tests.actors._systems import Crash
 from tests.actors._trees import Member, raises
 
 
+@pytest.mark.actor_system(unread_failures=RuntimeError)
 async def test_crash_during_a_group_restart_is_not_taken_for_an_earlier_crash(actor_system):
     causes = []
 
@@ -39,6 +42,7 @@ async def test_crash_during_a_group_restart_is_not_taken_for_an_earlier_crash(ac
     assert causes == ["b", "a, after its restart"]
 
 
+@pytest.mark.actor_system(unread_failures=Crash)
 async def test_simultaneous_crashes_count_as_one_restart_despite_a_backoff(actor_system):
     journal = []
     strategy = one_for_all(max_restarts=1, backoff=Backoff(1))

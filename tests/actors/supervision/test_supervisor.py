@@ -42,6 +42,8 @@ from tests.actors._trees import (
     virtual,
 )
 
+pytestmark = pytest.mark.actor_system(unread_failures=Crash)
+
 
 async def three(system: System, strategy: Any, journal: list[str], **options: Any) -> Supervision:
     """Start a supervisor with children `a`, `b` and `c`, and clear the journal."""
@@ -155,7 +157,7 @@ async def test_group_restarts_again_if_a_child_fails_to_start(actor_system: Syst
     ]
 
 
-@pytest.mark.actor_system(unread_failures=True)
+@pytest.mark.actor_system(unread_failures=(Crash, KeyError, True))
 @pytest.mark.parametrize("strategy", [one_for_all, rest_for_one])
 async def test_group_restart_skips_a_removed_child(actor_system: System, strategy: Any) -> None:
     journal: list[str] = []
@@ -176,7 +178,7 @@ async def test_group_restart_skips_a_removed_child(actor_system: System, strateg
     assert await supervision.child("c", Member).ask(calls(lambda _: "runs")) == "runs"
 
 
-@pytest.mark.actor_system(unread_failures=True)
+@pytest.mark.actor_system(unread_failures=(Crash, KeyError, True))
 async def test_the_backoff_of_a_group_delays_no_other_decision(actor_system: System) -> None:
     journal: list[str] = []
     strategy = rest_for_one(backoff=Backoff(10), on={KeyError: "stop"})
@@ -275,6 +277,7 @@ async def test_resume_keeps_state_children_and_timers(actor_system: System) -> N
     assert journal == ["started child", "started grandchild", "tick"]
 
 
+@pytest.mark.actor_system(unread_failures=(Crash, KeyError))
 @pytest.mark.parametrize("seed", range(scaled(2, 8)))
 def test_a_child_that_fails_while_its_parent_is_resumed_fails_it(seed: int) -> None:
     async def main() -> None:

@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from actors import Backoff, Child, Inbox, NoReply, Request, System, TreeDump, one_for_one
-from tests.actors._systems import Doer, Note, Recorder, busy, supervised
+from tests.actors._systems import Crash, Doer, Note, Recorder, busy, supervised
 from tests.actors._trees import Member, calls, crash, settled, sleeps, spawns, supervises
 
 
@@ -80,6 +80,7 @@ async def test_inbox_done_without_a_reply_raises_no_reply(actor_system: System) 
     await ref.kill()
 
 
+@pytest.mark.actor_system(unread_failures=Crash)
 async def test_dump_shows_restarting_and_stopping_actors(actor_system: System) -> None:
     child = await supervised(actor_system, Doer, backoff=Backoff(10))
     await crash(child)
@@ -95,6 +96,7 @@ async def test_dump_shows_restarting_and_stopping_actors(actor_system: System) -
     assert [actor.generation for actor in actor_system.dump().actors] == [1, 2]
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 async def test_the_last_error_outlives_the_restart(actor_system: System) -> None:
     child = await supervised(actor_system, Doer)
     await crash(child, ValueError("first"))

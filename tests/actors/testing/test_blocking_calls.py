@@ -1,4 +1,4 @@
-"""`wait_for_blocking_calls`: which calls take no virtual time, and which cannot stop the clock."""
+"""Which blocking calls take no virtual time, and which cannot stop the clock."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ from lifecycle import LanePolicy
 from tests._scale import scaled
 
 PAUSE = 0.005
-"""The real seconds of a short call. Without the option, the clock jumps long before they are over."""
+"""The real seconds of a short call. Without the wait, the clock jumps long before they are over."""
 
 
 class Ticker(Actor[Call["Ticker"]]):
@@ -123,9 +123,7 @@ def test_a_short_call_takes_no_virtual_time(open_callee, tmp_path):
                 await trio.sleep(1000)
         return [*times, trio.current_time()]
 
-    # A shutdown checks on its actors with a timer, which follows real time during the slow exit of a child process.
-    end = pytest.approx(3000, abs=5) if open_callee is child_process else 3000
-    assert run_virtual(main, wait_for_blocking_calls=True) == [0, 1000, 2000, end]
+    assert run_virtual(main) == [0, 1000, 2000, 3000]
 
 
 def test_a_def_job_takes_no_virtual_time():
@@ -141,7 +139,7 @@ def test_a_def_job_takes_no_virtual_time():
             await pause.enqueue()
             await eventually(lambda: times)
 
-    run_virtual(main, wait_for_blocking_calls=True)
+    run_virtual(main)
     assert times == [0]
 
 
@@ -151,20 +149,52 @@ async def calls_a_thread(system):
     assert trio.current_time() == 0
 
 
-@pytest.mark.actor_system(wait_for_blocking_calls=True)
-async def test_the_marker_takes_the_option(actor_system):
+async def test_the_fixture_waits(actor_system):
     await calls_a_thread(actor_system)
 
 
-test_simulated_takes_the_option = simulated(wait_for_blocking_calls=True)(calls_a_thread)
-test_explored_takes_the_option = explored(schedules=2, wait_for_blocking_calls=True)(calls_a_thread)
+test_simulated_waits = simulated()(calls_a_thread)
+test_explored_waits = explored(schedules=2)(calls_a_thread)
+
+
+async def provokes_a_timeout(system):
+    with pytest.raises(trio.TooSlowError), trio.fail_after(30):
+        await trio.to_thread.run_sync(time.sleep, 0.2, abandon_on_cancel=True)
+
+
+@pytest.mark.actor_system(wait_for_blocking_calls=False)
+async def test_the_marker_turns_the_wait_off(actor_system):
+    await provokes_a_timeout(actor_system)
+
+
+test_simulated_turns_the_wait_off = simulated(wait_for_blocking_calls=False)(provokes_a_timeout)
+test_explored_turns_the_wait_off = explored(schedules=2, wait_for_blocking_calls=False)(provokes_a_timeout)
+
+
+async def test_the_clock_waits_for_the_write_of_a_cancelled_save(actor_system, tmp_path, monkeypatch):
+    def slow_sync(descriptor):
+        is_writing.set()
+        time.sleep(PAUSE)
+
+    is_writing = threading.Event()
+    async with open_state_file(tmp_path / "hits", int) as file:
+        monkeypatch.setattr("os.fsync", slow_sync)
+        file.value = 1
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(file.save)
+            await trio.to_thread.run_sync(is_writing.wait)
+            nursery.cancel_scope.cancel()
+        file.value = 2
+    assert trio.current_time() == 0
+    async with open_state_file(tmp_path / "hits", int) as file:
+        assert file.value == 2
 
 
 def test_explore_does_not_take_a_call_without_a_timeout_for_a_deadlock():
     async def test(system):
         await trio.to_thread.run_sync(time.sleep, 0.05, limiter=trio.CapacityLimiter(1))
 
-    assert explore(test, schedules=1, inline=True, wait_for_blocking_calls=True) == 1
+    assert explore(test, schedules=1, inline=True) == 1
 
 
 # -- calls that lose
@@ -190,7 +220,7 @@ async def times_out(seconds, function, *args):
 
 @pytest.mark.parametrize("seconds", [0.01, pytest.param(3600, marks=pytest.mark.system)])
 def test_a_slow_call_loses_to_a_deadline(seconds, release):
-    assert run_virtual(lambda: times_out(seconds, spin_until, release), wait_for_blocking_calls=True) == (True, seconds)
+    assert run_virtual(lambda: times_out(seconds, spin_until, release)) == (True, seconds)
 
 
 def test_a_thread_that_waits_for_an_event_is_awaited_only_once_it_is_set(release):
@@ -211,7 +241,7 @@ def test_a_thread_that_waits_for_an_event_is_awaited_only_once_it_is_set(release
             release.set()
             await trio.sleep(100)
 
-    run_virtual(main, wait_for_blocking_calls=True)
+    run_virtual(main)
     assert times == [100]
 
 
@@ -220,7 +250,7 @@ def test_a_thread_can_sleep_on_the_virtual_clock():
         await trio.to_thread.run_sync(trio.from_thread.run, trio.sleep, 100)
         return trio.current_time()
 
-    assert run_virtual(main, wait_for_blocking_calls=True) == 100
+    assert run_virtual(main) == 100
 
 
 @pytest.mark.system
@@ -236,7 +266,7 @@ def test_a_loop_of_blocking_polls_does_not_stop_the_clock_forever():
             nursery.cancel_scope.cancel()
         return trio.current_time()
 
-    assert run_virtual(main, wait_for_blocking_calls=True) == 3600
+    assert run_virtual(main) == 3600
 
 
 @pytest.mark.parametrize("wait", ["ask", "wait_idle"])
@@ -252,7 +282,7 @@ def test_a_batch_that_the_test_waits_for_takes_no_virtual_time(wait, monkeypatch
             await (sleeper.ask(Sleeper.in_thread()) if wait == "ask" else system.wait_idle())
             return trio.current_time()
 
-    assert run_virtual(main, wait_for_blocking_calls=True) == 0
+    assert run_virtual(main) == 0
 
 
 def test_a_probe_and_eventually_wait_for_a_dedicated_thread():
@@ -282,41 +312,41 @@ def test_a_probe_and_eventually_wait_for_a_dedicated_thread():
 
     for _ in range(scaled(2, 10)):
         seen.clear()
-        run_virtual(main, wait_for_blocking_calls=True)
+        run_virtual(main)
 
 
 # -- the notes on a failure
 
 
-def test_a_timeout_without_the_option_names_it(release):
+def test_a_timeout_without_the_wait_names_it(release):
     async def main():
         with trio.fail_after(30):
             await trio.to_thread.run_sync(release.wait, abandon_on_cancel=True)
 
     with pytest.raises(trio.TooSlowError) as failure:
-        run_virtual(main)
-    assert "pass wait_for_blocking_calls=True" in failure.value.__notes__[0]
+        run_virtual(main, wait_for_blocking_calls=False)
+    assert "remove wait_for_blocking_calls=False" in failure.value.__notes__[0]
 
 
-def test_a_deadlock_without_the_option_names_it(release, monkeypatch):
+def test_a_deadlock_without_the_wait_names_it(release, monkeypatch):
     monkeypatch.setattr("actors.testing._watchdog.GRACE", 0.01)
 
     async def main():
         await trio.to_thread.run_sync(release.wait, abandon_on_cancel=True, limiter=trio.CapacityLimiter(1))
 
     with pytest.raises(Deadlocked) as failure:
-        run_virtual(main)
-    assert "pass wait_for_blocking_calls=True" in failure.value.__notes__[0]
+        run_virtual(main, wait_for_blocking_calls=False)
+    assert "remove wait_for_blocking_calls=False" in failure.value.__notes__[0]
 
 
-def test_a_timeout_with_the_option_names_the_real_clock(release):
+def test_a_timeout_despite_the_wait_names_the_real_clock(release):
     async def main():
         with trio.fail_after(0.01):
             await trio.to_thread.run_sync(spin_until, release, abandon_on_cancel=True)
 
     with pytest.raises(trio.TooSlowError) as failure:
-        run_virtual(main, wait_for_blocking_calls=True)
-    assert "Even with wait_for_blocking_calls=True" in failure.value.__notes__[0]
+        run_virtual(main)
+    assert "The clock waits for short calls, but not" in failure.value.__notes__[0]
     assert "real_clock=True" in failure.value.__notes__[0]
 
 
@@ -331,5 +361,5 @@ def test_a_skipped_thread_is_noticed_although_an_older_one_ends(release):
             await trio.to_thread.run_sync(release.wait, abandon_on_cancel=True)
 
     with pytest.raises(trio.TooSlowError) as failure:
-        run_virtual(main)
+        run_virtual(main, wait_for_blocking_calls=False)
     assert "while a thread was working" in failure.value.__notes__[0]

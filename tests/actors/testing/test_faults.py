@@ -20,6 +20,7 @@ from actors import (
     InvalidSetting,
     Mailbox,
     MessageDropped,
+    MessageRefused,
     NotABody,
     Ref,
     Request,
@@ -282,6 +283,7 @@ async def test_fault_wrapper_leaves_the_original_unchanged(actor_system: System)
     assert plan.log == ()
 
 
+@pytest.mark.actor_system(unread_failures=MessageRefused)
 async def test_wrapped_function_actors_still_reject_unsupported_messages(actor_system: System) -> None:
     ref: Ref[Any] = await actor_system.spawn(FaultPlan(1).wrap(counting), [])
     ref.tell("nonsense")

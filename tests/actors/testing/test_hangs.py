@@ -104,7 +104,7 @@ def test_with_the_option_a_wait_for_a_service_that_keeps_its_lease_fails():
             await system.wait_stopped()
 
     with pytest.raises(Deadlocked, match=r"(?s)`eventually`.*in wait_stopped\(\).*nursery.start_soon"):
-        run_virtual(main, wait_for_blocking_calls=True)
+        run_virtual(main)
 
 
 def test_with_the_option_a_timeout_allows_a_long_wait():
@@ -115,7 +115,7 @@ def test_with_the_option_a_timeout_allows_a_long_wait():
                 await teller.ask(Teller.count())
         return trio.current_time()
 
-    assert run_virtual(main, wait_for_blocking_calls=True) >= 2000
+    assert run_virtual(main) >= 2000
 
 
 @pytest.mark.parametrize("wait", ["ask", "wait_idle"])
@@ -127,7 +127,7 @@ def test_with_the_option_a_long_wait_for_a_handler_that_makes_progress_passes(wa
             await (teller.ask(Teller.count()) if wait == "ask" else system.wait_idle())
         return trio.current_time()
 
-    assert run_virtual(main, wait_for_blocking_calls=True) >= 2000
+    assert run_virtual(main) >= 2000
 
 
 @pytest.mark.parametrize("where", ["start_thread", "to_thread", "lane"])

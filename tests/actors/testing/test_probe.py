@@ -176,6 +176,7 @@ async def test_pending_asks_fail_when_the_probe_stops(actor_system: System) -> N
             await probe.ref.ask(Quote("tea"))
 
 
+@pytest.mark.actor_system(unread_failures=MessageRefused)
 async def test_other_classes_are_refused_as_by_any_actor(actor_system: System) -> None:
     probe = await open_probe(actor_system, Price)
     stranger: Ref[object] = probe.ref  # type: ignore[assignment]

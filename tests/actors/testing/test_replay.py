@@ -227,7 +227,7 @@ def test_a_timeout_that_skipped_a_thread_says_so(wait_for):
             await wait_for(release.wait)
 
     with pytest.raises((trio.TooSlowError, AssertionError)) as failure:
-        run_virtual(main)
+        run_virtual(main, wait_for_blocking_calls=False)
     release.set()
     for thread in set(threading.enumerate()) - threads:
         thread.join(0.02)

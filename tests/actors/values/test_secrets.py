@@ -174,6 +174,7 @@ async def wait_for_failure(url, job):
     await until(lambda: failed_jobs(url, job, "crm"))
 
 
+@pytest.mark.actor_system(unread_failures=ConnectionError)
 async def test_failed_job_shows_no_secret(app, tmp_path, capsys, caplog):
     caplog.set_level(logging.DEBUG, "tenure")
     received = []
@@ -204,6 +205,7 @@ async def test_failed_job_shows_no_secret(app, tmp_path, capsys, caplog):
     assert "**********" in await shown(capsys, "jobs", "crm:app", "--failed")
 
 
+@pytest.mark.actor_system(unread_failures=ConnectionError)
 async def test_secret_setting_of_starlette_is_masked(app, tmp_path, capsys):
     received = []
 
@@ -219,6 +221,7 @@ async def test_secret_setting_of_starlette_is_masked(app, tmp_path, capsys):
     assert "key='**********'" in await shown(capsys, "jobs", "crm:app", "--failed")
 
 
+@pytest.mark.actor_system(unread_failures=ConnectionError)
 async def test_argument_that_became_secret_is_masked(app, tmp_path, capsys):
     @app.job(name="sync", retries=0)
     async def before(key: str):

@@ -180,6 +180,7 @@ async def test_cancellation_of_another_scope_is_a_failure(queue):
     assert await queue.outcome() == (0, ["bad"])
 
 
+@pytest.mark.actor_system(unread_failures=TypeError)
 async def test_generator_function_does_not_count_as_a_success(queue, caplog):
     def handle(job):
         yield
@@ -239,6 +240,7 @@ async def test_error_text_that_is_not_valid_unicode_is_stored(queue):
     assert queue.letters[0].fate.error == "DoNotRetry: file\\udcff"
 
 
+@pytest.mark.actor_system(unread_failures=TimeoutError)
 async def test_timeout_cancels_an_async_handler(queue, caplog):
     starts = []
 
@@ -255,6 +257,7 @@ async def test_timeout_cancels_an_async_handler(queue, caplog):
     assert "did not finish within timeout=30 s" in caplog.text
 
 
+@pytest.mark.actor_system(unread_failures=TimeoutError)
 async def test_a_handler_that_blocks_the_loop_uses_up_only_its_own_timeout(queue):
     async def handle(job):
         await trio.sleep(0.5)

@@ -236,6 +236,7 @@ async def test_a_release_ends_the_blocks_that_the_handle_covers(autojump_clock: 
 # -- loss notifications
 
 
+@pytest.mark.actor_system(unread_failures=RuntimeError)
 async def test_callbacks_run_once_and_can_be_unregistered(
     autojump_clock: MockClock, caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -194,6 +194,7 @@ async def test_predicate_error_affects_only_its_until_call() -> None:
 # -- listeners and closing
 
 
+@pytest.mark.actor_system(unread_failures=ZeroDivisionError)
 async def test_listeners_run_until_unregistered(caplog: pytest.LogCaptureFixture) -> None:
     told = ViewDriver(size=1)
     heard: list[tuple[tuple[Changed | Removed, ...], bool | None]] = []

@@ -294,6 +294,7 @@ async def test_schedule_section_uses_the_smallest_scope_covering_its_registries(
         assert scope(own, own.observer(["x"])) == "process"  # an observer does not expose the scope of its registry
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 async def test_schedule_totals_are_complete_and_details_are_truncated(
     autojump_clock: trio.testing.MockClock,
 ) -> None:

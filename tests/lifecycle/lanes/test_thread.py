@@ -114,6 +114,7 @@ async def test_wake_callback_interrupts_a_blocked_thread() -> None:
                 assert await thread.join() == b""
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 async def test_failing_wake_callback_is_logged(caplog: pytest.LogCaptureFixture) -> None:
     def wake() -> None:
         raise ValueError("planted")

@@ -30,6 +30,7 @@ async def generation(one, name="a"):
     return loaded and loaded.generation
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 @pytest.mark.parametrize("strategy", [one_for_one, one_for_all])
 @pytest.mark.parametrize("is_writer_first", [True, False])
 async def test_restarted_actor_keeps_every_confirmed_change(actor_system, strategy, is_writer_first):
@@ -51,6 +52,7 @@ async def test_restarted_actor_keeps_every_confirmed_change(actor_system, strate
     assert list(store.content("a").data) == [1, 2, 3, 4]
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 @pytest.mark.parametrize("child", ["spawned", "supervised"])
 async def test_child_of_a_restarted_actor_keeps_every_confirmed_change(actor_system, child):
     one = slow_writer(store := Store())
@@ -89,6 +91,7 @@ async def test_load_does_not_wait_for_a_write_that_no_restart_has_followed(autoj
         assert (loaded.generation, trio.current_time()) == (1, 1)
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 async def test_resumed_actor_does_not_wait_for_a_write(actor_system):
     class Reader(Actor):
         @handles(str)

@@ -307,6 +307,7 @@ def test_main_and_task_failures_are_raised_in_one_group() -> None:
     assert report_at(caught.value).totals() == Outcomes(panicked=2)
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 def test_thousands_of_failures_are_counted_and_a_bounded_number_is_kept() -> None:
     count = scaled(200, 1000)
 
@@ -596,6 +597,7 @@ async def test_report_is_published_at_the_deadline_in_real_time() -> None:
     assert when[0] >= 0.1
 
 
+@pytest.mark.actor_system(unread_failures=OSError)
 async def test_report_sink_error_is_logged_and_the_report_is_kept(caplog: pytest.LogCaptureFixture) -> None:
     def sink(report: ShutdownReport) -> None:
         raise OSError("disk full")

@@ -332,6 +332,7 @@ async def test_registry_is_bounded_and_rejects_an_already_running_schedule() -> 
         schedules.group.close()
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 @virtual
 async def test_raised_job_failure_poisons_the_group_and_a_counted_one_does_not() -> None:
     async with registry() as schedules:

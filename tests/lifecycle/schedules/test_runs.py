@@ -42,6 +42,7 @@ async def fails_while_cancelled() -> None:
         raise ValueError("planted")
 
 
+@pytest.mark.actor_system(unread_failures=TypeError)
 @pytest.mark.row("runtime:R66")
 @pytest.mark.parametrize("in_group", [True, False])
 @pytest.mark.parametrize(
@@ -92,6 +93,7 @@ async def test_cancelled_run_is_recorded_once(in_group: bool) -> None:
         assert (snapshot.active, snapshot.runs, snapshot.failures, snapshot.cancelled) == (0, 0, 1, 1)
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 @pytest.mark.row("runtime:R66")
 @virtual
 async def test_error_during_cancellation_counts_as_a_failed_run(caplog: pytest.LogCaptureFixture) -> None:
@@ -101,6 +103,7 @@ async def test_error_during_cancellation_counts_as_a_failed_run(caplog: pytest.L
     assert "planted" in caplog.text
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 @pytest.mark.row("runtime:R66")
 @virtual
 async def test_error_grouped_with_cancelled_counts_as_a_failed_run(caplog: pytest.LogCaptureFixture) -> None:

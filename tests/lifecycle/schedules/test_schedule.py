@@ -36,6 +36,7 @@ async def test_a_fixed_delay_counts_from_the_end_of_each_run() -> None:
     assert job.starts == [1.5, 6.5, 11.5, 16.5]
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 @pytest.mark.row("runtime:R59")
 @virtual
 async def test_a_fixed_delay_counts_from_the_end_of_a_run_that_failed_or_timed_out() -> None:

@@ -661,6 +661,7 @@ def test_an_observer_is_attached_once_and_only_while_the_service_starts() -> Non
         assert (refused.value.state, refused.value.taken) == (state, False)
 
 
+@pytest.mark.actor_system(unread_failures=InjectedError)
 @pytest.mark.row("runtime:R129")
 async def test_observer_runs_after_the_transition_and_may_reenter(
     autojump_clock: trio.testing.MockClock, caplog: pytest.LogCaptureFixture

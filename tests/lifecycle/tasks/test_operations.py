@@ -496,6 +496,7 @@ async def test_a_task_that_ends_in_its_first_step_or_raises_is_counted_once() ->
             assert group.outcomes.panicked == 1
 
 
+@pytest.mark.actor_system(unread_failures=RuntimeError)
 async def test_observer_error_is_logged_and_the_task_still_finishes(
     caplog: pytest.LogCaptureFixture,
 ) -> None:

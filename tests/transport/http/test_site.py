@@ -90,6 +90,7 @@ async def test_static_file_is_revalidated_by_etag() -> None:
         assert HttpFile("text/html", b"other").etag != tag
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 async def test_responses_have_security_headers() -> None:
     async with serving(App()) as server:
         for path in ("/", "/echo", "/fails"):
@@ -102,6 +103,7 @@ async def test_responses_have_security_headers() -> None:
             assert headers["x-content-type-options"] == "nosniff"
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 async def test_view_receives_the_query_and_its_failure_gets_a_response() -> None:
     async with serving(App()) as server:
         assert (await ask(server, "/echo?a=1&b=%20")).body == b"/echo?a=1&b=%20 "
@@ -331,6 +333,7 @@ async def test_an_absolute_target_reaches_files_and_pages(rest, body) -> None:
         assert (await ask(server, f"http://localhost:1{rest}")).body == body
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 async def test_shutdown_and_handler_error_send_close_codes() -> None:
     async with serving(App()) as server:
         async with websocket(server, "/breaks", "test.v1") as socket:

@@ -287,6 +287,7 @@ async def test_queue_time_counts_against_frame_deadline(
     assert (link.stats().frames_sent, link.stats().frames_expired) == (4, 3)
 
 
+@pytest.mark.actor_system(unread_failures=IndexError)
 async def test_expired_callback_error_closes_link(
     autojump_clock: trio.testing.MockClock,
 ) -> None:

@@ -436,6 +436,7 @@ async def test_heartbeats_accumulate_no_ping_state(autojump_clock: trio.testing.
         assert dialer.link.stats().control_queued == 0
 
 
+@pytest.mark.actor_system(unread_failures=KeyError)
 async def test_receive_callback_error_closes_only_its_link(caplog: pytest.LogCaptureFixture) -> None:
     def receive(link: Link, frame: bytes, lane: Lane) -> None:
         if frame == b"bad":

@@ -12,6 +12,7 @@ from ._plan import PROFILES
 from ._run import check_app
 
 
+@pytest.mark.actor_system(unread_failures=(SystemExit, ValueError))
 @pytest.mark.parametrize("first", range(len(PROFILES)), ids=[each.name for each in PROFILES])
 def test_app_keeps_the_rules_of_workers(first):
     seeds = range(first, len(PROFILES) * scaled(1, 2, soak=4), len(PROFILES))

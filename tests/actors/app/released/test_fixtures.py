@@ -168,6 +168,7 @@ async def test_delayed_jobs_run_when_they_are_due(restored):
     restored.assert_ran_once(labels)
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 async def test_retries_continue_their_count(restored):
     restored.failing = {"retrying"}
     labels = ["retrying", "retried by an operator", "in backoff"]

@@ -109,6 +109,7 @@ async def test_blocked_get_does_not_block_close(shared: SharedStores, a: Process
             assert await consume(frames, 3) == numbers(3)
 
 
+@pytest.mark.actor_system(unread_failures=ZeroDivisionError)
 @roles
 @pytest.mark.row("channels:A98")
 async def test_failed_close_can_be_retried(shared: SharedStores, a: Process, role: str) -> None:

@@ -46,6 +46,7 @@ async def member_ttl(shared, member):
 # -- workers
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 async def test_worker_keeps_its_own_settings_through_a_rejoin_and_a_change(shared, a, b):
     async with a.kv.producer("jobs", retention=500) as producer:
         before = await stored(a)

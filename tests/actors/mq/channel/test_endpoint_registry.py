@@ -231,6 +231,7 @@ async def test_endpoints_close_before_leases_and_stores() -> None:
         await kv.stores.control.get("names/default/frames")
 
 
+@pytest.mark.actor_system(unread_failures=ZeroDivisionError)
 @pytest.mark.row("channels:A102")
 @pytest.mark.row("channels:B10")
 async def test_client_stays_usable_after_close_failure(shared: SharedStores, a: Process) -> None:
@@ -306,6 +307,7 @@ async def test_concurrent_client_closes_run_once(shared: SharedStores) -> None:
         assert log.calls.count(("a", "revoke")) == 3
 
 
+@pytest.mark.actor_system(unread_failures=ZeroDivisionError)
 @pytest.mark.row("channels:B11")
 async def test_concurrent_close_does_not_hide_a_failure(shared: SharedStores, a: Process) -> None:
     """Each caller gets the result of its own attempt, and success means that everything is closed."""

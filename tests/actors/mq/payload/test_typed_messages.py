@@ -125,6 +125,7 @@ async def test_decode_checks_the_class_name_and_fields(a):
         line.decode(Untyped)
 
 
+@pytest.mark.actor_system(unread_failures=PayloadDamaged)
 async def test_typed_worker_dead_letters_other_messages(virtual_time):
     handled = []
 

@@ -17,6 +17,7 @@ from tests.actors.net._clients import connect, warnings_of
 from ._clients import CLOSE, PING, PONG, TEXT, Echo, close, frame, open_raw
 
 
+@pytest.mark.actor_system(unread_failures=(ValueError, ZeroDivisionError))
 @pytest.mark.parametrize(
     ("action", "expected"),
     [

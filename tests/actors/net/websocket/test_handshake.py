@@ -10,6 +10,7 @@ import trio.testing
 
 from actors import InvalidSetting, open_system
 from actors.net import listen
+from lifecycle import ContractViolation
 from tests.actors.net._clients import connect, read_all, warnings_of
 
 from ._clients import REQUEST, TEXT, Echo, close, frame, open_raw, request_with
@@ -117,6 +118,7 @@ async def test_origin_that_could_never_match_is_an_error(system, origins, advice
         await listen(system, [], Echo, origins=origins)
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 @pytest.mark.parametrize(
     ("action", "status", "frames"),
     [
@@ -147,6 +149,7 @@ async def test_subprotocol_is_confirmed_only_if_proposed(system, proposed, is_co
     assert (client.status, b"Protocol: chat.v1" in client.response) == (101, is_confirmed)
 
 
+@pytest.mark.actor_system(unread_failures=ContractViolation)
 async def test_lambda_as_a_factory_is_explained(autojump_clock, caplog):
     async with open_system() as system:
         with pytest.raises(InvalidSetting, match=r"functools\.partial"):

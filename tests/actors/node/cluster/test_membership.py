@@ -104,6 +104,7 @@ async def test_member_returns_after_its_successor_is_cut_off(
         assert (old.heard, new.heard) == (["again"], [])
 
 
+@pytest.mark.actor_system(unread_failures=RuntimeError)
 async def test_restarted_node_is_reached_at_new_address(place: ClusterEnvironment, autojump_clock: MockClock) -> None:
     async with place.members("a", "b") as (a, b):
         b.node.settings = attrs.evolve(b.node.settings, listen=[f"unix:{place.folder}/elsewhere"])
@@ -172,6 +173,7 @@ async def test_a_node_that_did_not_join_is_refused_and_a_child_process_is_not(
             nursery.cancel_scope.cancel()
 
 
+@pytest.mark.actor_system(unread_failures=RuntimeError)
 async def test_new_address_is_published_if_a_peer_is_lost_during_bind(place, autojump_clock, monkeypatch):
     run = Acceptor.run
 

@@ -16,8 +16,29 @@ import attrs
 import pytest
 import trio
 
-from actors import Actor, ActorCrashed, Child, Inbox, InvalidSetting, Ref, Request, StartFailed, handles, one_for_one
-from actors.node import Node, NodeActor, NodeSettings, NotDelivered, NotSerializable, RemoteFailure, in_process
+from actors import (
+    Actor,
+    ActorCrashed,
+    Child,
+    Inbox,
+    InvalidSetting,
+    MessageRefused,
+    Ref,
+    Request,
+    StartFailed,
+    handles,
+    one_for_one,
+)
+from actors.node import (
+    Node,
+    NodeActor,
+    NodeLost,
+    NodeSettings,
+    NotDelivered,
+    NotSerializable,
+    RemoteFailure,
+    in_process,
+)
 from actors.node._process._boot import end_with
 from actors.testing import open_test_system
 from tests.actors.node._pair import Ask, Note, Recorder, Slowly, open_pair
@@ -85,6 +106,7 @@ async def test_undecodable_tell_is_a_dead_letter_and_a_warning(autojump_clock, c
         assert all(part in warning for part in ("'a'", local.path, name))
 
 
+@pytest.mark.actor_system(unread_failures=MessageRefused)
 async def test_tell_that_is_not_allowed_or_too_late_is_a_dead_letter(autojump_clock):
     async with open_pair() as pair:
         local, ref = await exported(pair, takes=[Ask])
@@ -153,6 +175,7 @@ async def fails_to_flush(inbox: Inbox[Note]):
         raise OSError("disk full")
 
 
+@pytest.mark.actor_system(unread_failures=OSError)
 async def test_failed_cleanup_of_a_remote_actor_is_not_reported_as_drained(autojump_clock):
     async with open_pair(b_grants=MAY_SPAWN, unread_failures=True, unhealthy=True) as pair:
         pair.b.allow(fails_to_flush)
@@ -187,6 +210,7 @@ async def test_undefined_reply_or_parameter_type_is_named(autojump_clock):
             pair.b.allow(undefined_parameter)
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 async def test_error_text_that_is_not_utf8_reaches_the_asker(autojump_clock, caplog):
     caplog.set_level("CRITICAL", "tenure")  # pytest-xdist cannot send a captured log that contains a surrogate
     async with open_pair(b_grants=MAY_SPAWN, unread_failures=True) as pair:
@@ -234,6 +258,7 @@ async def test_refs_are_lost_even_if_the_keeper_is_killed(autojump_clock):
         assert not ref.alive
 
 
+@pytest.mark.actor_system(unread_failures=NodeLost)
 async def test_proxy_that_waits_for_a_lost_node_can_be_stopped(autojump_clock):
     async with open_pair(b_grants=MAY_SPAWN, unread_failures=True) as pair:
         pair.b.allow(Worker)

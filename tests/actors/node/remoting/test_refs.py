@@ -23,6 +23,7 @@ from actors import (
     Mailbox,
     MailboxFull,
     MessageDropped,
+    MessageRefused,
     Ref,
     Request,
     handles,
@@ -223,6 +224,7 @@ async def test_find_checks_actor_type(autojump_clock: trio.abc.Clock) -> None:
             await pair.find("recorder", other)
 
 
+@pytest.mark.actor_system(unread_failures=MessageRefused)
 async def test_export_restricts_message_classes(autojump_clock: trio.abc.Clock) -> None:
     log: list[Any] = []
     async with open_pair() as pair:
@@ -327,6 +329,7 @@ async def test_cancelling_senders_damages_no_message() -> None:
     assert len(sound) > 50
 
 
+@pytest.mark.actor_system(unread_failures=MessageRefused)
 async def test_unexported_sender_rejects_messages(autojump_clock: trio.abc.Clock) -> None:
     log: list[int] = []
 

@@ -197,6 +197,7 @@ def test_a_field_cannot_be_declared_as_a_pool():
         Node(NodeSettings("a")).messages.add(Workers)
 
 
+@pytest.mark.actor_system(unread_failures=RuntimeError)
 async def test_a_ref_survives_a_restart_and_a_reconnect(autojump_clock):
     async with open_pair() as pair:
         supervisor = await pair.here.supervise(one_for_one())

@@ -36,8 +36,8 @@ async def in_a_system(source):
 def test_an_unseen_assertion_on_a_host_fails(source):
     with pytest.raises(SimulationFailed, match="AssertionError: on purpose") as found:
         run_host(in_a_system, source)
-    assert "unread_failures=True" in found.value.__cause__.__notes__[0]
-    assert run_host(in_a_system, source, unread_failures=True)
+    assert "run_simulation(..., unread_failures=AssertionError)" in found.value.__cause__.__notes__[0]
+    assert run_host(in_a_system, source, unread_failures=AssertionError)
 
 
 @pytest.mark.parametrize("in_lane", [False, True])

@@ -11,7 +11,16 @@ from trio.testing import wait_all_tasks_blocked
 
 from actors import Actor, Request, handles
 from actors.testing import eventually, open_test_system
-from actors.tubes import GetAddresses, TubeClient, TubeDisconnected, TubeJob, TubeNotFound, TubeServer, TubeSettings
+from actors.tubes import (
+    GetAddresses,
+    LogFailed,
+    TubeClient,
+    TubeDisconnected,
+    TubeJob,
+    TubeNotFound,
+    TubeServer,
+    TubeSettings,
+)
 
 from ._programs import LONGEST, running
 from ._servers import outcome, serving, waiting
@@ -108,6 +117,7 @@ async def test_small_group_waits_for_a_write_in_a_thread_and_is_then_written_dir
         assert (has_overtaken, writes(disk)) == (False, ["threaded write", "direct write"])
 
 
+@pytest.mark.actor_system(unread_failures=LogFailed)
 async def test_failed_direct_write_is_not_acknowledged_and_restarts_the_owner(data, disk):
     async with (
         open_test_system(unread_failures=True) as system,

@@ -91,6 +91,7 @@ async def test_commands_sent_during_a_reserve_wait_for_it(actor_system, connect)
         assert await worker.exchange(b"", 2) == [b"RESERVED 1 0\r\n\r\n", b"DELETED\r\n"]
 
 
+@pytest.mark.actor_system(unread_failures=ZeroDivisionError)
 async def test_session_error_closes_only_its_connection(actor_system, connect, monkeypatch, caplog):
     receive = CommandParser.receive
     monkeypatch.setattr(CommandParser, "receive", lambda self, data: 1 / 0 if data == b"!" else receive(self, data))

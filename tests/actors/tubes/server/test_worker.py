@@ -42,6 +42,7 @@ async def test_tube_worker_touches_long_jobs_and_drains(actor_system, served, cl
     assert (await client.stats())["job-timeouts"] == 0
 
 
+@pytest.mark.actor_system(unread_failures=OSError)
 async def test_tube_worker_retries_with_backoff_then_buries(actor_system, client, caplog):
     times = []
 
@@ -124,7 +125,7 @@ async def test_tube_worker_outlives_a_long_outage(actor_system, served, client, 
     assert 1 <= caplog.text.count("cannot use the tube server") <= 31
 
 
-@pytest.mark.actor_system(real_clock=True)
+@pytest.mark.actor_system(real_clock=True, unread_failures=ValueError)
 async def test_tube_worker_survives_a_beanstalkd_restart_that_reuses_ids(actor_system, tmp_path, caplog):
     seen, finish = [], trio.Event()
 
@@ -200,6 +201,7 @@ def test_tube_worker_validates_its_arguments(name, value):
         TubeWorker(**{"address": ADDRESS, "tube": "work", "handler": trio.sleep, name: value})
 
 
+@pytest.mark.actor_system(unread_failures=OSError)
 @pytest.mark.parametrize("restarts", [1, 3])
 async def test_a_kick_after_restarts_of_beanstalkd_starts_one_round_of_attempts(tmp_path, restarts):
     """beanstalkd counts a burial again whenever it replays its binlog."""

@@ -1,0 +1,205 @@
+"""Decide which of the errors that Tenure has absorbed fail a test.
+
+An error is pending from when it is absorbed until code receives it, or until a later attempt of its job succeeds. An
+actor that crashes with an error that it has received makes that error pending again. Only the order of these reports
+matters, so no traceback is inspected.
+
+Errors are compared by identity, because a test that has received one `KeyError` has not seen another with the same
+text. An error is kept only while it is pending, so the objects in its traceback are freed in a test that passes.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import TYPE_CHECKING, Final, NamedTuple, final
+
+from ._allowed_failures import assertion_in, is_instance, origins, remote_identity
+from ._exception_tree import leaves, members, related_errors, relayed_failure
+from ._text import MAX_LINE, describe_error, encodable, error_text
+from ._tracebacks import application_line
+
+if TYPE_CHECKING:
+    from collections.abc import Hashable, Iterable, Iterator
+
+    from ._allowed_failures import AllowedFailures
+    from ._error_observers import Excuse
+
+MAX_PENDING: Final = 100_000
+MAX_EARLY: Final = 100
+MAX_DESCRIBED: Final = 10
+
+MISTAKES: Final = (AssertionError, AttributeError, ImportError, NameError, TypeError)
+"""The errors that show a mistake in the code. No retry cures one, and no actor that catches one has expected it."""
+
+_NO_CRASHES: Final = ("InjectedCrash", "Cancelled")
+"""They are names, because another process reports only those."""
+
+
+class Failure(NamedTuple):
+    """One pending error."""
+
+    place: str
+    error: BaseException
+    raised: BaseException
+    """What was absorbed: `error`, or a group or an `ActorCrashed` around it."""
+    is_permanent: bool = False
+    """Whether it has ended a supervised actor for good."""
+
+    def describe(self) -> str:
+        if self.is_permanent:
+            return (
+                f"Actor {self.place} failed permanently with {self.error!r}, and the failure was not observed. Watch "
+                "it or await `wait_stopped()` before it fails."
+            )
+        if (assertion := assertion_in(self.error)) is not None:
+            return f"An assertion failed in {self.place}: {assertion!r}"
+        line = application_line(self.error)
+        return f"{self.place} raised {describe_error(self.error)}" + (f" at {line}" if line else "")
+
+
+@final
+class UnseenFailures:
+    """The errors of one test, or of one test system, that `allowed` does not allow and that nothing has excused.
+
+    Any thread may call it. Each change is one operation on a dictionary, because a lock would not survive a fork.
+    """
+
+    def __init__(self, allowed: AllowedFailures, *, is_in_child: bool = False) -> None:
+        self.allowed = allowed
+        self._is_in_child = is_in_child
+        """In a child process, a receiver may stand for the parent, which judges what it is sent."""
+        self.outages: set[type[BaseException]] = set()
+        """The classes of the errors that the test's injected faults cause. A mistake is never among them."""
+        self._pending: dict[int, Failure] = {}
+        self._by_job: dict[Hashable, list[BaseException]] = {}
+        self._received_early: deque[tuple[str, str]] = deque(maxlen=MAX_EARLY)
+        """A child process sends a crash to its asker before it reports the end of its actor, which crashes again."""
+
+    def pending(self) -> list[Failure]:
+        """Return the failures, oldest first."""
+        return [*self._pending.values()]
+
+    def take(self) -> list[Failure]:
+        """Return the failures, and forget them."""
+        found, self._pending, self._by_job = self.pending(), {}, {}
+        return found
+
+    def add(self, raised: BaseException, place: str, job: Hashable, excuse: Excuse | None) -> None:
+        """Handle `report_caught`."""
+        if (identity := remote_identity(raised)) in self._received_early:
+            self._received_early.remove(identity)
+            return
+        for part in _new_parts(raised):
+            for error in () if self.allowed.allows(part) else origins(part):
+                if len(self._pending) < MAX_PENDING and not self._is_excused(error, excuse):
+                    self._pending.setdefault(id(error), Failure(place, error, raised))
+                    if job is not None:
+                        self._by_job.setdefault(job, []).append(error)
+
+    def _is_excused(self, error: BaseException, excuse: Excuse | None) -> bool:
+        if self.allowed.allows(error):
+            return True
+        if assertion_in(error) is not None:
+            return False
+        if excuse == "declared":
+            return True
+        if _is_mistake(error):
+            return False
+        name, _ = remote_identity(error) or (type(error).__name__, "")
+        is_outage = any(isinstance(each, (*self.outages,)) for each in _with_causes(error))
+        return excuse is not None or name in _NO_CRASHES or is_outage
+
+    def note_received(self, error: BaseException, *, by_test: bool) -> None:
+        """Handle `report_received`."""
+        by_test = by_test or self._is_in_child
+        for each in _all_within(error):
+            if (identity := remote_identity(each)) is None or id(each) in self._pending:
+                self._remove([each], by_test=by_test)
+            elif found := self._reported_as(*identity):
+                self._remove(found, by_test=by_test)
+            elif by_test or not _is_mistake(each):
+                self._received_early.append(identity)
+
+    def _reported_as(self, kind: str, text: str) -> list[BaseException]:
+        """Return the pending errors of the oldest crash that another process or node describes in this way."""
+        pending = self.pending()
+        crash = next((each.raised for each in pending if _is_reported_as(each.raised, kind, text)), None)
+        return [each.error for each in pending if each.raised is crash]
+
+    def note_job(self, job: Hashable, *, by_test: bool) -> None:
+        """Excuse the failed attempts of `job`. Only its text reaches a test, so a failed `assert` stays pending."""
+        errors = self._by_job.get(job, [])
+        self._remove([each for each in errors if assertion_in(each) is None], by_test=by_test)
+        if errors and not any(id(each) in self._pending for each in errors):
+            self._by_job.pop(job, None)
+
+    def _remove(self, errors: Iterable[BaseException], *, by_test: bool) -> None:
+        for each in errors:
+            if by_test or not _is_mistake(each):
+                self._pending.pop(id(each), None)
+
+    def explain(self, failure: BaseException) -> str | None:
+        """Describe the first pending error that is no part of the test's own `failure`, as its likely cause."""
+        shown = {id(each) for each in _all_within(failure)}
+        for each in self.pending():
+            if id(each.error) not in shown:
+                text = each.describe()
+                return "Earlier, " + (f"a{text[1:]}" if text.startswith("An assertion") else text)
+        return None
+
+    def verdict(self, failures: list[Failure], other_arguments: str = "") -> str:
+        """Return the text with which `failures` fail the test. The line that allows them gets `other_arguments`."""
+        texts = [*dict.fromkeys(each.describe() for each in failures)]
+        if (omitted := len(texts) - MAX_DESCRIBED) > 0:
+            texts[MAX_DESCRIBED:] = [f"There were {omitted} more."]
+        advice = self.allowed.advice([each.error for each in failures], other_arguments)
+        return "\n".join((*texts, f"The test has not received {'it' if len(texts) == 1 else 'them'}. {advice}"))
+
+
+def _new_parts(raised: BaseException) -> Iterator[BaseException]:
+    """Yield the parts of `raised`, except the earlier crashes that a supervisor lists when it gives up."""
+    if getattr(type(raised), "lists_earlier_failures_", False):
+        yield from (each for each in leaves(raised) if each.__traceback__ is None)  # The supervisor has made these.
+    elif inner := members(raised):
+        for each in inner:
+            yield from _new_parts(each)
+    else:
+        yield raised
+
+
+def _is_mistake(error: BaseException) -> bool:
+    return is_instance(error, MISTAKES) or assertion_in(error) is not None
+
+
+def _with_causes(error: BaseException) -> Iterator[BaseException]:
+    """Yield `error` and what it was raised `from`, as a library wraps an `OSError`."""
+    seen: set[int] = set()
+    each: BaseException | None = error
+    while each is not None and id(each) not in seen:
+        seen.add(id(each))
+        yield each
+        each = each.__cause__
+
+
+def _all_within(error: BaseException) -> list[BaseException]:
+    """Return `error`, and all that its receiver can find in it."""
+    found: dict[int, BaseException] = {}
+    todo = [error]
+    while todo:
+        for each in related_errors(todo.pop()):
+            if id(each) not in found:
+                found[id(each)] = each
+                todo += filter(None, [relayed_failure(each)])
+    return [*found.values()]
+
+
+def _is_reported_as(error: BaseException, kind: str, text: str) -> bool:
+    if (identity := remote_identity(error)) is not None:
+        return identity == (kind, text)
+    if type(error).__qualname__ != kind:
+        return False
+    return (
+        describe_error(error, MAX_LINE).endswith(text)
+        if members(error)
+        else encodable(error_text(error)).startswith(text)
+    )
