@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final, final
 
 import trio
 
-from _tenure.observation import Observation
+from _tenure.observation import OBSERVATIONS, Observation
 from actors._core._current import CURRENT
 from lifecycle._util._environment import simulated_environment
 from lifecycle._util._unseen_failures import UnseenFailures
@@ -22,9 +22,11 @@ TEST: Final = "test"
 
 @final
 class RunObservation(Observation):
-    """Collects the errors of the current Trio run."""
+    """Collects the errors of the current Trio run. What the marker of a pytest test allows is allowed here too."""
 
     def __init__(self, allowed: AllowedFailures) -> None:
+        if of_tests := [each for each in OBSERVATIONS if each.run is None]:
+            allowed = allowed.including(of_tests[-1].failures.allowed)
         super().__init__(lambda: UnseenFailures(allowed), trio.lowlevel.current_trio_token())
 
     def interrupted(self, error: BaseException) -> None:

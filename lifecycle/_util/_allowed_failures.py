@@ -32,6 +32,10 @@ class AllowedFailures:
             )
         self._classes = cast("ErrorClasses", given)
 
+    def including(self, outer: AllowedFailures) -> AllowedFailures:
+        """Return a copy that also allows what `outer` does."""
+        return AllowedFailures(self.allows_all or outer.allows_all or (*self._classes, *outer._classes), self._usage)
+
     @property
     def allows_assertions(self) -> bool:
         """Whether a failed `assert` is allowed. A base class such as `Exception` does not allow it."""

@@ -198,8 +198,6 @@ def _is_reported_as(error: BaseException, kind: str, text: str) -> bool:
         return identity == (kind, text)
     if type(error).__qualname__ != kind:
         return False
-    return (
-        describe_error(error, MAX_LINE).endswith(text)
-        if members(error)
-        else encodable(error_text(error)).startswith(text)
-    )
+    if members(error):
+        return describe_error(error, MAX_LINE).endswith(text)
+    return encodable(error_text(error)).startswith(text)

@@ -195,7 +195,7 @@ def _run_once(
         observation.failures.outages.update(outages)
         async with trio.open_nursery() as nursery:
             world = World(seed, faults, time_limit, scheduler, nursery)
-            world.checks_assertions = not allowed.allows_assertions
+            world.checks_assertions = not observation.failures.allowed.allows_assertions
             logger.addHandler(handler := TimelineHandler(world))
             stack.callback(logger.removeHandler, handler)
             trio.socket.set_custom_socket_factory(world.sockets)

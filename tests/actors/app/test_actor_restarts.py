@@ -123,7 +123,7 @@ async def test_failing_task_backs_off_although_a_request_is_in_progress(autojump
 
 @pytest.mark.actor_system(unread_failures=ZeroDivisionError)
 async def test_proxy_of_a_remote_actor_restarts_promptly_too(autojump_clock):
-    async with open_pair(b_grants={"a": ["spawn", "stop"]}, there_unread_failures=True) as pair:
+    async with open_pair(b_grants={"a": ["spawn", "stop"]}) as pair:
         pair.b.allow(Shop)
         supervision = await pair.here.supervise(KEEP_RESTARTING)
         ref = await supervision.start(Child(pair.a.remote(Shop, at="b")))

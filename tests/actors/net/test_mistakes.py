@@ -201,7 +201,7 @@ class RaisesInStarted(Echo):
     ],
 )
 async def test_failure_is_reported_at_the_path_of_its_connection(autojump_clock, caplog, connection, text):
-    async with open_test_system(unread_failures=True) as system:
+    async with open_test_system() as system:
         server = await listen(system, [], connection, name="chat")
         for _ in range(5):  # more than a supervisor's restart limit
             await (client := connect(server)).send_all(b"hello\n")
@@ -218,7 +218,7 @@ async def test_fault_in_a_stream_ends_only_its_own_connection(autojump_clock):
     async def fail():
         raise ValueError("a bug in the stream")
 
-    async with open_test_system(unread_failures=True) as system:
+    async with open_test_system() as system:
         server = await listen(system, [], Echo, refs := [])
         client, accepted = trio.testing.memory_stream_pair()
         accepted.receive_stream.receive_some_hook = fail

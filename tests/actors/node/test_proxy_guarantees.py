@@ -42,10 +42,10 @@ def elsewhere(request):
     @asynccontextmanager
     async def open_(**options):
         if request.param == "process":
-            async with open_test_system(shutdown_within=LONG, unread_failures=True) as system:
+            async with open_test_system(shutdown_within=LONG) as system:
                 yield system, lambda body: in_process(body, **options)
             return
-        async with open_pair(b_grants={"a": ["spawn"]}, shutdown_within=LONG, unread_failures=True) as pair:
+        async with open_pair(b_grants={"a": ["spawn"]}, shutdown_within=LONG) as pair:
 
             def wrap(body):
                 pair.b.allow(body)
@@ -211,7 +211,7 @@ async def test_notice_does_not_wait_for_other_senders(elsewhere):
 
 
 async def test_messages_of_a_killed_process_arrive_before_the_notice():
-    async with open_test_system(shutdown_within=LONG, unread_failures=True) as system:
+    async with open_test_system(shutdown_within=LONG) as system:
         reporter = await supervise(system, Child(in_process(Mortal), restart="temporary"))
         collector, seen = await collect(system, reporter, limit=2)
         reporter.tell(Report(collector, 10, "continue"))
@@ -343,7 +343,7 @@ class SlowImporter(Importer):
 @pytest.mark.parametrize("crashing", ["importer", "sibling"])
 async def test_slow_cleanup_on_another_node_loses_no_message(autojump_clock, ahead, crashing, tmp_path):
     log = tmp_path / "log"
-    async with open_pair(b_grants={"a": ["spawn"]}, shutdown_within=60, unread_failures=True) as pair:
+    async with open_pair(b_grants={"a": ["spawn"]}, shutdown_within=60) as pair:
         pair.b.allow(SlowImporter)
         child = Child(pair.a.remote(SlowImporter, at="b", ahead=ahead), str(log), name="importer")
         await pair.here.supervise(one_for_all(), Child(Importer, os.devnull, name="sibling"), child, name="group")
@@ -381,7 +381,7 @@ class Worker(Importer):
 @pytest.mark.parametrize("end", ["halt", "crash"])
 async def test_restart_requeues_the_stash_but_no_handled_message(autojump_clock, is_remote, end, tmp_path):
     log = tmp_path / "log"
-    async with open_pair(b_grants={"a": ["spawn"]}, shutdown_within=LONG, unread_failures=True) as pair:
+    async with open_pair(b_grants={"a": ["spawn"]}, shutdown_within=LONG) as pair:
         pair.b.allow(Worker)
         child = Child(pair.a.remote(Worker, at="b", ahead=8) if is_remote else Worker, str(log), name="worker")
         await pair.here.supervise(one_for_all(), Child(Importer, os.devnull, name="sibling"), child, name="group")
@@ -398,7 +398,7 @@ async def test_restart_requeues_the_stash_but_no_handled_message(autojump_clock,
 
 async def test_message_that_a_kill_on_the_other_node_interrupts_is_not_repeated(autojump_clock, tmp_path):
     log = tmp_path / "log"
-    async with open_pair(b_grants={"a": ["spawn"]}, shutdown_within=LONG, unread_failures=True) as pair:
+    async with open_pair(b_grants={"a": ["spawn"]}, shutdown_within=LONG) as pair:
         pair.b.allow(Worker)
         worker = await supervise(pair.here, Child(pair.a.remote(Worker, at="b", ahead=8), str(log)))
 

@@ -59,7 +59,7 @@ async def test_remote_proxy_spawn_ask_and_drain(autojump_clock: trio.abc.Clock) 
 
 @pytest.mark.actor_system(unread_failures=ValueError)
 async def test_local_supervisor_handles_remote_crash(autojump_clock: trio.abc.Clock) -> None:
-    async with open_pair(**GRANTED, unread_failures=True) as pair:
+    async with open_pair(**GRANTED) as pair:
         ref = await supervised(pair)
         with pytest.raises(ActorCrashed):
             await ref.ask(Fail())

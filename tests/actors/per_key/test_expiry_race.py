@@ -201,7 +201,7 @@ def test_messages_at_the_moment_of_the_expiry_arrive_in_every_interleaving(distu
         lost = await run_to_the_end(system, Race(stop=stop), kind, all_scripts)
         assert all(item.crashes for item in lost)
 
-    assert explore(scenario, schedules=scaled(10, 100), unread_failures=True) > 1
+    assert explore(scenario, schedules=scaled(10, 100)) > 1
 
 
 @pytest.mark.actor_system(unread_failures=ValueError)
@@ -214,4 +214,4 @@ def test_a_shutdown_at_the_moment_of_the_expiry_loses_nothing_in_any_interleavin
         await run_into_a_shutdown(system, race, kind, all_scripts, shutdown_at=2 * IDLE_TIMEOUT)
         assert all(item.crashes for item in race.check(system))
 
-    assert explore(scenario, schedules=scaled(10, 100), unread_failures=True) > 1
+    assert explore(scenario, schedules=scaled(10, 100)) > 1

@@ -128,7 +128,7 @@ async def test_concurrent_failures_leave_children_running_and_asks_answered(syst
 @pytest.mark.actor_system(unread_failures=Crash)
 @pytest.mark.parametrize("end", ["stop", "drain", "kill"])
 @pytest.mark.parametrize("strategy", STRATEGIES)
-@explored(schedules=scaled(8, 16), unhealthy=True, unread_failures=True)
+@explored(schedules=scaled(8, 16), unhealthy=True)
 async def test_stop_during_restart_leaks_nothing(system: System, strategy: str, end: str) -> None:
     make, together = STRATEGIES[strategy]
     if end == "drain":

@@ -11,8 +11,6 @@ import trio
 from actors import Actor, Call, Child, Mailbox, Ref, method, one_for_all, one_for_one, open_system
 from actors.node import in_process
 
-pytestmark = pytest.mark.actor_system(unread_failures=True)
-
 
 class Owner(Actor[Call["Owner"]]):
     def __init__(self, starts):

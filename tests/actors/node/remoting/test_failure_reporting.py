@@ -177,7 +177,7 @@ async def fails_to_flush(inbox: Inbox[Note]):
 
 @pytest.mark.actor_system(unread_failures=OSError)
 async def test_failed_cleanup_of_a_remote_actor_is_not_reported_as_drained(autojump_clock):
-    async with open_pair(b_grants=MAY_SPAWN, unread_failures=True, unhealthy=True) as pair:
+    async with open_pair(b_grants=MAY_SPAWN, unhealthy=True) as pair:
         pair.b.allow(fails_to_flush)
         child = Child(pair.a.remote(fails_to_flush, at="b"), name="writer", restart="transient")
         ref = (await pair.here.supervise(one_for_one(), child)).child("writer", fails_to_flush)
@@ -213,7 +213,7 @@ async def test_undefined_reply_or_parameter_type_is_named(autojump_clock):
 @pytest.mark.actor_system(unread_failures=ValueError)
 async def test_error_text_that_is_not_utf8_reaches_the_asker(autojump_clock, caplog):
     caplog.set_level("CRITICAL", "tenure")  # pytest-xdist cannot send a captured log that contains a surrogate
-    async with open_pair(b_grants=MAY_SPAWN, unread_failures=True) as pair:
+    async with open_pair(b_grants=MAY_SPAWN) as pair:
         pair.b.allow(Worker)
         ref = await pair.a.spawn_on("b", Worker)
         with trio.fail_after(5), pytest.raises(ActorCrashed) as caught:
@@ -260,7 +260,7 @@ async def test_refs_are_lost_even_if_the_keeper_is_killed(autojump_clock):
 
 @pytest.mark.actor_system(unread_failures=NodeLost)
 async def test_proxy_that_waits_for_a_lost_node_can_be_stopped(autojump_clock):
-    async with open_pair(b_grants=MAY_SPAWN, unread_failures=True) as pair:
+    async with open_pair(b_grants=MAY_SPAWN) as pair:
         pair.b.allow(Worker)
         child = Child(pair.a.remote(Worker, at="b"), name="worker", restart="transient")
         ref = (await pair.here.supervise(one_for_one(), child)).child("worker", Worker)

@@ -109,7 +109,7 @@ async def test_cancelling_an_ask_cancels_its_handler(autojump_clock: trio.abc.Cl
 
 
 async def test_remote_errors_match_local_errors(autojump_clock: trio.abc.Clock) -> None:
-    async with open_pair(unread_failures=True) as pair:
+    async with open_pair() as pair:
         supervision = await pair.there.supervise(one_for_one(), Child(Recorder, [], name="recorder"))
         pair.b.export(supervision.child("recorder", Recorder), "recorder")
         ref = await pair.find("recorder", Recorder)
@@ -366,7 +366,7 @@ async def test_find_on_the_own_node_returns_the_local_ref(autojump_clock):
 
 
 async def test_a_remote_crash_shows_the_line_of_the_application_and_no_other(autojump_clock):
-    async with open_pair(unread_failures=True) as pair:
+    async with open_pair() as pair:
         supervision = await pair.there.supervise(one_for_one(), Child(Recorder, [], name="recorder"))
         pair.b.export(supervision.child("recorder", Recorder), "recorder")
         with pytest.raises(ActorCrashed) as crashed:

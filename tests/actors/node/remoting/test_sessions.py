@@ -192,7 +192,7 @@ async def test_link_handover_preserves_messages_and_order(
 
 async def test_node_survives_keeper_restart(autojump_clock: trio.abc.Clock) -> None:
     """Exports and remote refs survive a crash of the keeper."""
-    async with open_pair(unread_failures=True) as pair:
+    async with open_pair() as pair:
         ref = await exported(pair, [])
         keeper = pair.there.find("/net/node", NodeActor)
         keeper.mailbox_.cell.child_failed([Crash()])

@@ -86,7 +86,7 @@ async def test_remote_spawn_requires_grant(autojump_clock: trio.abc.Clock) -> No
 
 @pytest.mark.actor_system(unread_failures=ValueError)
 async def test_spawned_actor_failure_is_isolated(autojump_clock: trio.abc.Clock) -> None:
-    async with open_pair(unread_failures=True, **GRANTED) as pair:
+    async with open_pair(**GRANTED) as pair:
         pair.b.allow(Counter)
         one = await pair.a.spawn_on("b", Counter, Start(1))
         two = await pair.a.spawn_on("b", Counter, Start(1))

@@ -62,7 +62,7 @@ async def test_disk_failure_is_not_reported_as_a_full_disk(
     disk = FailingFiles(at=at, errno=errno.EIO, only={"preallocate"})
     monkeypatch.setattr(_fence, "LocalFiles", lambda: disk)
     async with (
-        open_test_system(unread_failures=True) as system,
+        open_test_system() as system,
         serving(system, 1, directory=tmp_path, file_size=FILE_SIZE) as served,
     ):
         client = await served.connect()

@@ -120,7 +120,7 @@ async def test_small_group_waits_for_a_write_in_a_thread_and_is_then_written_dir
 @pytest.mark.actor_system(unread_failures=LogFailed)
 async def test_failed_direct_write_is_not_acknowledged_and_restarts_the_owner(data, disk):
     async with (
-        open_test_system(unread_failures=True) as system,
+        open_test_system() as system,
         serving(system, standalone=True, directory=data) as served,
     ):
         client = await served.connect()

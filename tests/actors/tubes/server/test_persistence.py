@@ -138,14 +138,14 @@ async def test_job_is_invisible_until_durable(tmp_path: Path, slots: int, monkey
 async def test_mismatched_directory_is_refused_and_unchanged(tmp_path: Path) -> None:
     async with open_test_system() as system, serving(system, 4, directory=tmp_path) as served:
         await fill(served, await served.connect())
-        async with open_test_system(unhealthy=True, unread_failures=True) as other:
+        async with open_test_system(unhealthy=True) as other:
             with pytest.raises(StartFailed) as caught:
                 async with serving(other, 4, directory=tmp_path):
                     pass
             assert isinstance(caught.value.cause, TubesError), "a second server must be rejected"
         assert await (await served.connect()).put(b"") == 17
     before = contents(tmp_path)
-    async with open_test_system(unhealthy=True, unread_failures=True) as system:
+    async with open_test_system(unhealthy=True) as system:
         with pytest.raises(StartFailed) as caught:
             async with serving(system, 2, directory=tmp_path):
                 pass

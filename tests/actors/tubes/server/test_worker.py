@@ -224,7 +224,7 @@ async def test_a_kick_after_restarts_of_beanstalkd_starts_one_round_of_attempts(
         raise OSError("handler failed")
 
     with Beanstalkd(*flags) as server:
-        async with open_test_system(unread_failures=True) as system, await TubeClient.connect(server.address) as client:
+        async with open_test_system() as system, await TubeClient.connect(server.address) as client:
 
             async def is_buried():
                 return (await client.stats_job(job))["state"] == "buried"
