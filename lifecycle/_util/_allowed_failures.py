@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from typing import TYPE_CHECKING, Final, TypeAlias, cast, final
 
 from ._exception_tree import leaves, related_errors, relayed_failure
@@ -85,10 +86,17 @@ def allowed_failures(option: object, usage: str) -> AllowedFailures:
 
 def _import_of(cls: type[BaseException]) -> tuple[str, str]:
     """Return the module and name of `cls`, or of the nearest base class that a decorator can refer to."""
-    named = next(each for each in cls.__mro__ if "<locals>" not in each.__qualname__)
+    named = next(each for each in cls.__mro__ if _is_importable(each))
     module = named.__module__
     is_at_hand = module in ("builtins", "__main__") or module.rpartition(".")[2].startswith("test_")
     return "" if is_at_hand else module, named.__qualname__
+
+
+def _is_importable(cls: type) -> bool:
+    found: object = sys.modules.get(cls.__module__)
+    for name in cls.__qualname__.split("."):
+        found = getattr(found, name, None)
+    return found is cls
 
 
 def origins(error: BaseException) -> Iterator[BaseException]:

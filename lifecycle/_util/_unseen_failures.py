@@ -189,7 +189,8 @@ def _all_within(error: BaseException) -> list[BaseException]:
         for each in related_errors(todo.pop()):
             if id(each) not in found:
                 found[id(each)] = each
-                todo += filter(None, [relayed_failure(each)])
+                if (inner := relayed_failure(each)) is not None:
+                    todo.append(inner)
     return [*found.values()]
 
 

@@ -23,8 +23,12 @@ def refuse(*_):
     raise KeyError("refused")
 
 
+class Misbehaving(Exception):
+    pass
+
+
 def misbehaving(**members):
-    return type("Declined", (Exception,), members)
+    return type("Declined", (Misbehaving,), members)
 
 
 @dataclass(frozen=True)
@@ -113,7 +117,7 @@ async def test_handler_crashes_only_its_actor(actor_system, caplog, name, place)
     check_log(caplog, name)
 
 
-@pytest.mark.actor_system(unread_failures=(Declined, ValueError))
+@pytest.mark.actor_system(unread_failures=(Misbehaving, ValueError))
 async def test_background_task_crashes_only_its_actor(actor_system, caplog, name):
     ref = await supervised(actor_system, Doer)
     await ref.ask(DoNow(lambda actor: actor.context.start_soon(fail)))
@@ -128,7 +132,7 @@ async def test_failed_start_is_raised_to_the_spawner(actor_system, name, hook):
     check_error(raised.value, name, "Starter")
 
 
-@pytest.mark.actor_system(unread_failures=(Declined, ValueError))
+@pytest.mark.actor_system(unread_failures=(Misbehaving, ValueError))
 async def test_cleanup_hooks_fail_only_their_actor(caplog, name):
     async with open_system() as system:
         ref = await supervised(system, type("Closer", (Doer,), {"restarting": fail, "stopping": fail}))

@@ -21,7 +21,7 @@ import trio
 
 from actors import ActorCrashed, ActorStopped, System
 from actors.testing import FaultPlan, eventually, open_test_system
-from actors.tubes import TubeClient
+from actors.tubes import TubeClient, TubesError
 from actors.tubes._datadir import _fence
 from actors.tubes._offline._check import check_directory
 from actors.tubes._owner import _owner, _slot, _slots
@@ -421,7 +421,7 @@ async def simulated_server(policy: Policy, ledger: Ledger, dice: Random) -> Asyn
 
     with tempfile.TemporaryDirectory(prefix="soak-") as path, ExitStack() as stack:
         seed = dice.getrandbits(32)
-        async with open_test_system(seed=seed, unread_failures=True) as system:
+        async with open_test_system(seed=seed, unread_failures=(TubesError, OSError)) as system:
             place = SimulatedServer(Path(path), policy, system, seed)
             for module, name, played in (
                 (_owner, "DrainingLane", lane),

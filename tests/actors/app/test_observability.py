@@ -171,10 +171,10 @@ async def test_headers_are_bounded_and_survive_a_snooze(simulation, url):
     assert seen == [(id, "b=1", ["a", "b", "t"])] * 2
 
 
-@pytest.mark.actor_system(unread_failures=Exception)
+@pytest.mark.actor_system(unread_failures=ArithmeticError)
 async def test_a_tracer_does_not_change_the_result_of_a_job(store, spans, monkeypatch, caplog):
     @dataclass(frozen=True)
-    class Declined(Exception):
+    class Declined(ArithmeticError):
         code: int
 
     def decline():

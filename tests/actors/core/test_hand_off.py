@@ -112,7 +112,7 @@ async def test_a_crash_is_that_of_the_receiver(system):
     assert [(each.message, each.reason) for each in system.dead_letters.recent] == [(fatal, "crashed")]
 
 
-@pytest.mark.actor_system(unread_failures=(ContractViolation, True))
+@pytest.mark.actor_system(unread_failures=ContractViolation)
 async def test_a_scope_that_the_receiver_leaves_open_fails_only_the_receiver(system):
     a, b = await supervised(system, 2)
     await from_handler(a, lambda _: b.tell(Do(lambda _: trio.CancelScope().__enter__())))
@@ -120,7 +120,7 @@ async def test_a_scope_that_the_receiver_leaves_open_fails_only_the_receiver(sys
     assert await a.ask(Do(lambda _: "alive")) == "alive"
 
 
-@pytest.mark.actor_system(unread_failures=(True, ZeroDivisionError))
+@pytest.mark.actor_system(unread_failures=ZeroDivisionError)
 async def test_a_crash_of_the_sender_loses_none_of_its_tells(system):
     (a, b), log = await supervised(system, 2), []
     await from_handler(a, lambda _: (b.tell(Do(lambda _: log.append("handled"))), 1 / 0))
@@ -213,4 +213,4 @@ def test_the_same_holds_under_every_schedule(explore_hand_offs):
     async def test(system):
         await run_script(system, script)
 
-    assert explore(test, schedules=scaled(20, 200), inline=True, unread_failures=True) > 5
+    assert explore(test, schedules=scaled(20, 200), inline=True) > 5

@@ -187,10 +187,10 @@ async def test_scope_that_is_left_open_fails_only_its_actor(autojump_clock, plac
         assert await (await system.spawn(Doer)).ask(DoNow(lambda _: "running")) == "running"
 
 
-@pytest.mark.actor_system(unread_failures=Declined)
+@pytest.mark.actor_system(unread_failures=Crash)
 @pytest.mark.parametrize("truth", [lambda _: False, lambda _: 1 / 0], ids=["false", "raises"])
 async def test_exception_of_a_manager_is_kept_whatever_its_truth_value(autojump_clock, truth):
-    kind = type("Declined", (Exception,), {"__bool__": truth})
+    kind = type("Declined", (Crash,), {"__bool__": truth})
 
     @asynccontextmanager
     async def failing(on_entry):

@@ -165,7 +165,7 @@ async def test_a_hook_that_tells_its_own_ref_does_not_revive_the_key(system):
     assert (ledger.starts, keys.keys) == (1, ())
 
 
-@pytest.mark.actor_system(unread_failures=(True, ZeroDivisionError))
+@pytest.mark.actor_system(unread_failures=ZeroDivisionError)
 async def test_a_send_outlasts_a_crash_in_the_actors_own_drain(system):
     class Uploader(Actor[int]):
         def __init__(self, key):
@@ -197,7 +197,7 @@ async def test_a_refusal_by_the_shutdown_is_not_retried(autojump_clock, action):
         assert trio.current_time() == 1
 
 
-@pytest.mark.actor_system(unread_failures=(OSError, True))
+@pytest.mark.actor_system(unread_failures=OSError)
 async def test_a_stale_message_does_not_keep_a_key_restarting(system):
     mailbox = Mailbox(10, drop_stale(10))
     keys = await system.per_key(Unreachable, Ledger(), strategy=keep_restarting(), idle_timeout=60, mailbox=mailbox)

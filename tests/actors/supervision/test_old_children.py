@@ -56,7 +56,7 @@ async def start_child(owner, **options):
     return await owner.ask(Owner.run(lambda context: context.spawn(runner, **options)))
 
 
-@pytest.mark.actor_system(unread_failures=(KeyError, True))
+@pytest.mark.actor_system(unread_failures=KeyError)
 @pytest.mark.parametrize("kind", ["child", "supervised", "pool", "keys"])
 @pytest.mark.parametrize("end", ["crash", "own drain", "crash in a shutdown"])
 async def test_children_finish_a_long_backlog_before_the_restart(autojump_clock, kind, end):
@@ -86,7 +86,7 @@ async def test_children_finish_a_long_backlog_before_the_restart(autojump_clock,
     assert starts[1] == pytest.approx(8 if kind in ("pool", "keys") else 16, abs=0.3)
 
 
-@pytest.mark.actor_system(unread_failures=(KeyError, True))
+@pytest.mark.actor_system(unread_failures=KeyError)
 async def test_a_child_can_still_use_an_idle_sibling_which_then_flushes(system):
     async def batcher(inbox):
         rows = [row async for row in inbox]
@@ -107,7 +107,7 @@ async def test_a_child_can_still_use_an_idle_sibling_which_then_flushes(system):
     assert stored == ["row"] * 8
 
 
-@pytest.mark.actor_system(unread_failures=(KeyError, True))
+@pytest.mark.actor_system(unread_failures=KeyError)
 @pytest.mark.parametrize("limit", [2, 1000])
 async def test_only_the_results_of_the_old_instance_are_discarded(system, limit):
     def report(result):
@@ -134,7 +134,7 @@ async def test_only_the_results_of_the_old_instance_are_discarded(system, limit)
     assert system.dead_letters.by_reason == {"crashed": 6}
 
 
-@pytest.mark.actor_system(unread_failures=(KeyError, True))
+@pytest.mark.actor_system(unread_failures=KeyError)
 async def test_a_result_that_waits_for_space_does_not_hold_up_its_sender(system):
     async def delegate(context):
         child = await context.spawn(runner)
@@ -150,7 +150,7 @@ async def test_a_result_that_waits_for_space_does_not_hold_up_its_sender(system)
     assert (stored, await owner.ask(Owner.get())) == (["next"], ["queued"])
 
 
-@pytest.mark.actor_system(unread_failures=(KeyError, True))
+@pytest.mark.actor_system(unread_failures=KeyError)
 async def test_input_that_a_child_reads_by_itself_reaches_the_next_instance(system):
     async def read():
         await trio.sleep(0.5)
@@ -173,7 +173,7 @@ async def test_input_that_a_child_reads_by_itself_reaches_the_next_instance(syst
     assert (await owner.ask(Owner.get()), stored) == (["input"], [])
 
 
-@pytest.mark.actor_system(unread_failures=(KeyError, True))
+@pytest.mark.actor_system(unread_failures=KeyError)
 @pytest.mark.parametrize(("problem", "seconds"), [("hangs", 6), ("asks the owner", 1), ("loops", 1)])
 async def test_a_child_that_cannot_finish_costs_only_its_own_messages(system, caplog, problem, seconds):
     async def loop(context):
@@ -203,7 +203,7 @@ async def test_a_child_that_cannot_finish_costs_only_its_own_messages(system, ca
     assert ("loses its messages (1)" in caplog.text) == (problem != "loops")
 
 
-@pytest.mark.actor_system(unread_failures=(KeyError, True))
+@pytest.mark.actor_system(unread_failures=KeyError)
 @pytest.mark.parametrize("is_in_shutdown", [False, True])
 async def test_a_loss_makes_only_a_shutdown_in_progress_unhealthy(autojump_clock, is_in_shutdown):
     async with open_system() as system:
@@ -217,7 +217,7 @@ async def test_a_loss_makes_only_a_shutdown_in_progress_unhealthy(autojump_clock
     assert system.report.is_healthy() is not is_in_shutdown
 
 
-@pytest.mark.actor_system(unread_failures=(KeyError, RuntimeError, True))
+@pytest.mark.actor_system(unread_failures=(KeyError, RuntimeError))
 @pytest.mark.parametrize("how", ["stop", "kill", "lost lock"])
 async def test_a_stop_or_a_lost_lock_ends_the_wait(system, how):
     @asynccontextmanager
@@ -239,7 +239,7 @@ async def test_a_stop_or_a_lost_lock_ends_the_wait(system, how):
     assert (stored, trio.current_time() < 2) == ([0], True)
 
 
-@pytest.mark.actor_system(unread_failures=(KeyError, True))
+@pytest.mark.actor_system(unread_failures=KeyError)
 @pytest.mark.parametrize(("count", "finished"), [(3, 3), (10, 7)])
 async def test_a_group_restart_waits_as_long_as_for_a_handler(system, count, finished):
     supervision = await system.supervise(one_for_all())
@@ -252,7 +252,7 @@ async def test_a_group_restart_waits_as_long_as_for_a_handler(system, count, fin
     assert (stored, owner.generation) == ([*range(finished)], 2)
 
 
-@pytest.mark.actor_system(unread_failures=(KeyError, True))
+@pytest.mark.actor_system(unread_failures=KeyError)
 async def test_keys_of_an_unsupervised_actor_finish_if_a_supervisor_gets_its_crash(system):
     async def delegate(context):
         keys = await context.per_key(runner)
@@ -285,7 +285,7 @@ async def test_a_crash_that_ends_the_system_does_not_wait(autojump_clock):
     assert trio.current_time() == 0
 
 
-@pytest.mark.actor_system(unread_failures=(KeyError, True))
+@pytest.mark.actor_system(unread_failures=KeyError)
 async def test_the_result_of_a_request_reaches_the_next_instance(system):
     async def forward(_):
         await owner.send(Owner.add("confirmed"))
@@ -302,7 +302,7 @@ async def test_the_result_of_a_request_reaches_the_next_instance(system):
     assert await owner.ask(Owner.get()) == ["confirmed"]
 
 
-@pytest.mark.actor_system(unread_failures=(KeyError, True))
+@pytest.mark.actor_system(unread_failures=KeyError)
 async def test_a_sender_that_never_pauses_does_not_keep_the_actor_from_restarting(system):
     async def feed():
         while len(starts) < 2 and child.alive:

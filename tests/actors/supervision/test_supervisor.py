@@ -157,7 +157,7 @@ async def test_group_restarts_again_if_a_child_fails_to_start(actor_system: Syst
     ]
 
 
-@pytest.mark.actor_system(unread_failures=(Crash, KeyError, True))
+@pytest.mark.actor_system(unread_failures=(Crash, KeyError))
 @pytest.mark.parametrize("strategy", [one_for_all, rest_for_one])
 async def test_group_restart_skips_a_removed_child(actor_system: System, strategy: Any) -> None:
     journal: list[str] = []
@@ -178,7 +178,7 @@ async def test_group_restart_skips_a_removed_child(actor_system: System, strateg
     assert await supervision.child("c", Member).ask(calls(lambda _: "runs")) == "runs"
 
 
-@pytest.mark.actor_system(unread_failures=(Crash, KeyError, True))
+@pytest.mark.actor_system(unread_failures=(Crash, KeyError))
 async def test_the_backoff_of_a_group_delays_no_other_decision(actor_system: System) -> None:
     journal: list[str] = []
     strategy = rest_for_one(backoff=Backoff(10), on={KeyError: "stop"})
@@ -229,7 +229,6 @@ async def test_two_failures_at_once_restart_a_group_once(actor_system: System) -
     assert [ref.mailbox_.cell.generation for ref in supervision.children()] == [2, 2, 2]
 
 
-@pytest.mark.actor_system(unread_failures=True)
 @pytest.mark.parametrize(
     ("restart", "after_failure", "after_end"),
     [("permanent", True, True), ("transient", True, False), ("temporary", False, False)],
