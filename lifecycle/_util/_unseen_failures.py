@@ -42,15 +42,8 @@ class Failure(NamedTuple):
     error: BaseException
     raised: BaseException
     """What was absorbed: `error`, or a group or an `ActorCrashed` around it."""
-    is_permanent: bool = False
-    """Whether it has ended a supervised actor for good."""
 
     def describe(self) -> str:
-        if self.is_permanent:
-            return (
-                f"Actor {self.place} failed permanently with {self.error!r}, and the failure was not observed. Watch "
-                "it or await `wait_stopped()` before it fails."
-            )
         if (assertion := assertion_in(self.error)) is not None:
             return f"An assertion failed in {self.place}: {assertion!r}"
         line = application_line(self.error)

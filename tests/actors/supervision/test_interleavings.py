@@ -153,7 +153,7 @@ async def test_stop_during_restart_leaks_nothing(system: System, strategy: str, 
 
 @explored(schedules=scaled(8, 40), unhealthy=True)
 async def test_wait_stopped_observes_the_failure(system: System) -> None:
-    """Otherwise the failure would be in `unseen_failures`, and the test system would raise."""
+    """Otherwise the test system would raise."""
     lives = IncarnationLog()
     supervision = await system.supervise(one_for_one(on={Crash: "stop"}), Child(Worker, lives, "", name="a"))
     ref = supervision.child("a", Worker)

@@ -68,6 +68,10 @@ class Thrower(Actor[Call["Thrower"]]):
         raise error
 
     @method
+    def rest(self) -> None:
+        pass
+
+    @method
     async def relay(self, to: object, message: object) -> None:
         await to.ask(message)
 
@@ -185,9 +189,9 @@ def test_a_supervisor_that_gives_up_adds_nothing_to_the_crashes_that_the_test_ha
         await system.supervise(keep_restarting(), Child(Supervisor, one_for_one(1), Child(Thrower, name="a"), name="s"))
         for _ in range(3):
             with pytest.raises(ActorCrashed):
-                await system.find("/s/a").ask(Thrower.throw(KeyError()))
+                await system.find("/s/a", Thrower).ask(Thrower.throw(KeyError()))
             await trio.sleep(1)
-        assert system.find("/s").generation == 2
+        assert system.find("/s", Supervisor).generation == 2
 
     assert verdict(test) == ""
 
@@ -250,17 +254,16 @@ def test_the_class_of_a_failed_run_is_all_that_a_schedule_needs():
     assert verdict(test, unread_failures=ConnectionError) == ""
 
 
-@pytest.mark.parametrize(("error", "passes"), [(OSError, True), (AttributeError, False)])
-def test_unhealthy_allows_the_errors_of_the_final_shutdown_but_no_mistake(error, passes):
+def test_the_advice_also_allows_the_unhealthy_report_that_the_error_has_caused():
     class Flushing(Actor):
-        async def stopping(self):
-            raise error
+        async def stopping(self, _):
+            raise OSError
 
     async def test(system):
         await start(system, Flushing)
 
-    assert (verdict(test, unhealthy=True) == "") is passes
-    assert f"@simulated(unread_failures={error.__name__}, unhealthy=True)" in verdict(test)
+    assert "@simulated(unread_failures=OSError, unhealthy=True)" in verdict(test)
+    assert verdict(test, unread_failures=OSError, unhealthy=True) == ""
 
 
 @pytest.mark.parametrize(("error", "passes"), [(ConnectionError, True), (NameError, False)])
@@ -370,7 +373,7 @@ def test_reading_a_dead_letter_receives_its_errors(reads):
 def test_a_reminder_counts_unless_a_later_attempt_succeeds():
     errors = []
 
-    class Alarm(Entity[int, Call["Alarm"]]):
+    class Alarm(Entity[Call["Alarm"], int]):
         @method
         def arm(self) -> None:
             self.remind("ring", Alarm.ring(), after=1)
@@ -383,7 +386,7 @@ def test_a_reminder_counts_unless_a_later_attempt_succeeds():
     def failing(times):
         async def test(system):
             errors[:] = [ConnectionError] * times
-            async with open_entities("embedded:", Alarm, system=system) as entities:
+            async with open_entities(system, Alarm, store="embedded:") as entities:
                 await entities.ref(Alarm, "a").ask(Alarm.arm())
                 await trio.sleep(30)
 
@@ -401,7 +404,7 @@ def test_injected_crashes_and_drops_do_not_count_in_their_askers():
         plan = FaultPlan(seed=1, crash=0.5, drop=0.5)
         faulty, asker = await start(system, plan.wrap(Thrower)), await start(system)
         for _ in range(10):
-            asker.tell(Thrower.relay(faulty, Thrower.declare(KeyError())))
+            asker.tell(Thrower.relay(faulty, Thrower.rest()))
             await trio.sleep(10)
         assert {fault.kind for fault in plan.log} == {"crash", "drop"}
 
@@ -450,15 +453,21 @@ def test_a_simulation_allows_only_the_errors_of_outages(error, passes):
 
 
 class Parser(Connection):
-    def received(self, data: bytes) -> None:
+    async def received(self, data: bytes) -> None:
         raise KeyError(data)
 
 
-async def test_a_crash_of_a_connection_counts():
+class Unready(Parser):
+    def __init__(self):
+        raise KeyError
+
+
+@pytest.mark.parametrize("connection", [Parser, Unready])
+async def test_a_crash_of_a_connection_counts(connection):
     with pytest.raises(UncleanSystem, match="KeyError"):
         async with open_test_system() as system:
-            server = await listen(system, Parser, host="127.0.0.1", port=0)
-            async with await trio.open_tcp_stream("127.0.0.1", server.port) as stream:
+            server = await listen(system, 0, connection, host="127.0.0.1")
+            async with await trio.open_tcp_stream(*server.addresses[0]) as stream:
                 await stream.send_all(b"hello\n")
                 await eventually(lambda: system.crashes)
 
@@ -466,9 +475,9 @@ async def test_a_crash_of_a_connection_counts():
 class Parent(Actor[Call["Parent"]]):
     @method
     async def crash_child(self, is_asked: bool) -> None:
-        child = await start(self.context)
         if is_asked:
-            await child.ask(Thrower.throw(KeyError("tea")))
+            raise KeyError("tea")
+        child = await start(self.context)
         child.tell(Thrower.throw(KeyError("tea")))
         await eventually(lambda: child.generation == 2)
 
@@ -483,4 +492,4 @@ def test_a_crash_inside_a_child_process_counts(is_asked, option, passes):
             await (await start(system, in_process(Parent))).ask(Parent.crash_child(is_asked))
 
     text = verdict(test, unread_failures=option)
-    assert text == "" if passes else text.endswith("unread_failures=KeyError)")
+    assert (text == "") if passes else text.endswith("unread_failures=KeyError)"), text

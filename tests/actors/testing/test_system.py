@@ -121,7 +121,7 @@ def test_an_actor_that_runs_into_the_deadline_makes_the_report_unhealthy() -> No
 
 
 def test_unobserved_supervised_failure_fails_the_test() -> None:
-    with pytest.raises(UncleanSystem, match="/one failed permanently with ValueError") as caught:
+    with pytest.raises(UncleanSystem, match="/one raised ValueError: broken") as caught:
         run(temporary)
     ((path, cause),) = caught.value.unread
     assert path == "/one"
@@ -140,7 +140,7 @@ def test_stop_directive_is_a_permanent_failure() -> None:
         supervision.child("one", Counter).tell(Break())
         await trio.sleep(1)
 
-    with pytest.raises(UncleanSystem, match="/one failed permanently"):
+    with pytest.raises(UncleanSystem, match="/one raised ValueError"):
         run(body)
 
 
