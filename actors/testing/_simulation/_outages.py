@@ -5,9 +5,9 @@ from __future__ import annotations
 import trio
 
 from actors import ActorStopped, MailboxFull, MessageDropped, NoMembers, SystemStopped
-from actors.mq._errors import ChannelClosed, ClientClosed, CloseFailed, DeliveryEnded, PutInterrupted
-from actors.node._errors import DeliveryUnknown, NodeLost, NodeStopped, NotDelivered, RemoteFailure
-from actors.tubes._errors import TubesError
+from actors.mq import ChannelClosed, ClientClosed, CloseFailed, DeliveryEnded, PutInterrupted
+from actors.node import DeliveryUnknown, NodeLost, NodeStopped, NotDelivered, RemoteFailure
+from actors.tubes import TubesError
 from leases import HoldingError, StoreError
 from lifecycle import OperationalError
 from transport import TransportError

@@ -140,6 +140,7 @@ def test_an_asyncio_job_and_its_timeout_are_excused():
     assert attempts == [1, 1]
 
 
+@pytest.mark.actor_system(unread_failures=ChildProcessError)
 async def test_a_child_process_is_excused_for_a_listed_error_but_not_for_its_death(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     async with process_jobs.app.open(store="sqlite:app.db"):

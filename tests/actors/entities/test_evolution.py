@@ -59,6 +59,7 @@ async def test_state_is_upgraded_on_load_and_stored_at_its_first_turn(autojump_c
         assert await entities.ref(Renamed, "b").ask(Read()) == ["xxy"]
 
 
+@pytest.mark.actor_system(unread_failures=InvalidState)
 @pytest.mark.parametrize(
     ("version", "upgrades", "problem"),
     [

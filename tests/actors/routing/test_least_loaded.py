@@ -18,6 +18,7 @@ from actors import (
     Group,
     Inbox,
     Mailbox,
+    MessageRefused,
     Request,
     Router,
     Terminated,
@@ -141,6 +142,7 @@ async def function_member(inbox, world):
         world.compare()
 
 
+@pytest.mark.actor_system(unread_failures=(Crash, MessageRefused))
 @pytest.mark.parametrize("seed", range(scaled(2, 12, soak=200)))
 async def test_picks_are_those_of_a_scan(autojump_clock, caplog, seed):
     caplog.set_level(logging.CRITICAL, "tenure")

@@ -179,8 +179,8 @@ def failing(tmp_path_factory: pytest.TempPathFactory) -> str:
     [
         ("test_leak", r"Tasks leaked.*/ignore_cancel was still running.*1 task still running"),
         ("test_unhealthy", "The shutdown report is unhealthy"),
-        ("test_unread[inline]", "Actor /broken failed permanently with ValueError"),
-        ("test_unread[queued]", "Actor /broken failed permanently with ValueError"),
+        ("test_unread[inline]", "/broken raised ValueError"),
+        ("test_unread[queued]", "/broken raised ValueError"),
         ("test_unsupervised", "actors failed in system 'system'"),
         ("test_deadlock", "all tasks are blocked and no timer or timeout is pending"),
         ("test_itself", "assert 'this' == 'that'"),
@@ -201,7 +201,7 @@ import time
 import pytest
 
 async def test_virtual(actor_system):
-    await actor_system.service.lanes.storage_io.run(time.sleep, 0.2, task_timeout=30)
+    await actor_system.service.lanes.storage_io.run(time.sleep, 1.5, task_timeout=30)
 
 @pytest.mark.actor_system(real_clock=True)
 async def test_real(actor_system):

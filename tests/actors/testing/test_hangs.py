@@ -98,7 +98,7 @@ def test_a_long_wait_that_makes_progress_passes_beside_a_blocked_actor(worker):
     assert run_virtual(main) >= 2000
 
 
-def test_with_the_option_a_wait_for_a_service_that_keeps_its_lease_fails():
+def test_a_wait_for_a_service_that_keeps_its_lease_fails():
     async def main():
         async with open_test_system() as system, open_leases("embedded:") as leases, leases.claim("leader"):
             await system.wait_stopped()
@@ -107,7 +107,7 @@ def test_with_the_option_a_wait_for_a_service_that_keeps_its_lease_fails():
         run_virtual(main)
 
 
-def test_with_the_option_a_timeout_allows_a_long_wait():
+def test_a_timeout_allows_a_long_wait():
     async def main():
         async with open_test_system() as system:
             teller = await system.spawn(Teller)
@@ -119,7 +119,7 @@ def test_with_the_option_a_timeout_allows_a_long_wait():
 
 
 @pytest.mark.parametrize("wait", ["ask", "wait_idle"])
-def test_with_the_option_a_long_wait_for_a_handler_that_makes_progress_passes(wait):
+def test_a_long_wait_for_a_handler_that_makes_progress_passes(wait):
     async def main():
         async with open_test_system() as system:
             teller = await system.spawn(Teller)

@@ -166,7 +166,7 @@ def test_wait_stopped_observes_a_failure() -> None:
     run(body)
 
 
-def test_restarted_crash_is_not_a_permanent_failure() -> None:
+def test_a_restarted_crash_fails_the_test_unless_its_class_is_allowed() -> None:
     async def body(system: System) -> None:
         supervision = await system.supervise(one_for_one(), Child(Counter, name="one"))
         counter = supervision.child("one", Counter)
@@ -175,7 +175,9 @@ def test_restarted_crash_is_not_a_permanent_failure() -> None:
             assert await counter.ask(Add(1)) == 1
         assert counter.generation == 3
 
-    run(body)
+    with pytest.raises(UncleanSystem, match="/one raised ValueError"):
+        run(body)
+    run(body, unread_failures=ValueError)
 
 
 def test_escalated_failure_propagates_unchanged() -> None:
@@ -216,7 +218,7 @@ def test_inline_dispatch_can_be_switched_off(inline: bool) -> None:
     run(body, inline=inline)
 
 
-def test_failed_ask_does_not_observe_the_termination() -> None:
+def test_a_failed_ask_observes_a_permanent_failure() -> None:
     async def body(system: System) -> None:
         supervision = await system.supervise(one_for_one(), Child(Fragile, name="one", restart="temporary"))
         fragile = supervision.child("one", Fragile)
@@ -224,8 +226,7 @@ def test_failed_ask_does_not_observe_the_termination() -> None:
             await fragile.ask(Add(1))
         await trio.sleep(1)
 
-    with pytest.raises(UncleanSystem, match="/one failed permanently"):
-        run(body)
+    run(body)
 
 
 class Fragile(Actor[Add]):

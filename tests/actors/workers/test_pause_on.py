@@ -104,6 +104,7 @@ async def test_a_job_that_keeps_failing_among_healthy_ones_is_given_up(queue):
     assert (server.refused, len(server.done)) == (4, 30)
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 async def test_a_paused_worker_stops_at_once_and_the_next_has_all_deliveries(queue):
     server, calls = Server(is_up=False), Counter()
 
