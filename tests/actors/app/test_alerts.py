@@ -182,6 +182,45 @@ async def test_only_an_incident_raises_its_alert(
     evaluate(promtool, tmp_path, rules, test)
 
 
+def limited_job(app, per_day, starts, minutes, paused="0"):
+    """Return the series of a process in which the job "sms" has a backlog. `starts` counts them up to a minute."""
+    job, samples = f'{{app="{app}",name="sms",instance="{app}:9100"}}', range(0, minutes + 1, 4)
+    series = {
+        f"tenure_jobs_wait_seconds{job}": [60 * minute for minute in samples],
+        f"tenure_jobs_rate_limit{job}": [f"{per_day / 86_400:.9f}" for _ in samples],
+        f"tenure_jobs_paused{job}": [paused for _ in samples],
+        f'tenure_channels_messages_total{{channel="sms",event="got",instance="{app}:9100"}}': map(starts, samples),
+    }
+    return [{"series": name, "values": " ".join(map(str, values))} for name, values in series.items()]
+
+
+@pytest.mark.parametrize(
+    ("per_day", "last_quiet", "first_firing"), [(9, 356, 364), (100, 356, 364), (170, 356, 364), (14_400, 8, 12)]
+)
+def test_jobs_fall_behind_fires_only_for_the_stuck_one_of_the_apps_that_share_a_name(
+    promtool, tmp_path, per_day, last_quiet, first_firing
+):
+    end = 7 * HOUR
+    inputs = [
+        *limited_job("stuck", per_day, lambda _: 3, end),
+        *limited_job("busy", per_day, lambda minute: minute * per_day // DAY, end),
+        *limited_job("paused", per_day, lambda _: 3, end, paused="1"),
+        *limited_job("daily", 1, lambda _: 1, end),
+    ]
+    stuck = [{"exp_labels": {"app": "stuck", "name": "sms"}}]
+    checks = [
+        {"eval_time": f"{minute}m", "alertname": "JobsFallBehind", "exp_alerts": alerts}
+        for minutes, alerts in ((range(0, last_quiet + 1, 4), []), (range(first_firing, end, 4), stuck))
+        for minute in minutes
+    ]
+    test = {
+        "rule_files": ["rules.yml"],
+        "evaluation_interval": "4m",
+        "tests": [{"interval": "4m", "input_series": inputs, "alert_rule_test": checks}],
+    }
+    evaluate(promtool, tmp_path, only_rule("JobsFallBehind"), test)
+
+
 async def scrape_schedule(period, durations, minutes):
     """Return promtool's input series for a schedule that runs beside a healthy one. All times are in minutes.
 
@@ -242,13 +281,18 @@ async def test_ticks_missed_fires_for_a_stalled_schedule_of_any_period(
         for first, last in spans
         for minute in range(first, last + 1)
     ]
-    (group,) = yaml.safe_load((ROOT / "docs/prometheus/alerts.yml").read_text())["groups"]
-    group["rules"] = [rule for rule in group["rules"] if rule["alert"] == "TicksMissed"]  # The others only cost time.
     test = {
         "rule_files": ["rules.yml"],
         "tests": [{"interval": f"{SCRAPE_INTERVAL}m", "input_series": inputs, "alert_rule_test": checks}],
     }
-    evaluate(promtool, tmp_path, yaml.safe_dump({"groups": [group]}), test)
+    evaluate(promtool, tmp_path, only_rule("TicksMissed"), test)
+
+
+def only_rule(alert):
+    """Return the rule file without the other alerts, which only cost time."""
+    (group,) = yaml.safe_load((ROOT / "docs/prometheus/alerts.yml").read_text())["groups"]
+    group["rules"] = [rule for rule in group["rules"] if rule["alert"] == alert]
+    return yaml.safe_dump({"groups": [group]})
 
 
 def evaluate(promtool, folder, rules, test):
