@@ -13,6 +13,7 @@ from actors._errors import InvalidSetting, InvalidStrategy, NotABody
 from actors._supervision._backoff import Backoff
 from actors._supervision._child import check_arguments
 from actors._supervision._policy import one_for_one
+from lifecycle._util._callables import is_async
 from lifecycle._util._durations import to_optional_seconds
 from lifecycle._util._validation import is_integer, is_number
 
@@ -42,6 +43,7 @@ class KeySettings:
     """The strategy of a key that no message would start again."""
     idle_timeout: float
     max_keys: int
+    label: Callable[[Any], object] | None
 
 
 def check_settings(
@@ -53,6 +55,7 @@ def check_settings(
     strategy: Strategy | None,
     idle_timeout: float | timedelta | None,
     max_keys: int,
+    label: Callable[[Any], object] | None,
 ) -> KeySettings:
     """Return the settings, or raise `InvalidSetting` or `NotABody`."""
     if strategy is not None:
@@ -62,6 +65,8 @@ def check_settings(
         raise InvalidSetting(f"idle_timeout must be None or a number of seconds above 0 (got {idle_timeout!r})")
     if not is_integer(max_keys, 1):
         raise InvalidSetting(f"max_keys must be an integer of at least 1 (got {max_keys!r})")
+    if label is not None and (not callable(label) or is_async(label)):
+        raise InvalidSetting(f"label must be a function that is not async, such as str (got {label!r})")
     if is_actor(body):
         raise NotABody(repr(body), "a single instance, which all keys would share")
     sample = body_of(body, (None, *args), inline=True)
@@ -80,6 +85,7 @@ def check_settings(
         poller_strategy=strategy or _DEFAULT_POLLER_STRATEGY,
         idle_timeout=seconds or inf,
         max_keys=max_keys,
+        label=label,
     )
 
 
