@@ -5,11 +5,11 @@ Keys are bytes in every store, so a prefix is a range of the primary key, whatev
 
 from __future__ import annotations
 
-import os.path
 from contextlib import closing
+from functools import partial
+from pathlib import Path
 from typing import TYPE_CHECKING, Final, TypeAlias, cast
 
-from leases import NotAStore
 from leases.postgres._binary import decode_rows
 from leases.postgres._settings import SET_PLANNER
 from lifecycle._util._parse import is_postgres_url
@@ -34,7 +34,9 @@ PAGE_ROWS: Final = 1000
 PAGE_BYTES: Final = 4_000_000
 """A page also ends with the state that brings it to this size."""
 
-_NO_TABLES: Final = "it has no entity tables; check the path, or run the app on it once"
+_IS_UNUSED: Final = """SELECT count(*) WHERE current_schema() IS NOT NULL
+    AND to_regclass('tenure_entity_meta') IS NULL AND to_regclass('tenure_entity_states') IS NULL"""
+"""A role that may use no schema sees no tables either, but must get an error."""
 
 
 class KeyRange(Struct, frozen=True):
@@ -93,18 +95,28 @@ def postgres_script(keys: KeyRange) -> str:
 
 
 async def scan_on_demand(url: str, store: BlockingStore, keys: KeyRange) -> list[Row]:
-    """Return a page through the connections of a process that does not run its app. It blocks. Raises `StoreError`."""
+    """Return a page through the connections of a process that does not run its app. It blocks. Raises `StoreError`.
+
+    The first host creates the entity tables. Until then, there are no entities, and this creates nothing.
+    """
     if is_postgres_url(url):
-        query = cast("BlockingPostgres", store).query
-        check_metadata(store.uid, decode_rows(query("list entities", SELECT_METADATA, ())), None)
-        return decode_rows(query("list entities", postgres_script(keys), None))
-    if not os.path.exists(store.uid.removeprefix("sqlite:")):  # noqa: ASYNC240 (a read must not create the file)
-        raise NotAStore(store.uid, _NO_TABLES)
+        query = partial(cast("BlockingPostgres", store).query, "list entities")
+        if decode_rows(query(_IS_UNUSED, ())) == [(1,)]:
+            return []
+        check_metadata(store.uid, decode_rows(query(SELECT_METADATA, ())), None)
+        return decode_rows(query(postgres_script(keys), None))
+    if _is_new_file(Path(store.uid.removeprefix("sqlite:"))):
+        return []
     return await cast("BlockingSqlite", store).read("list entities", _scan_checked, store.uid, keys)
+
+
+def _is_new_file(path: Path) -> bool:
+    """Without its directory, no host could create it either, so reading it must report that error."""
+    return path.parent.is_dir() and not path.exists()
 
 
 def _scan_checked(transaction: JobTransaction, uid: str, keys: KeyRange) -> list[Row]:
     if (metadata := read_metadata(transaction.connection)) is None:
-        raise NotAStore(uid, _NO_TABLES)
+        return []
     check_metadata(uid, metadata, None)
     return scan_sqlite(transaction.connection, keys)

@@ -152,14 +152,29 @@ async def test_a_blocking_listing_refuses_to_block_the_app():
             next(app.states_sync(Note))
 
 
-async def test_a_store_without_entity_tables_does_not_look_empty(url):
+async def test_a_store_on_which_the_app_has_never_run_has_no_entities(url):
     app = outside(url)
-    with pytest.raises(NotAStore, match=r"no entity tables|tenure_entity_meta"):
-        await listed(app)
+
+    @app.job
+    def job() -> None: ...
+
+    assert await listed(app) == []
     assert not await trio.Path(url.removeprefix("sqlite:")).exists()
+    await job.enqueue()
+    assert await listed(app) == []
     async with serving(url) as entities:
         await write(entities, {"a": "x"})
     assert await run_sync(list, app.states_sync(Note)) == [("a", "x")]
+    app.disconnect()
+
+
+async def test_a_store_that_no_host_could_use_does_not_look_empty(url, tmp_path):
+    if url.startswith("sqlite:"):
+        app = outside(f"sqlite:{tmp_path}/missing/entities.db")
+    else:
+        app = outside(f"{url}{'&' if '?' in url else '?'}options=-csearch_path%3Dmissing")
+    with pytest.raises(NotAStore, match=r"does not exist|search_path"):
+        await listed(app)
     app.disconnect()
 
 
