@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+from collections import Counter
+
 import pytest
 import trio
 
 from actors import open_system
 from actors.entities import open_entities
+from actors.entities._hosts._gateway import Gateway
 from actors.entities._partition_map import partition_of
 from tests._scale import scaled
 
-from ._journal import Read, Script, Write, in_order
+from ._journal import Journal, Read, Script, Write, in_order
 from ._servers import KEYS, REBALANCING, TTL, Server, counting, each, start
 
 pytestmark = pytest.mark.tenure_simulation(seeds=scaled(1, 2, soak=5), check_replay=False)
@@ -240,3 +243,27 @@ async def test_a_request_that_waits_for_a_handover_stays_ahead_of_a_reminder(sim
         await trio.sleep(0.5)
         a.host.resume()
     assert await a.ask_all(Read()) == each(["punctual", "r"])
+
+
+async def test_a_forwarded_request_does_not_overtake_one_that_is_on_its_way_back(simulation, monkeypatch):
+    """The owner returns the first request but keeps the second, as if that had moved ahead of a reminder."""
+    a, _ = await start(simulation, "ab")
+    submit, first_calls, counts = Gateway._submit, {}, Counter()
+
+    def hold_and_return_the_first(gateway, call, after):
+        counts[call.entity] += 1
+        if counts[call.entity] == 1:
+            first_calls[call.entity] = call
+            return None
+        if counts[call.entity] == 3:
+            gateway.retry(first_calls[call.entity], "the partition is moving")
+        return submit(gateway, call, after)
+
+    async def write_three(entities, key):
+        await in_order(*(entities.ref(Journal, key).ask(Write(text)) for text in "123"))
+
+    monkeypatch.setattr(Gateway, "_submit", hold_and_return_the_first)
+    await a.run(lambda entities: in_order(*(write_three(entities, key) for key in KEYS)))
+    forwarded = [key.decode() for _, key in first_calls]
+    assert forwarded
+    assert await a.ask_all(Read(), forwarded) == [["2", "1", "3"]] * len(forwarded)
