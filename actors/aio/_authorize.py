@@ -9,6 +9,7 @@ from urllib.parse import unquote
 
 import trio
 
+from lifecycle._util._error_observers import report_caught
 from lifecycle._util._logs import get_logger
 
 from ._to_asyncio import run_on_asyncio
@@ -33,7 +34,8 @@ async def is_accepted(result: Callable[[], object]) -> bool:
         # An anonymous user object and a 401 response are truthy too.
         if verdict and verdict is not True:
             raise TypeError(f"authorize must return True or False (got {type(verdict).__qualname__})")
-    except Exception:
+    except Exception as error:
+        report_caught(error, "the authorize callback", excuse="possibly handled")  # It may refuse a client by raising.
         _log.exception("The authorize callback of AdminApp failed, so the request is not authorized")
         return False
     return verdict is True

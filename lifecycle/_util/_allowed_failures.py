@@ -86,17 +86,18 @@ def allowed_failures(option: object, usage: str) -> AllowedFailures:
 
 def _import_of(cls: type[BaseException]) -> tuple[str, str]:
     """Return the module and name of `cls`, or of the nearest base class that a decorator can refer to."""
-    named = next(each for each in cls.__mro__ if _is_importable(each))
+    named = next(each for each in cls.__mro__ if _found_by_name(each) is each)
     module = named.__module__
     is_at_hand = module in ("builtins", "__main__") or module.rpartition(".")[2].startswith("test_")
     return "" if is_at_hand else module, named.__qualname__
 
 
-def _is_importable(cls: type) -> bool:
+def _found_by_name(cls: type) -> object:
+    """Return what has the module and name of `cls`, if that module has been imported."""
     found: object = sys.modules.get(cls.__module__)
     for name in cls.__qualname__.split("."):
         found = getattr(found, name, None)
-    return found is cls
+    return found
 
 
 def origins(error: BaseException) -> Iterator[BaseException]:
@@ -132,4 +133,8 @@ def _class_of(error: BaseException) -> type[BaseException]:
             if each.__qualname__ == identity[0]:
                 return each
             classes += type.__subclasses__(each)
+    if getattr(type(error), "is_copy_", False):  # from the child process of a job
+        original = _found_by_name(type(error))
+        if isinstance(original, type) and issubclass(original, BaseException):
+            return original
     return type(error)

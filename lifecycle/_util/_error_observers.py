@@ -8,7 +8,7 @@ These functions work in any thread, and do nothing in production. `UnseenFailure
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Literal, Protocol, TypeAlias
+from typing import TYPE_CHECKING, Final, Literal, Protocol, TypeAlias
 
 import trio
 
@@ -27,6 +27,14 @@ class Receiver(Protocol):
     """An actor that is given an error."""
 
     is_probe: bool
+
+
+class _NotTheTest:
+    is_probe = False
+
+
+NOT_THE_TEST: Final[Receiver] = _NotTheTest()
+"""The receiver of an error that is expected, but that the test does not look at. A mistake in the code still counts."""
 
 
 def is_observed() -> bool:

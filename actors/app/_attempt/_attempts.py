@@ -17,6 +17,7 @@ from actors.app._current import CURRENT, JobAttempt, call_as
 from actors.app._info import utc_time
 from actors.mq import PayloadDamaged
 from lifecycle import leaves
+from lifecycle._util._error_observers import report_caught
 from lifecycle._util._event_loop import ASYNCIO_ON_TRIO
 from lifecycle._util._text import error_text
 from transport.wire._values import UnknownFields
@@ -101,8 +102,11 @@ class Announcement(NamedTuple):
 
         attempt = attrs.evolve(describe(job, *call[:3]), is_last=self.is_final)
         function = HookedCall(job, attempt, call.headers, fail, Attempt()).call if self.to_hooks else fail
-        with suppress(BaseException):
+        try:
             call_with_connections(job.name, partial(call_as, attempt, function))
+        except BaseException as raised:  # noqa: ASYNC103 (nothing is awaited)
+            if raised is not error:  # A hook may replace the error on purpose.
+                report_caught(raised, f"a hook of job {job.name} {attempt.id}", excuse="possibly handled")
         BaseException.with_traceback(error, traceback)
 
 

@@ -14,6 +14,7 @@ import trio
 from actors._workers._handler import TIMEOUT, timeout_error
 from actors.app._retry import is_snooze
 from lifecycle._util._callables import name_of
+from lifecycle._util._error_observers import report_caught
 from lifecycle._util._exceptions import is_from_signal, leaves, split_cancelled
 from lifecycle._util._logs import get_logger
 
@@ -143,6 +144,7 @@ class HookedCall:
         interruption, self._interruption = self._interruption, None
         if interruption is not None and error is not interruption:
             if error is not None:
+                report_caught(error, f"a hook of job {self._job.name} {self._attempt.id}", excuse="possibly handled")
                 text = "An around_attempt hook raised while job %s %s was being interrupted."
                 _log.warning(text, self._job.name, self._attempt.id, exc_info=error)
             raise interruption

@@ -83,7 +83,8 @@ def describe_exit(status: int | None) -> str:
 
 @lru_cache(maxsize=1000)
 def _class(module: str, name: str, base: type[Exception]) -> Any:
-    return type(name.rpartition(".")[2], (base,), {"__module__": module, "__qualname__": name, "__str__": _text})
+    attributes = {"__module__": module, "__qualname__": name, "__str__": _text, "is_copy_": True}
+    return type(name.rpartition(".")[2], (base,), attributes)
 
 
 def _text(error: BaseException) -> str:

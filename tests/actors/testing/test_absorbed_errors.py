@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from contextlib import suppress
+from contextlib import contextmanager, nullcontext, suppress
 
 import pytest
 import trio
@@ -15,6 +15,7 @@ from actors import (
     Call,
     Child,
     DoNotRetry,
+    Mailbox,
     MessageRefused,
     Supervisor,
     keep_restarting,
@@ -43,7 +44,7 @@ from actors.testing import (
 )
 from leases import open_leases
 from leases.memory import MemoryStore
-from lifecycle import FixedRate, Schedule
+from lifecycle import Budget, FixedRate, Schedule
 
 
 def verdict(test, **options):
@@ -348,6 +349,54 @@ async def lists_it(job, _):
 def test_reading_a_failed_job_receives_its_errors_except_assertions(then):
     assert verdict(running_a_job([KeyError(), TypeError()], then, retries=1)) == ""
     assert "assertion failed in job mail" in verdict(running_a_job([AssertionError()], then, retries=0))
+
+
+@pytest.mark.parametrize(("error", "passes"), [(KeyError, True), (NameError, False)])
+def test_polling_a_job_until_it_succeeds_does_not_excuse_a_mistake(error, passes):
+    async def polls(job, job_id):
+        assert (await job.get(job_id)).state == "retrying"
+        await trio.sleep(60)
+        assert (await job.get(job_id)).state == "succeeded"
+
+    assert (verdict(running_a_job([error()], polls, backoff=Backoff(70, max=70))) == "") is passes
+
+
+@pytest.mark.parametrize("place", ["job", "hook"])
+@pytest.mark.parametrize(("error", "passes"), [(ConnectionError, True), (NameError, False)])
+def test_a_mistake_counts_while_a_job_is_cancelled(place, error, passes):
+    async def test(_):
+        app = App("shop", "embedded:")
+
+        @contextmanager
+        def failing_cleanup(_=None):
+            try:
+                yield
+            finally:
+                raise error
+
+        if place == "hook":
+            app.around_attempt(failing_cleanup)
+
+        @app.job
+        async def mail() -> None:
+            with failing_cleanup() if place == "job" else nullcontext():
+                await trio.sleep_forever()
+
+        async with app.open():
+            job_id = await mail.enqueue()
+            await trio.sleep(1)
+            await mail.cancel(job_id)
+            await trio.sleep(5)
+
+    assert (verdict(test) == "") is passes
+
+
+def test_an_error_of_a_mailboxs_size_function_counts():
+    async def test(system):
+        mailbox = Mailbox(budget=Budget.root("bytes", bytes=100), size=lambda message: message.text)
+        (await system.spawn(Thrower, mailbox=mailbox)).tell(Thrower.rest())
+
+    assert "the size function of /Thrower-1 raised AttributeError" in verdict(test)
 
 
 @pytest.mark.parametrize("reads", [False, True])

@@ -153,3 +153,84 @@ def test_a_test_that_stops_the_fixtures_system_is_told_how_to_test_a_shutdown(tm
     done = run_pytest(tmp_path)
     assert "1 failed, 1 passed" in done.stdout, done.stdout
     assert "put the work in `async with open_test_system() as system:`" in done.stdout
+
+
+TESTER = """
+from actors import handles
+from actors.app import JobEnded
+from actors.entities import Entity
+
+app = App("shop", "embedded:")
+ERRORS = {each.__name__: each for each in (AssertionError, KeyError, NameError)}
+
+@app.job(retries=0)
+def fail(name: str) -> None:
+    raise ERRORS[name]
+
+@app.entity
+class Order(Entity[Call["Order"] | JobEnded, int]):
+    @method
+    def place(self, name: str) -> None:
+        self.enqueue(fail, name)
+
+    @method
+    def throw_later(self, name: str) -> None:
+        self.remind("throw", Order.throw(name), after=1)
+
+    @method
+    def throw(self, name: str) -> None:
+        raise ERRORS[name]
+
+    @handles(JobEnded)
+    def ended(self, msg: JobEnded) -> None:
+        pass
+
+@pytest.mark.parametrize("name", ERRORS)
+@pytest.mark.parametrize("how", ["ignored", "read", "raised", "ended", "reminder", "raised_reminder"])
+def test_it(how, name):
+    with app.testing() as jobs:
+        if how in ("ignored", "read", "raised"):
+            fail.enqueue_sync(name)
+        else:
+            app.ref(Order, "a").send_sync(Order.place(name) if how == "ended" else Order.throw_later(name))
+        if how.startswith("raised"):
+            with pytest.raises(ERRORS[name]):
+                jobs.run(during=1.1)
+        else:
+            jobs.run(raises=False, during=1.1)
+        if how == "read":
+            assert fail.list_sync("failed")
+"""
+
+
+def test_a_tester_that_does_not_raise_hides_no_mistake(tmp_path):
+    (tmp_path / "test_it.py").write_text(PROGRAM + TESTER)
+    done = run_pytest(tmp_path, "-rf")
+    unread = {f"{how}-{name}" for how in ("ignored", "ended", "reminder") for name in ("AssertionError", "NameError")}
+    assert {*re.findall(r"FAILED \S+\[(\S+)\]", done.stdout)} == {*unread, "read-AssertionError"}, done.stdout
+    assert "7 failed, 11 passed" in done.stdout
+
+
+CHILDREN = """
+from actors import Backoff
+from actors.app import current_job
+
+app = App("shop", "embedded:")
+
+@app.job(process=True, backoff=Backoff(0.01), keep_result=60)
+def render(code: str) -> None:
+    if current_job().attempt == 1:
+        exec(code)
+
+@pytest.mark.actor_system(unread_failures=TypeError)
+async def test_it():
+    async with app.open():
+        for code in ("{}['tea']", "len(7)", "typo", "assert 1 > 2"):
+            await render.result(await render.enqueue(code))
+"""
+
+
+def test_the_errors_of_a_jobs_child_process_keep_their_classes(tmp_path):
+    (tmp_path / "test_it.py").write_text(PROGRAM + CHILDREN)
+    done = run_pytest(tmp_path)
+    assert "unread_failures=(TypeError, NameError, AssertionError))" in done.stdout, done.stdout
