@@ -17,7 +17,6 @@ import msgspec
 from actors._errors import InvalidSetting
 from actors._telemetry._tracing import TracedJob, TracedMessage
 from lifecycle._util._callables import call_target, layers, name_of, own_signature
-from lifecycle._util._error_observers import report_caught
 from lifecycle._util._logs import get_logger
 
 if TYPE_CHECKING:
@@ -158,7 +157,6 @@ class Tracing:
             BaseException.with_traceback(error, traceback)
 
     def _report(self, error: Exception) -> None:
-        report_caught(error, "the tracer")
         if not self._has_logged:
             self._has_logged = True
             _log.warning("The tracer raised an error, so spans may be missing. This is logged once.", exc_info=error)

@@ -223,7 +223,12 @@ async def accept_later(scope):
         (lambda scope: False, True, None),
         (lambda scope: None, True, None),
         (lambda scope: scope["user"], True, "KeyError"),
-        (lambda scope: object(), True, "must return True or False"),
+        pytest.param(
+            lambda scope: object(),
+            True,
+            "must return True or False",
+            marks=pytest.mark.actor_system(unread_failures=TypeError),
+        ),
     ],
 )
 async def test_authorize_decides_about_reading_only(actor_system, tmp_path, caplog, authorize, redacted, logged):

@@ -38,6 +38,7 @@ from tests.actors._systems import (
     Do,
     Doer,
     DoNow,
+    Hold,
     Note,
     Recorder,
     Urgent,
@@ -49,7 +50,7 @@ from tests.lifecycle._budgets import held
 
 
 def size(message: Any) -> int:
-    return int(message.n)
+    return 0 if isinstance(message, Hold) else int(message.n)
 
 
 def nothing_left(budget: Budget) -> bool:
@@ -291,7 +292,7 @@ async def test_drop_oldest_evicts_only_as_needed(system: System) -> None:
 
 async def test_coalesce_charges_only_the_size_difference(system: System) -> None:
     budget = Budget.root("root", bytes=10)
-    mailbox = Mailbox(policy=coalesce(lambda msg: msg.n % 10), budget=budget, size=lambda msg: int(msg.n) // 10)
+    mailbox = Mailbox(policy=coalesce(lambda msg: msg.n % 10), budget=budget, size=lambda msg: size(msg) // 10)
     log: list[int] = []
     target = await system.spawn(Recorder, log, mailbox=mailbox)
     release = await busy(target)
@@ -595,6 +596,7 @@ async def test_topic_counts_budget_rejections_as_missed(system: System) -> None:
     assert nothing_left(budget)
 
 
+@pytest.mark.actor_system(unread_failures=ZeroDivisionError)
 async def test_a_message_that_has_no_size_counts_no_bytes(system: System) -> None:
     budget = Budget.root("root", bytes=1)
     for measure in (lambda _: 1 // 0, lambda _: "1", lambda _: -5):

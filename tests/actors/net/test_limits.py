@@ -155,6 +155,7 @@ async def test_push_that_exceeds_the_whole_budget_disconnects_an_idle_client(sys
 @pytest.mark.parametrize(
     ("size", "problem"), [(lambda push: push.size, "raised AttributeError"), (str, "returned str")]
 )
+@pytest.mark.actor_system(unread_failures=AttributeError)
 async def test_size_function_that_fails_is_logged_once_for_all_connections(system, caplog, size, problem):
     class Unsized(Echo):
         mailbox = Mailbox(budget=Budget.root("pushes", bytes=100), size=size)
