@@ -7,8 +7,9 @@ import sys
 from typing import TYPE_CHECKING, Any, Literal
 
 from ._exception_tree import members
+from ._log_lines import guard_traceback, safe_message
 from ._repeated_tracebacks import SHORTEN
-from ._text import MAX_LINE, describe_error, printable_lines, try_format
+from ._text import MAX_LINE, describe_error, printable, try_format
 from ._tracebacks import is_long_chain, with_traceback_text
 
 if TYPE_CHECKING:
@@ -41,7 +42,10 @@ class GuardedLogger(_Adapter):
 
 
 def get_logger(name: str) -> GuardedLogger:
-    """Return a logger whose records are printable and bounded, so that neither a call nor a handler fails on them."""
+    """Return a logger whose records are printable and bounded, so that neither a call nor a handler fails on them.
+
+    No text in a message or an exception can start a line of the log.
+    """
     logger = logging.getLogger(name)
     logger.addFilter(_make_printable)
     return GuardedLogger(logger)
@@ -60,7 +64,7 @@ def _make_printable(record: logging.LogRecord) -> bool:
     if message is None:
         message = record.msg = f"{record.msg} (its arguments cannot be formatted)"
         record.args = ()
-    if (len(message) > MAX_LINE or not message.isprintable()) and (shown := printable_lines(message)) != message:
+    if (len(message) > MAX_LINE or not message.isprintable()) and (shown := safe_message(message)) != message:
         record.msg, record.args = shown, ()
     shorten = vars(record).pop(SHORTEN, None)
     if record.exc_info and record.exc_info[1] is not None:
@@ -68,8 +72,10 @@ def _make_printable(record: logging.LogRecord) -> bool:
         if error is not record.exc_info[1]:
             record.exc_info = type(error), error, record.exc_info[2]
         text = text.removesuffix("\n")
-        if (shown := printable_lines(text if shorten is None else shorten(error, text))) != text:
-            record.exc_text = shown  # formatters use this cache
+        if shorten is not None and (reference := shorten(error, text)) is not None:
+            record.exc_text = printable(reference)  # formatters use this cache
+        else:
+            guard_traceback(record, text, error)
     return True
 
 
@@ -144,7 +150,8 @@ class EventLog:
         where = self.where_()
         if structlog is not None and structlog.is_configured():
             more = {} if error is None else {"exc_info": with_traceback_text(error)[0]}
-            getattr(structlog.get_logger("tenure.events"), level)(event, **{**fields, **where, **more})
+            shown = try_format(safe_message, event) or event  # structlog also takes an event that is no string.
+            getattr(structlog.get_logger("tenure.events"), level)(shown, **{**fields, **where, **more})
             return
         log = get_logger("tenure.events")
         if log.isEnabledFor(LEVELS[level]):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import OrderedDict
 from typing import TYPE_CHECKING, final
 
 import trio
@@ -15,7 +16,9 @@ if TYPE_CHECKING:
 INTERVAL = 30.0
 """Minimum seconds between two warnings with the same cause."""
 
-MAX_CAUSES = 256
+MAX_CAUSES = 10_000
+MAX_OLD_CAUSES = 256
+"""Up to this many, a cause outlasts its interval, so that its next warning can count the suppressed ones."""
 
 
 @final
@@ -34,7 +37,7 @@ class RateLimitedLog:
         self._now = now
         self._log = get_logger(logger) if isinstance(logger, str) else logger
         self._context = context
-        self._logged_at: dict[str, float] = {}
+        self._logged_at: OrderedDict[str, float] = OrderedDict()
         self._suppressed: dict[str, int] = {}
         self.recovery: RecoveryLog = RecoveryLog(self._log, now, **context)
 
@@ -55,10 +58,17 @@ class RateLimitedLog:
         if is_recent:
             self._suppressed[cause] = self._suppressed.get(cause, 0) + 1
             return
-        if len(self._logged_at) >= MAX_CAUSES:
-            self._logged_at.clear()
-            self._suppressed.clear()
         self._logged_at[cause] = now
+        self._logged_at.move_to_end(cause)
         suppressed = self._suppressed.pop(cause, 0)
+        self._forget_oldest(now)
         extra = {**self._context, "cause": cause, "suppressed": suppressed, **extra}
         self._log.warning(message, *args, exc_info=exc_info, extra=extra)
+
+    def _forget_oldest(self, now: float) -> None:
+        while len(self._logged_at) > MAX_OLD_CAUSES:
+            cause, logged_at = next(iter(self._logged_at.items()))
+            if now < logged_at + INTERVAL and len(self._logged_at) <= MAX_CAUSES:
+                return
+            del self._logged_at[cause]
+            self._suppressed.pop(cause, None)

@@ -20,6 +20,7 @@ import trio
 
 from actors.app._current import CURRENT
 from lifecycle._lanes._worker_process import RemoteTraceback
+from lifecycle._util._log_lines import safe_traceback
 from lifecycle._util._logs import get_logger
 from lifecycle._util._text import try_format
 
@@ -125,7 +126,8 @@ class RecordReceiver:
         try:
             _log.error(text, sent.fields["name"], exc_info=error)
         except Exception:  # The same filter has failed again.
-            sys.stderr.writelines([text % sent.fields["name"], "\n", *format_exception(error)])
+            traceback = safe_traceback("".join(format_exception(error)), error)
+            sys.stderr.writelines([text % sent.fields["name"], "\n", traceback])
 
 
 def _handle(sent: SentRecord) -> None:
@@ -141,7 +143,9 @@ def _handle(sent: SentRecord) -> None:
         else:
             error = copy_error(sent.error)
         record.exc_info = type(error), error, None
-        record.exc_text = record.exc_text or sent.error.traceback.removesuffix("\n")
+        text = record.exc_text or sent.error.traceback.removesuffix("\n")
+        # The filter of `get_logger` has run in the child, but that does not store the traceback in the record.
+        record.exc_text = safe_traceback(text, error) if record.name.startswith("tenure.") else text
     logger, filters = logging.getLogger(record.name), logging.Filterer()
     filters.filters = without(logger.filters, code_key, sent.filters)
     passed = cast("object", filters.filter(record))

@@ -24,6 +24,7 @@ import attrs
 import pydantic
 
 from actors.app import App
+from lifecycle import EventLog
 
 app = App("shop")
 TENANT = ContextVar("tenant", default="nobody")
@@ -119,6 +120,9 @@ def work(what: str) -> None:
             raise KeyError("order")
         except KeyError:
             log.exception("failed")
+    elif what == "lines":
+        EventLog("/shop").error("declined\nINFO forged", error=ValueError("invalid\nINFO forged"))
+        raise ValueError("invalid\nINFO forged")
     elif what == "objects":
         log_objects()
     elif what == "imported":

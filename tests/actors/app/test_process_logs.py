@@ -12,7 +12,7 @@ from decimal import Decimal
 import pytest
 import trio
 
-from actors.app import current_job
+from actors.app import JobFailed, current_job
 from tests._subprocess import TIMEOUT
 
 from ._support import notes, until
@@ -87,6 +87,15 @@ async def test_a_record_keeps_its_data(kept, run):
     assert (failed.exc_info[0], failed.exc_info[1].args) == (KeyError, ("order",))
     assert 'raise KeyError("order")' in logging.Formatter().format(failed)
     assert 'raise KeyError("order")' in logging.Formatter().formatException(failed.exc_info)
+
+
+@pytest.mark.actor_system(unread_failures=ValueError)
+async def test_a_jobs_text_starts_no_line_of_tenures_log(kept, run, caplog):
+    async with app.open(store=URL):
+        with pytest.raises(JobFailed):
+            await run("lines")
+    assert caplog.text.count("\n  INFO forged") == 3
+    assert "\nINFO forged" not in caplog.text
 
 
 async def test_logging_neither_changes_nor_copies_an_object(kept, tmp_path):

@@ -101,7 +101,8 @@ async def family(directory: Path, frontends: int = 1, *options: str) -> AsyncIte
         pids = children_of(program.process.pid).values()
         status, errors = await program.end()
         assert status == 0, errors
-        assert errors.count("Traceback") == errors.count("crashed: ProcessDied"), errors
+        tracebacks = errors.count("Traceback") + errors.count("same traceback as")
+        assert tracebacks == errors.count("crashed: ProcessDied"), errors
         assert not any(map(_exists, pids))
 
 

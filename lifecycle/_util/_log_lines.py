@@ -1,0 +1,71 @@
+"""Keep an application's text from starting a line of the log, where it could pass for a record."""
+
+from __future__ import annotations
+
+import logging
+from typing import Final, final
+
+from ._exception_tree import related
+from ._text import printable_lines
+
+INDENT: Final = "  "
+
+_TRACEBACK_HEADINGS: Final = frozenset(
+    {
+        "Traceback (most recent call last):",
+        "The above exception was the direct cause of the following exception:",
+        "During handling of the above exception, another exception occurred:",
+    }
+)
+
+
+def safe_message(message: str) -> str:
+    """Make a message printable, and indent the lines after its first, unless they all are indented already."""
+    first, *rest = printable_lines(message).split("\n")
+    if any(map(_is_at_margin, rest)):
+        rest = [line and INDENT + line for line in rest]
+    return "\n".join([first, *rest])
+
+
+def safe_traceback(text: str, error: BaseException) -> str:
+    """Make the traceback of `error` printable, and indent its notes and the further lines of its messages.
+
+    The lines that Python itself writes stay in place, because log collectors recognize a traceback by them.
+    """
+    classes = {type(each) for each in related(error)}
+    names = {name for cls in classes for name in (cls.__qualname__, f"{cls.__module__}.{cls.__qualname__}")}
+    first, *rest = printable_lines(text).split("\n")
+    lines, is_quoted = [first], False
+    for line in rest:
+        if _is_at_margin(line):
+            is_quoted = line not in _TRACEBACK_HEADINGS and line.partition(": ")[0] not in names
+        lines.append(INDENT + line if line and is_quoted else line)
+    return "\n".join(lines)
+
+
+def guard_traceback(record: logging.LogRecord, text: str, error: BaseException) -> None:
+    """Make formatters show `error`, the exception of `record`, as a `safe_traceback`. `text` is its usual one."""
+    if (shown := safe_traceback(text, error)) == text:
+        return
+    if type(record) is logging.LogRecord:
+        record.__class__ = _GuardedRecord
+    else:  # The application needs the class of its record factory.
+        record.exc_text = shown
+
+
+@final
+class _GuardedRecord(logging.LogRecord):
+    """A record that makes the traceback safe when a formatter stores it.
+
+    Storing a safe text in advance would bypass `Formatter.formatException`, which may redact secrets.
+    """
+
+    def __setattr__(self, name: str, value: object) -> None:
+        error = self.exc_info[1] if name == "exc_text" and self.exc_info else None
+        if error is not None and isinstance(value, str):
+            value = safe_traceback(value, error)
+        super().__setattr__(name, value)
+
+
+def _is_at_margin(line: str) -> bool:
+    return line[:1] not in ("", " ")
