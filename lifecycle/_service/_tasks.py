@@ -62,11 +62,18 @@ class ServiceServer(Protocol):
 class _ServingTask(TaskHandle[None]):
     """A heartbeat or server task, which exits after all other tasks have drained."""
 
-    __slots__ = ("_at_end",)
+    __slots__ = ("_at_end", "_drained")
 
-    def __init__(self, name: str, group: TaskGroup, at_end: Callable[[], object]) -> None:
+    def __init__(self, name: str, group: TaskGroup, drained: trio.Event, at_end: Callable[[], object]) -> None:
         super().__init__(name, group, "service")
+        self._drained = drained
         self._at_end = at_end
+
+    def classify(self, returned: bool) -> tuple[Outcome, bool]:
+        outcome, timed_out = super().classify(returned)
+        if timed_out and not self._drained.is_set():  # It only waited for other tasks, which the report names.
+            return "cancelled", False
+        return outcome, timed_out
 
     def settled(self, outcome: Outcome) -> Outcome:
         # This runs even if the task was cancelled before it started, so a bound port is always released.
@@ -105,9 +112,9 @@ class ServiceTasks:
             await trio.lowlevel.checkpoint()
             for server in self._servers:
                 await server.bind()
-            group.launch(_ServingTask("heartbeat", group, at_end), self._heartbeat)
+            group.launch(_ServingTask("heartbeat", group, self._drained, at_end), self._heartbeat)
             for server in self._servers:
-                group.launch(_ServingTask(server.name, group, server.close), self._serve, server)
+                group.launch(_ServingTask(server.name, group, self._drained, server.close), self._serve, server)
         except BaseException:
             for server in self._servers:
                 server.close()

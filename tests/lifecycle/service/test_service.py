@@ -783,3 +783,13 @@ def test_settings_load_from_the_environment_and_report_all_errors() -> None:
     assert len(refused.value.mistakes) == 2
     assert "TENURE_SHUTDOWN_TIMEOUT_SECONDS" in str(refused.value)
     assert "hunter2" not in str(refused.value)
+
+
+async def test_the_report_does_not_blame_the_heartbeat_or_a_server_for_waiting(autojump_clock: MockClock) -> None:
+    async with open_runtime(QUIET) as context:
+        await ServiceLifecycle().start(context, Server())
+        context.component("modem").group.start_soon(trio.sleep_forever)
+    report = context.runtime.report
+    assert report is not None
+    assert report.render().partition("\n")[0].endswith("): /modem/sleep_forever was cancelled at the deadline")
+    assert report.totals().timed_out == 1
