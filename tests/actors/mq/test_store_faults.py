@@ -103,7 +103,8 @@ async def test_transactions_fit_a_small_store(virtual_time, caplog):
             await consumer.flush()
             assert await kv.redrive("jobs") == 100
             assert await consume(consumer, 100) == [b"x" * 3000] * 100
-    assert caplog.text == ""
+    (warning,) = caplog.messages
+    assert "is now a dead letter: 1 delivery has failed" in warning
 
 
 def test_simulation_with_an_outage_repeats_for_one_seed():

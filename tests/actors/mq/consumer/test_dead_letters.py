@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 import pytest
 import trio
 
+from actors import DoNotRetry
 from actors.mq._consumer._offsets import MAX_CANDIDATES, MAX_DROPS
 
 from .._clients import all_payload_modes, consume, is_empty, keys_of, numbers
@@ -88,3 +89,14 @@ async def test_corrupt_drop_counter_restarts_from_zero(shared: SharedStores, a: 
         await trio.sleep(1)
         seen = await a.kv.channel("jobs")
         assert (seen.dead_letters.messages, seen.dead_letters.dropped, seen.damaged) == (1, 2, ())
+
+
+@pytest.mark.parametrize(("error", "warnings"), [(None, 1), (OSError("status 500"), 1), (DoNotRetry("spam"), 0)])
+async def test_a_plain_consumer_warns_about_dead_letters_that_it_has_not_chosen(a: Process, caplog, error, warnings):
+    async with a.kv.producer("jobs", max_deliveries=1) as jobs, a.kv.consumer("jobs") as reader:
+        for payload in numbers(3):
+            await jobs.put(payload)
+            await (await reader.get()).nack(error=error)
+            await reader.flush()
+        assert len(await a.kv.dead_letters("jobs")) == 3
+    assert ["is now a dead letter: 1 delivery has failed" in text for text in caplog.messages] == [True] * warnings
