@@ -65,8 +65,8 @@ def check_settings(
         raise InvalidSetting(f"idle_timeout must be None or a number of seconds above 0 (got {idle_timeout!r})")
     if not is_integer(max_keys, 1):
         raise InvalidSetting(f"max_keys must be an integer of at least 1 (got {max_keys!r})")
-    if label is not None and (not callable(label) or is_async(label)):
-        raise InvalidSetting(f"label must be a function that is not async, such as str (got {label!r})")
+    if label is not None:
+        _check_label(label)
     if is_actor(body):
         raise NotABody(repr(body), "a single instance, which all keys would share")
     sample = body_of(body, (None, *args), inline=True)
@@ -95,3 +95,8 @@ def _check_strategy(strategy: Strategy) -> None:
         raise InvalidStrategy(f"Keys fail separately, so per_key() requires one_for_one() (got {strategy.kind})")
     if "escalate" in strategy.on.values():
         raise InvalidStrategy('Keys fail separately, so per_key() cannot "escalate". Use "restart" or "stop".')
+
+
+def _check_label(label: object) -> None:
+    if not callable(label) or is_async(label):
+        raise InvalidSetting(f"label must be a function that is not async, such as str (got {label!r})")

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from lifecycle._errors import FormatTooNew
 
-from ._errors import EnvelopeCorrupt, EnvelopeMissing, EnvelopeUnreadable
+from ._errors import NO_CONTENT, NO_HEADER, EnvelopeCorrupt, EnvelopeMissing, EnvelopeUnreadable
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -93,7 +93,7 @@ def _parse_header(target: Path, start: bytes, file_size: int) -> _Header:
     """Parse the first bytes of a file, and check that the content has the stated length."""
     magic = _MAGIC.match(start)
     if magic is None:
-        raise EnvelopeCorrupt(target, "the header is missing" if start else "it is empty")
+        raise EnvelopeCorrupt(target, NO_HEADER if start else NO_CONTENT)
     found = int(magic[1])
     if found > ENVELOPE_FORMAT:
         raise FormatTooNew(f"file {str(target)!r}", found, ENVELOPE_FORMAT)

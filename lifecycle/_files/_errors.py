@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import errno
 from pathlib import Path
-from typing import Literal
+from typing import Final, Literal
 
 from lifecycle._errors import OperationalError
 from lifecycle._util._error_classes import error_fields, export_errors
@@ -22,6 +22,10 @@ PersistStep = Literal[
 
 Committed = Literal["no", "unknown"]
 """Whether a write that failed may have changed its target."""
+
+NO_HEADER: Final = "the header is missing"
+NO_CONTENT: Final = "it is empty"
+"""The problems of an `EnvelopeCorrupt` that suggest that Tenure has never written the file."""
 
 
 @error_fields
@@ -91,9 +95,19 @@ class EnvelopeCorrupt(OperationalError):
     problem: str
 
     def __str__(self) -> str:
+        if self.problem == NO_HEADER:
+            return (
+                f"File {str(self.target)!r} is not in Tenure's format: {self.problem}. If it is another kind of file, "
+                "such as JSON, choose a new path and save the file's values there. Otherwise, restore it from a backup."
+            )
+        if self.problem == NO_CONTENT:
+            return (
+                f"File {str(self.target)!r} is not in Tenure's format: {self.problem}. If it was created in advance, "
+                "delete it, because the first write creates it. Otherwise, restore it from a backup."
+            )
         return (
-            f"File {str(self.target)!r} is corrupt: {self.problem}. Restore it from a backup and check the disk; an "
-            "interrupted write cannot cause this."
+            f"File {str(self.target)!r} is corrupt: {self.problem}. Restore it from a backup. An interrupted write "
+            "cannot cause this, so check the disk, unless the file was edited or copied incompletely."
         )
 
 

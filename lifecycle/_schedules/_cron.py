@@ -22,7 +22,7 @@ from lifecycle._errors import CronUnavailable, InvalidSchedule
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._validation import is_number
 
-from ._cron_syntax import expand, warn_about_steps, warn_about_weekday_numbers
+from ._cron_syntax import expand, explain, warn_about_steps, warn_about_weekday_numbers
 from ._trigger import Now, Tick, TriggerResult, TriggerState, offset
 
 MAX_POLL_INTERVAL = 30.0
@@ -222,7 +222,7 @@ def _matches(expression: object, since: datetime) -> Iterator[datetime]:
         return CronSim(expand(expression), since)
     except CronSimError as exc:
         # Safe to include: cronsim's messages name a field and never quote the input.
-        raise InvalidSchedule("Cron", f"cannot parse the expression: {str(exc).lower()}") from exc
+        raise InvalidSchedule("Cron", f"cannot parse the expression: {explain(expression, str(exc).lower())}") from exc
 
 
 def _shortest_interval(expression: str) -> float:

@@ -49,10 +49,28 @@ def expand(expression: str) -> str:
     word = expression.strip().lower()
     if word.startswith("@") and word not in _SHORTHANDS:
         raise InvalidSchedule("Cron", f"unknown shorthand; use one of {', '.join(_SHORTHANDS)}")
+    if spaced := re.search(r"([,/-])\s|\s([,/-])(?![a-z]+/)", word):  # but not the path of a crontab's command
+        mark = spaced[1] or spaced[2]
+        problem = f"the expression has a space next to a `{mark}`, but spaces separate its fields"
+        raise InvalidSchedule("Cron", f"{problem}; write each field without spaces, as in MON,WED or 9-17/2")
     if len(parts := word.upper().split()) not in (5, 6):
         return _SHORTHANDS.get(word, expression)
     fields = zip(_FIELDS[-len(parts) :], parts, strict=True)
     return " ".join(_expand_field(field, part) for field, part in fields)
+
+
+def explain(expression: str, complaint: str) -> str:
+    """Add what would be valid to a `complaint` of `cronsim`, such as "bad month"."""
+    count = len(expression.split())
+    field = next((each for each in _FIELDS if complaint == f"bad {each.name}"), None)
+    if field is None:
+        names = ", ".join(each.name for each in _FIELDS[1:])
+        return f"{complaint} ({count}); write five ({names}), or six with the seconds first"
+    symbols = field.symbols.split()
+    values = f"{field.values[0]}-{field.values[-1]}" + (f" or {symbols[0]}-{symbols[-1]}" if symbols else "")
+    existing = ", with a day that one of the months has" if field.name == "day-of-month" else ""
+    seconds = ". This expression has six fields, so it begins with the seconds" if count == len(_FIELDS) else ""
+    return f"{complaint}; that field takes `*`, or lists, ranges and steps of {values}{existing}{seconds}"
 
 
 def _expand_field(field: _Field, part: str) -> str:

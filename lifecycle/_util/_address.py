@@ -3,6 +3,18 @@
 from __future__ import annotations
 
 import ipaddress
+import re
+from typing import Final
+
+_SEPARATOR: Final = re.compile(r"[\s,;|]+")
+_AFTER_PATH: Final = re.compile(r"[\s,;|]+(?=unix:|tcp://|[^\s,;|/]+:[0-9]+(?:$|[\s,;|]))")
+"""A socket's path can contain a separator, so it ends only where another address evidently begins."""
+
+
+def listed_addresses(text: str) -> list[str]:
+    """Return the addresses in a text that may list several, as an environment variable does. They are not checked."""
+    text = text.strip()
+    return [*filter(None, (_AFTER_PATH if "unix:" in text else _SEPARATOR).split(text))]
 
 
 def split_host_port(text: str, default_port: int | None = None) -> tuple[str, int] | None:
@@ -10,10 +22,12 @@ def split_host_port(text: str, default_port: int | None = None) -> tuple[str, in
 
     The port follows the last colon, so `::1:80` is port 80 of `::1`. It may be omitted if there is a `default_port`.
     Callers remove schemes such as `tcp://` first, and check the host, which may be empty, against their own rules.
-    Surrounding whitespace and trailing slashes are ignored.
+    Surrounding whitespace and trailing slashes are ignored. A list of addresses gives None.
     """
     text = text.strip().rstrip("/")
     host, colon, digits = text.rpartition(":")
+    if _SEPARATOR.search(host):
+        return None
     if not colon or text.endswith("]"):
         return None if default_port is None else (text.strip("[]"), default_port)
     try:

@@ -42,6 +42,8 @@ def test_number_checks_are_inclusive_and_reject_other_types():
         ("db:", 1, None),
         ("db:-1", 1, None),
         ("db:65536", 1, None),
+        ("a:1,b:2", None, None),
+        ("a:1 b:2", None, None),
     ],
 )
 def test_split_host_port(text, default, expected):

@@ -20,6 +20,7 @@ import trio
 from actors import Child, Inbox, Mailbox, MailboxFull, RestartLimitExceeded, handles, one_for_one, open_system
 from actors.cli import main as tenure
 from actors.entities import Entity, open_entities
+from actors.keepalive import as_leader
 from actors.mq import open_channels
 from actors.testing import FailingFiles, run_virtual
 from leases import ClaimLost, LeaseLost, MemoryStore, StoreUnavailable, open_leases
@@ -77,6 +78,39 @@ def test_a_crash_loop(caplog: pytest.LogCaptureFixture) -> None:
     assert len(crashes) == 4
     for record in crashes:
         assert_quoted(record)
+
+
+async def device(inbox: Inbox[int], serial: str) -> None:
+    async for _ in inbox:
+        raise ConnectionError
+
+
+@pytest.mark.actor_system(unread_failures=ConnectionError)
+def test_failing_keys(caplog: pytest.LogCaptureFixture) -> None:
+    async def main() -> None:
+        async with open_system() as system:
+            devices = await system.per_key(device, name="devices", max_keys=1)
+            for number in range(9):
+                devices.tell("a", number)
+            with pytest.raises(MailboxFull) as full:
+                devices.tell("b", 0)
+            assert_quoted(full.value)
+            await trio.sleep(60)
+
+    run_virtual(main)
+    assert_quoted(next(record for record in caplog.records if "restart limit" in record.message))
+
+
+def test_a_new_leader(caplog: pytest.LogCaptureFixture) -> None:
+    async def main() -> None:
+        async with open_system() as system:
+            leases = await system.enter(open_leases(MemoryStore().client("worker")))
+            await system.supervise(one_for_one(), as_leader(leases.claim("poller"), Child(printer, name="poller")))
+            await trio.sleep(1)
+
+    caplog.set_level(logging.INFO, "tenure.actors")
+    run_virtual(main)
+    assert_quoted(next(record for record in caplog.records if "leader" in record.message))
 
 
 def test_a_full_mailbox() -> None:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 import attrs
 import trio
 
-from lifecycle._util._address import split_host_port
+from lifecycle._util._address import listed_addresses, split_host_port
 from lifecycle._util._fork import close_in_child
 from lifecycle._util._logs import get_logger
 from lifecycle._util._parse import normalize_url
@@ -64,6 +64,8 @@ Address = TcpAddress | UnixAddress
 def address_of(text: str) -> Address:
     """Parse `tcp://host:port`, `host:port`, `[::1]:port` or `unix:/path`. Raises `LinkSettingsInvalid`."""
     text = normalize_url(text)
+    if len(listed_addresses(text)) > 1:
+        raise LinkSettingsInvalid((f"one text has several addresses; give each separately (got {redact(text)!r})",))
     if text.startswith("unix:"):
         return UnixAddress(text.removeprefix("unix:").removeprefix("//"))
     parts = split_host_port(text.removeprefix("tcp://"))

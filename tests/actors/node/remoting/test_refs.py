@@ -16,6 +16,7 @@ from actors import (
     ActorCrashed,
     ActorStopped,
     ActorTypeMismatch,
+    Call,
     Child,
     Exit,
     Group,
@@ -27,6 +28,7 @@ from actors import (
     Ref,
     Request,
     handles,
+    method,
     one_for_one,
 )
 from actors.node import NodeActor, NotExported, NotGranted, NotSerializable, RemoteFailure
@@ -142,6 +144,22 @@ async def test_unserializable_message_raises_at_sender(autojump_clock: trio.abc.
             await ref.ask(DoNow(print))
 
 
+class Archive(Actor[Call["Archive"]]):
+    @method
+    def store(self, data: bytes) -> None: ...
+
+
+async def test_a_full_link_is_not_called_a_full_mailbox(autojump_clock: trio.abc.Clock) -> None:
+    async with open_pair() as pair:
+        pair.b.export(await pair.there.spawn(Archive), "archive")
+        ref = await pair.find("archive", Archive)
+        with pytest.raises(MailboxFull, match=r"connection to the process of \S+ is full") as full:
+            for _ in range(WINDOW):
+                ref.tell(Archive.store(bytes(100_000)))
+        assert 0 < full.value.depth < WINDOW
+        await ref.ask(Archive.store(b""))
+
+
 async def test_full_remote_mailbox_applies_backpressure(autojump_clock: trio.abc.Clock) -> None:
     log: list[Any] = []
     async with open_pair() as pair:
@@ -153,7 +171,7 @@ async def test_full_remote_mailbox_applies_backpressure(autojump_clock: trio.abc
             await trio.sleep(1)
             for n in range(WINDOW - 1):
                 ref.tell(Note(n + 2))
-            with pytest.raises(MailboxFull):
+            with pytest.raises(MailboxFull, match=f"{WINDOW} messages, limit {WINDOW}"):
                 ref.tell(Note(0))
             with trio.move_on_after(1) as waited:
                 await ref.send(Note(0))
