@@ -106,6 +106,6 @@ def test_alerts_query_existing_metrics() -> None:
         names = set(NAME.findall(rule["expr"]))
         assert names
         assert names <= SAMPLES
-        labels = {label for metric in METRICS if metric.shown in names for label in metric.labels} | {"job"}
+        labels = {label for metric in METRICS if metric.shown in names for label in metric.labels} | {"job", "instance"}
         used = re.findall(r"by \((.*?)\)", rule["expr"]) + re.findall(r"{(\w+)", rule["expr"])
         assert {label for each in used for label in each.split(", ")} <= labels
