@@ -13,12 +13,11 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable, Sequence
-from pathlib import Path
 from typing import Final
 
 from benchmarks._common import _command
 from benchmarks._common._harness import Case, Sample
-from benchmarks._common._processes import ROOT
+from benchmarks._common._processes import ROOT, TENURE, with_bytecode_cache
 from benchmarks._common._results import Figure
 
 FIGURES: Final = (
@@ -47,7 +46,6 @@ TIMEOUT: Final = 60.0
 """Startup timeout in seconds."""
 
 _PYTHON: Final = (sys.executable, "-c")
-_TENURE: Final = str(Path(sys.executable).with_name("tenure"))
 
 
 def main(argv: Sequence[str] | None = None) -> int:
@@ -62,7 +60,7 @@ def cases() -> list[Case]:
         "raw.import_trio": (*_PYTHON, "import trio"),
         "tenure.import": (*_PYTHON, "import actors"),
         "tenure.import_all": (*_PYTHON, "from actors import Actor, Inbox, handles, open_system"),
-        "tenure.help": (_TENURE, "--help"),
+        "tenure.help": (TENURE, "--help"),
     }
     each: dict[str, Callable[[], float]] = {name: functools.partial(_run, words) for name, words in programs.items()}
     each["tenure.listen"] = _listen
@@ -78,7 +76,7 @@ def _repeat(once: Callable[[], float], n: int) -> Sample:
 
 def _run(command: Sequence[str]) -> float:
     """Run a program to completion and return its user CPU seconds."""
-    child = subprocess.Popen(command, cwd=ROOT, env=_environment(), stdout=subprocess.DEVNULL)
+    child = subprocess.Popen(command, cwd=ROOT, env=with_bytecode_cache(), stdout=subprocess.DEVNULL)
     return _reap(child)
 
 
@@ -86,19 +84,14 @@ def _listen() -> float:
     """Start the tube server and kill it as soon as a client can connect."""
     with tempfile.TemporaryDirectory(prefix="tenure-") as place:
         address = f"{place}/socket"
-        command = [_TENURE, "tubes", "--in-memory", "-l", f"unix:{address}"]
-        child = subprocess.Popen(command, cwd=ROOT, env=_environment())
+        command = [TENURE, "tubes", "--in-memory", "-l", f"unix:{address}"]
+        child = subprocess.Popen(command, cwd=ROOT, env=with_bytecode_cache())
         deadline = time.monotonic() + TIMEOUT
         with socket.socket(socket.AF_UNIX) as client:
             while client.connect_ex(address) and time.monotonic() < deadline:
                 time.sleep(0.001)
         child.kill()
         return _reap(child)
-
-
-def _environment() -> dict[str, str]:
-    """Return an environment with bytecode caching enabled, as for an installed program."""
-    return {name: value for name, value in os.environ.items() if name != "PYTHONDONTWRITEBYTECODE"}
 
 
 def _reap(child: subprocess.Popen[bytes]) -> float:

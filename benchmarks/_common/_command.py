@@ -24,7 +24,7 @@ def parser(name: str, description: str, quick: str = "smaller cases") -> argpars
     made.add_argument("--quick", action="store_true", help=quick)
     made.add_argument("--json", type=Path, metavar="FILE", help="also write the results to FILE")
     made.add_argument("--rounds", type=int, metavar="N", help="how often to run each case")
-    made.add_argument("--scale", type=float, help=argparse.SUPPRESS)
+    made.add_argument("--scale", type=float, metavar="FACTOR", help="the size of the cases, relative to a full run")
     return made
 
 

@@ -8,6 +8,7 @@ import os
 import select
 import signal
 import subprocess
+import sys
 import time
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -18,6 +19,8 @@ from benchmarks._common._harness import CaseFailed, Sample
 
 #: The root of the repository, where `python -m benchmarks...` finds its packages.
 ROOT = Path(__file__).resolve().parents[2]
+#: The command of this environment.
+TENURE = str(Path(sys.executable).with_name("tenure"))
 
 
 class Worker:
@@ -102,6 +105,11 @@ class Worker:
             self._buffer += data
         line, _, self._buffer = self._buffer.partition(b"\n")
         return _parse_reply(line)
+
+
+def with_bytecode_cache() -> dict[str, str]:
+    """Return an environment with bytecode caching enabled, as for an installed program."""
+    return {name: value for name, value in os.environ.items() if name != "PYTHONDONTWRITEBYTECODE"}
 
 
 def run_once(command: Sequence[str], *, within: float) -> dict[str, Any]:

@@ -6,6 +6,7 @@ import os
 import platform
 from collections.abc import Sequence
 from importlib.metadata import version
+from statistics import geometric_mean
 from typing import Final, Literal
 
 import attrs
@@ -58,6 +59,19 @@ class Figure:
     def target_text(self) -> str:
         """The target, formatted for the table."""
         return "-" if self.target is None else f"{'>=' if self.kind == 'rate' else '<='} {self.target:g}"
+
+
+@attrs.frozen
+class Mean(Figure):
+    """The geometric mean of the ratios of `workloads`. `ours` and `theirs` name runtimes."""
+
+    workloads: Sequence[str] = ()
+
+    def value(self, results: Results, by: TimeSource | None = None) -> float | None:
+        """Return None unless all were measured."""
+        pairs = ((f"{self.ours}.{name}", f"{self.theirs}.{name}") for name in self.workloads)
+        ratios = [ratio for pair in pairs if (ratio := results.ratio(*pair, by or self.by))]
+        return geometric_mean(ratios) if len(ratios) == len(self.workloads) else None
 
 
 _RULE: Final = "-" * 118

@@ -10,14 +10,11 @@ from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from functools import partial
 from importlib.util import find_spec
-from statistics import geometric_mean
 from typing import Final
 
-import attrs
-
 from benchmarks._common import _command
-from benchmarks._common._harness import Case, CaseFailed, Results, Sample, Stopwatch, TimeSource
-from benchmarks._common._results import Figure
+from benchmarks._common._harness import Case, CaseFailed, Sample, Stopwatch
+from benchmarks._common._results import Figure, Mean
 from benchmarks._environments import PEERS, ensure_environment
 from benchmarks.actors import _beam
 from benchmarks.savina import _runtimes
@@ -38,19 +35,6 @@ RUNTIMES: Final = {
 }
 TARGETS: Final = {"messaging": 1.1, "spawning": 0.22, "ping_pong": 2, "thread_ring": 2, "many_to_one": 0.6}
 """Against asyncio."""
-
-
-@attrs.frozen
-class Mean(Figure):
-    """The geometric mean of the ratios of `workloads`. `ours` and `theirs` name runtimes."""
-
-    workloads: Sequence[str] = ()
-
-    def value(self, results: Results, by: TimeSource | None = None) -> float | None:
-        """Return None unless all were measured."""
-        pairs = ((f"{self.ours}.{name}", f"{self.theirs}.{name}") for name in self.workloads)
-        ratios = [ratio for pair in pairs if (ratio := results.ratio(*pair, by or self.by))]
-        return geometric_mean(ratios) if len(ratios) == len(self.workloads) else None
 
 
 def _figures(peer: str) -> list[Figure]:

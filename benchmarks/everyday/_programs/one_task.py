@@ -1,0 +1,18 @@
+"""Await one asyncio task."""
+
+from __future__ import annotations
+
+import asyncio
+
+
+async def greet() -> str:
+    return "hello"
+
+
+async def main() -> None:
+    task = asyncio.create_task(greet())
+    print(await task)
+
+
+if __name__ == "__main__":
+    asyncio.run(main())
