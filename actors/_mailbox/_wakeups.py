@@ -30,7 +30,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, final
 import trio
 from trio.lowlevel import Task, add_instrument, current_task, remove_instrument, reschedule
 
-from actors._core._reply import RESUME
+from actors._core._waits import RESUME
 
 if TYPE_CHECKING:
     from collections.abc import Callable

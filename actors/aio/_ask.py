@@ -6,18 +6,18 @@ import asyncio
 from datetime import timedelta
 from math import inf
 from threading import get_ident
-from typing import TYPE_CHECKING, TypeVar, overload
+from typing import TYPE_CHECKING, Final, TypeVar, overload
 
 from trio.lowlevel import in_trio_task
 
 from actors._core._current import current_cell
 from actors._core._deferred import take_inline_ask
 from actors._core._inline import PENDING, run_inline
-from actors._core._methods._ref_errors import original_class
 from actors._core._ref import Ref
 from actors._core._reply import check_timeout
 from actors._mailbox._envelopes import INLINE
 
+from ._stepped_ask import SteppedAsk
 from ._to_trio import call
 
 if TYPE_CHECKING:
@@ -26,6 +26,9 @@ if TYPE_CHECKING:
 
 M = TypeVar("M")
 R = TypeVar("R")
+
+EXTRA_SLICE: Final = 200e-6
+"""Seconds by which a task of asyncio may exceed a time slice, because a round of its loop costs more than Trio's."""
 
 
 @overload
@@ -56,7 +59,7 @@ async def ask(
     For an entity, `request_id` (an idempotency key) and `timeout` are those of `actors.entities.EntityRef.ask`. Other
     actors do not deduplicate requests, so passing a `request_id` with a `Ref` raises `TypeError`.
 
-    This is faster than `call` for an idle actor with a `def` handler, which runs inline on the caller's stack. It is
+    This is several times faster than `call`. An idle actor's `def` handler runs inline on the caller's stack. It is
     then outside any Trio task, so spawn the actor with `inline=False` if such a handler enters a cancel scope, calls
     `trio.lowlevel.current_task` or creates AnyIO objects. On Trio, this is `ref.ask(msg)`.
 
@@ -84,21 +87,30 @@ async def ask(
         return await call(ref.ask(msg, request_id=request_id, timeout=timeout))
     if in_trio_task():
         return await ref.ask(msg, timeout=timeout)
-    is_plain = type(ref) is Ref or original_class(ref) is Ref
-    if not (is_plain and isinstance(ref, Ref) and ref.mailbox_.slice.thread == get_ident() and current_cell() is None):
+    is_plain = isinstance(ref, Ref) and type(ref).ask is Ref.ask  # unlike a pool
+    if not (is_plain and ref.mailbox_.slice.thread == get_ident() and current_cell() is None):
         return await call(ref.ask(msg, timeout=timeout))
     box = ref.mailbox_
-    cell = box.cell
+    cell, slice_ = box.cell, box.slice
     seconds = inf if timeout is None else check_timeout(timeout)
-    expires_at = cell.system.clock_() + seconds
-    box.slice.left -= 1
-    if box.slice.left < 0:  # a loop of inline asks must not starve the event loop
-        box.slice.renew()
+    expires_at = inf if timeout is None else cell.system.clock_() + seconds
+    is_plain_handler = type(msg) in box.inline
+    caller = None if is_plain_handler else asyncio.current_task()
+    slice_.left -= is_plain_handler
+    # A loop of asks that never suspend must not starve the event loop, nor outlast the cancellation of its task.
+    if slice_.left < 0 or (caller is not None and (slice_.clock() > slice_.end + EXTRA_SLICE or caller.cancelling())):
         await asyncio.sleep(0)
+        slice_.renew()
         seconds = max(0.0, expires_at - cell.system.clock_())
     handler = None if box.waiter is None else box.inline.get(type(msg))
     if handler is None or not seconds:
-        return await call(ref.ask(msg, timeout=seconds))
+        caller = caller or asyncio.current_task()
+        if not (seconds and caller and len(box.data) < box.fast_path_limit and type(msg) in box.data_types):
+            return await call(ref.ask(msg, timeout=seconds))
+        request = SteppedAsk(msg, None, cell, expires_at)
+        request.send(caller)
+        value: R = request.value if request.done and request.error is None else await request.wait_on_asyncio()
+        return value
     cell.inline_expires_at = expires_at
     reply: R = run_inline(cell, handler, (msg, INLINE, None), None, None)
     if reply is PENDING:

@@ -7,7 +7,7 @@ import os
 import signal
 import threading
 from contextvars import Context
-from typing import TYPE_CHECKING, Final, final
+from typing import TYPE_CHECKING, final
 
 import outcome
 import trio
@@ -15,12 +15,10 @@ import trio
 from lifecycle._util._inherited_run import register_run
 
 from ._exit_guard import unguard
+from ._host_rounds import POSTPONE_BY, HostRounds, can_host_rounds
 
 if TYPE_CHECKING:
     from collections.abc import Callable
-
-_POSTPONE_BY: Final = 0.01
-"""Seconds after which a step of the run checks again whether its loop is back in the run's thread."""
 
 
 @final
@@ -85,13 +83,19 @@ class GuestRun:
         trio.lowlevel.start_guest_run(
             self._unused.wait,
             run_sync_soon_threadsafe=lambda step: loop.call_soon_threadsafe(take_step, step),
-            run_sync_soon_not_threadsafe=lambda step: loop.call_soon(take_step, step),
+            run_sync_soon_not_threadsafe=self._schedule_step,
             done_callback=self._on_exit,
             host_uses_signal_set_wakeup_fd=True,
         )
         register_run()
         if signal.getsignal(signal.SIGINT) is not on_sigint:  # Trio replaces Python's default handler
             signal.signal(signal.SIGINT, on_sigint)
+
+    def _schedule_step(self, step: Callable[[], object]) -> None:
+        if can_host_rounds():
+            HostRounds(self.loop, step)  # Trio then asks for no other step.
+        else:
+            self.loop.call_soon(self._take_step, step)
 
     def _take_step(self, step: Callable[[], object]) -> None:
         """Take a step of the run, but only in the thread that started it.
@@ -102,7 +106,7 @@ class GuestRun:
         if threading.get_ident() == self._thread:
             step()
         else:
-            self.loop.call_later(_POSTPONE_BY, self._take_step, step)
+            self.loop.call_later(POSTPONE_BY, self._take_step, step)
 
     def _on_exit(self, result: outcome.Outcome[None]) -> None:
         _state.run, self._result = None, result

@@ -1,0 +1,135 @@
+"""Run one step of a waiting task, as Trio's scheduler would. Trio has no API for that, so this uses its private names.
+
+A *step* resumes a task and lasts until its next wait. The task keeps its own cancel scopes, nurseries, context
+variables and traceback, and is what `current_task` returns. Instruments see the steps one after another, never nested.
+
+If Trio lacks one of the names, `can_step` is false, and nothing here is used.
+"""
+
+# pyright: reportPrivateUsage=false
+
+from __future__ import annotations
+
+import sys
+from functools import cache
+from typing import TYPE_CHECKING, Any, Final, final
+
+import outcome
+from trio.lowlevel import enable_ki_protection
+
+from lifecycle._util._trio_internals import find_internal, unsupported_error
+
+from ._waits import RESUME
+
+if TYPE_CHECKING:
+    from trio.lowlevel import Task
+
+MAX_CALLER_DEPTH: Final = 100
+"""The most frames below a nested step. They count toward the recursion limit of its task."""
+
+_RUN: Final = "trio._core._run"
+_THREAD_STATE: Final = find_internal(f"{_RUN}.GLOBAL_RUN_CONTEXT")
+_WAIT: Final = find_internal(f"{_RUN}.WaitTaskRescheduled")
+_YIELD: Final = find_internal(f"{_RUN}.CancelShieldedCheckpoint")
+_DETACH: Final = find_internal(f"{_RUN}.PermanentlyDetachCoroutineObject")
+
+_NAMES: Final = (
+    *("GLOBAL_RUN_CONTEXT.runner", "GLOBAL_RUN_CONTEXT.runner.instruments.data"),
+    *("WaitTaskRescheduled", "CancelShieldedCheckpoint", "PermanentlyDetachCoroutineObject"),
+    *("Runner.ki_pending", "Runner.main_task", "Runner.task_exited", "CancelStatus.effectively_cancelled"),
+    *("Task._abort_func", "Task._cancel_points", "Task._cancel_status", "Task._next_send_fn", "Task._schedule_points"),
+    *("Task._attempt_delivery_of_any_pending_cancel", "Task._attempt_delivery_of_pending_ki"),
+)
+
+
+@cache
+def can_step() -> bool:
+    """Return whether this version of Trio has all the names. Call it inside a run."""
+    has_names = unsupported_error("A step", *(f"{_RUN}.{name}" for name in _NAMES)) is None
+    return has_names and "_all" in _THREAD_STATE.runner.instruments
+
+
+@final
+class TaskSteps:
+    """The steps that Tenure takes in the current Trio run."""
+
+    __slots__ = ("_runner", "instruments")
+
+    def __init__(self) -> None:
+        self._runner: Any = _THREAD_STATE.runner
+        self.instruments: dict[object, object] = self._runner.instruments["_all"]
+        """The run's instruments, which Trio keeps up to date."""
+
+    def claim(self, task: Any) -> None:
+        """End the wait of a task in `wait_task_rescheduled`, as `reschedule` does, but leave its step to the caller."""
+        task._abort_func = task.custom_sleep_data = None
+        if self.instruments:
+            self.tell_instruments("task_scheduled", task)
+
+    def claim_for_nested_step(self, task: Any) -> bool:
+        """Claim `task` and return True, unless it, its caller or an instrument could notice that its step is nested."""
+        # The caller's wait delivers a pending Ctrl-C. An exception that it is handling would become the task's context.
+        if self.instruments or self._runner.ki_pending or sys.exception() is not None:
+            return False
+        try:
+            sys._getframe(MAX_CALLER_DEPTH)
+        except ValueError:  # The stack has fewer frames. Nothing else tells that without a loop.
+            task._abort_func = task.custom_sleep_data = None
+            return True
+        return False
+
+    @enable_ki_protection
+    def step(self, task: Any, caller: Task | None) -> None:
+        """Take the step of a claimed task. `caller` is the task that is running, or None in a callback of asyncio."""
+        runner, state = self._runner, _THREAD_STATE
+        state.task = task
+        if self.instruments:
+            self.tell_instruments("before_task_step", task)
+        ending: outcome.Outcome[object] | None = None
+        try:
+            trap = task.context.run(task.coro.send, RESUME)
+        except StopIteration as returned:
+            trap, ending = None, outcome.Value(returned.value)
+        except BaseException as raised:  # noqa: ASYNC103 (the task's nursery raises it)
+            own_entry = raised.__traceback__
+            trap, ending = None, outcome.Error(BaseException.with_traceback(raised, own_entry and own_entry.tb_next))
+            del own_entry  # It refers to this frame.
+        if type(trap) is _WAIT:
+            task._schedule_points += 1
+            task._cancel_points += 1
+            task._abort_func = trap.abort_func
+            if runner.ki_pending and task is runner.main_task:
+                task._attempt_delivery_of_pending_ki()
+            if task._cancel_status.effectively_cancelled:
+                task._attempt_delivery_of_any_pending_cancel()
+        elif ending is None:
+            self._handle_other_trap(task, trap)
+        else:  # Outside the `except` clause, so that an error of a nursery gets no wrong context.
+            runner.task_exited(task, ending)
+            del ending
+        if runner.instruments.data["_all"]:  # In a forked child, this read ends the process; see `_inherited_run`.
+            self.tell_instruments("after_task_step", task)
+        if caller is None:
+            del state.task
+        else:
+            state.task = caller
+
+    def _handle_other_trap(self, task: Any, trap: Any) -> None:
+        task._schedule_points += 1
+        if trap is _YIELD:
+            self._runner.reschedule(task, RESUME)
+        elif type(trap) is _DETACH:
+            self._runner.task_exited(task, trap.final_outcome)
+        else:
+            problem = (
+                f"trio.run received unrecognized yield message {trap!r}. To await asyncio code, use "
+                "actors.aio.call_asyncio."
+            )
+            self._runner.reschedule(task, TypeError(problem))
+            task._next_send_fn = task.coro.throw  # A foreign awaitable cannot unwrap an outcome.
+
+    def tell_instruments(self, hook: str, task: Task) -> None:
+        """Call the method `hook` of each instrument that has it."""
+        instruments = self._runner.instruments
+        if hook in instruments.data:
+            instruments.call(hook, task)

@@ -1,0 +1,46 @@
+"""Cheaper forms of Trio's wait and wake-up, for the paths that every message takes. They use only its public API."""
+
+from __future__ import annotations
+
+import types
+from typing import TYPE_CHECKING, Any, Final, TypeVar, final
+
+from outcome import Outcome
+from trio.lowlevel import wait_task_rescheduled
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator, Callable, Generator
+
+    from trio.lowlevel import Abort
+
+T = TypeVar("T")
+
+
+@final
+class _Resume(Outcome[None]):
+    """A reusable `outcome.Value(None)`. Trio otherwise creates one per wake-up, at about a tenth of a task switch."""
+
+    __slots__ = ()
+
+    def unwrap(self) -> None:
+        return None
+
+    def send(self, gen: Generator[T, None, object]) -> T:
+        return gen.send(None)
+
+    async def asend(self, agen: AsyncGenerator[T, None]) -> T:
+        return await agen.asend(None)
+
+
+RESUME: Final = _Resume()
+
+
+def prepare_wait(abort: Callable[[Any], Abort]) -> object:
+    """Return the immutable request that `wait_task_rescheduled(abort)` yields to Trio, for use with `wait_again`."""
+    return wait_task_rescheduled(abort).send(None)  # noqa: ASYNC105
+
+
+@types.coroutine
+def wait_again(request: object) -> Generator[object, Outcome[None], None]:
+    """Wait as `wait_task_rescheduled` does, without its coroutine and its new request."""
+    (yield request).unwrap()

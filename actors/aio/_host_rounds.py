@@ -1,0 +1,98 @@
+"""Let asyncio's selector wait for the I/O of a guest run. Trio has no API for that, so this uses its private names.
+
+Whenever a guest run becomes idle, Trio waits for I/O in a worker thread, and the next message must interrupt that wait.
+The two thread switches cost several times as much as the message. But an epoll instance is readable while it has
+events, so the host can watch it like a socket, and keep Trio's timeout as a timer.
+
+Without epoll, or if Trio lacks one of the names, `can_host_rounds` is false, and Trio uses its thread.
+"""
+
+# pyright: reportPrivateUsage=false
+
+from __future__ import annotations
+
+from functools import cache
+from math import ceil
+from threading import get_ident
+from typing import TYPE_CHECKING, Any, Final, final
+
+import outcome
+import sniffio
+import trio
+
+from lifecycle._util._trio_internals import unsupported_error
+
+if TYPE_CHECKING:
+    import asyncio
+
+POSTPONE_BY: Final = 0.01
+"""Seconds after which a round checks again whether its loop is back in the run's thread."""
+
+_NAMES: Final = (
+    *("TheIOManager._epoll", "TheIOManager.get_events"),
+    *("GuestState.done_callback", "GuestState.runner", "GuestState.unrolled_run_gen"),
+    *("Runner.guest_tick_scheduled", "Runner.io_manager", "Runner.main_task_outcome"),
+)
+
+
+@cache
+def can_host_rounds() -> bool:
+    """Return whether this version of Trio has all the names on this platform."""
+    return unsupported_error("A hosted round", *(f"trio._core._run.{name}" for name in _NAMES)) is None
+
+
+@final
+class HostRounds:
+    """Runs all the rounds of a guest run. `first_round` is the callback that Trio has asked `loop` to call."""
+
+    def __init__(self, loop: asyncio.AbstractEventLoop, first_round: Any) -> None:
+        self._loop = loop
+        self._guest = first_round.__self__
+        self._thread = get_ident()
+        self._descriptor: int = self._guest.runner.io_manager._epoll.fileno()
+        self._is_watching = False
+        self._next_round: asyncio.Handle = loop.call_soon(self._run_round, True)
+
+    def _run_round(self, is_due: bool) -> None:
+        """Run a round because it `is_due`, or else because the epoll instance was readable."""
+        if get_ident() != self._thread:  # See `GuestRun._take_step`.
+            self._stop_waiting()
+            self._next_round = self._loop.call_later(POSTPONE_BY, self._run_round, True)
+            return
+        guest, runner = self._guest, self._guest.runner
+        events = runner.io_manager.get_events(0)
+        if not (events or is_due):  # Trio would conclude that its timeout has expired.
+            return
+        self._next_round.cancel()
+        runner.guest_tick_scheduled = True
+        host_library, sniffio.thread_local.name = sniffio.thread_local.name, "trio"
+        result: outcome.Outcome[object] | None = None
+        try:
+            timeout: float = guest.unrolled_run_gen.send(events)
+        except StopIteration:
+            timeout, result = 0, runner.main_task_outcome
+        except trio.TrioInternalError as error:
+            timeout, result = 0, outcome.Error(error)
+        finally:
+            sniffio.thread_local.name = host_library
+        if result is not None:
+            self._stop_waiting()
+            guest.done_callback(result)
+        elif timeout <= 0:
+            self._next_round = self._loop.call_soon(self._run_round, True)
+        else:
+            runner.guest_tick_scheduled = False  # Trio then makes its epoll instance readable when a task wakes.
+            self._wait(timeout)
+
+    def _wait(self, timeout: float) -> None:
+        # Like epoll, round up. uvloop rounds to the nearest millisecond, and would spin before a deadline.
+        self._next_round = self._loop.call_later(ceil(timeout * 1000) / 1000, self._run_round, True)
+        if not self._is_watching:
+            self._is_watching = True
+            self._loop.add_reader(self._descriptor, self._run_round, False)
+
+    def _stop_waiting(self) -> None:
+        self._next_round.cancel()
+        if self._is_watching:
+            self._is_watching = False
+            self._loop.remove_reader(self._descriptor)
