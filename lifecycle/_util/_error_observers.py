@@ -76,7 +76,7 @@ def report_job_succeeded(job: Hashable) -> None:
     """Report that an attempt has overcome the earlier failures of `job`, if there were any."""
     for each in [*OBSERVATIONS]:
         if each.has_reports:
-            each.failures.note_job(job, by_test=False)
+            each.failures.note_success(job)
 
 
 def report_outage(*errors: type[BaseException]) -> None:

@@ -2,7 +2,7 @@
 
 An error is pending from when it is absorbed until code receives it, or until a later attempt of its job succeeds. An
 actor that crashes with an error that it has received makes that error pending again. Only the order of these reports
-matters, so no traceback is inspected.
+matters, and not the frames through which an error has passed.
 
 Errors are compared by identity, because a test that has received one `KeyError` has not seen another with the same
 text. An error is kept only while it is pending, so the objects in its traceback are freed in a test that passes.
@@ -10,6 +10,7 @@ text. An error is kept only while it is pending, so the objects in its traceback
 
 from __future__ import annotations
 
+import dis
 from collections import deque
 from typing import TYPE_CHECKING, Final, NamedTuple, final
 
@@ -30,6 +31,9 @@ MAX_DESCRIBED: Final = 10
 
 MISTAKES: Final = (AssertionError, AttributeError, ImportError, NameError, TypeError)
 """The errors that show a mistake in the code. No retry cures one, and no actor that catches one has expected it."""
+
+TYPOS: Final = (AttributeError, NameError)
+"""The mistakes that no test provokes in order to read them in a failed job."""
 
 _NO_CRASHES: Final = ("InjectedCrash", "Cancelled")
 """They are names, because another process reports only those."""
@@ -65,6 +69,8 @@ class UnseenFailures:
         """The classes of the errors that the test's injected faults cause. A mistake is never among them."""
         self._pending: dict[int, Failure] = {}
         self._by_job: dict[Hashable, list[BaseException]] = {}
+        self._failed_lookups: dict[int, BaseException] = {}
+        """Those of jobs. They are noted at once, because a worker then replaces the traceback."""
         self._received_early: deque[tuple[str, str]] = deque(maxlen=MAX_EARLY)
         """A child process sends a crash to its asker before it reports the end of its actor, which crashes again."""
 
@@ -74,7 +80,7 @@ class UnseenFailures:
 
     def take(self) -> list[Failure]:
         """Return the failures, and forget them."""
-        found, self._pending, self._by_job = self.pending(), {}, {}
+        found, self._pending, self._by_job, self._failed_lookups = self.pending(), {}, {}, {}
         return found
 
     def add(self, raised: BaseException, place: str, job: Hashable, excuse: Excuse | None) -> None:
@@ -88,6 +94,8 @@ class UnseenFailures:
                     self._pending.setdefault(id(error), Failure(place, error, raised))
                     if job is not None:
                         self._by_job.setdefault(job, []).append(error)
+                        if _is_failed_lookup(error):
+                            self._failed_lookups[id(error)] = error
 
     def _is_excused(self, error: BaseException, excuse: Excuse | None) -> bool:
         if self.allowed.allows(error):
@@ -120,11 +128,17 @@ class UnseenFailures:
         return [each.error for each in pending if each.raised is crash]
 
     def note_job(self, job: Hashable, *, by_test: bool) -> None:
-        """Excuse the failed attempts of `job`. Only its text reaches a test, so a failed `assert` stays pending."""
+        """Excuse the failed attempts of `job`. A test reads only their text, so asserts and typos stay pending."""
         errors = self._by_job.get(job, [])
-        self._remove([each for each in errors if assertion_in(each) is None], by_test=by_test)
+        excused = [each for each in errors if assertion_in(each) is None and not is_instance(each, TYPOS)]
+        self._remove(excused, by_test=by_test)
         if errors and not any(id(each) in self._pending for each in errors):
             self._by_job.pop(job, None)
+
+    def note_success(self, job: Hashable) -> None:
+        """Excuse the attempts that `job` has overcome."""
+        errors = self._by_job.pop(job, [])
+        self._remove([each for each in errors if id(each) not in self._failed_lookups], by_test=False)
 
     def _remove(self, errors: Iterable[BaseException], *, by_test: bool) -> None:
         for each in errors:
@@ -162,6 +176,16 @@ def _new_parts(raised: BaseException) -> Iterator[BaseException]:
 
 def _is_mistake(error: BaseException) -> bool:
     return is_instance(error, MISTAKES) or assertion_in(error) is not None
+
+
+def _is_failed_lookup(error: BaseException) -> bool:
+    """Return whether `error` comes from a wrong key or index, as opposed to a `raise` statement."""
+    entry = error.__traceback__
+    while entry is not None and entry.tb_next is not None:
+        entry = entry.tb_next
+    if entry is None or entry.tb_lasti < 0 or not isinstance(error, LookupError):
+        return False
+    return dis.opname[entry.tb_frame.f_code.co_code[entry.tb_lasti]] != "RAISE_VARARGS"
 
 
 def _with_causes(error: BaseException) -> Iterator[BaseException]:

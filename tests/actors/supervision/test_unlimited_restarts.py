@@ -15,6 +15,7 @@ class CrashError(Exception):
     pass
 
 
+@pytest.mark.actor_system(unread_failures=CrashError)
 @pytest.mark.parametrize("strategy", [one_for_one, one_for_all, rest_for_one])
 async def test_an_endless_window_keeps_no_exceptions(autojump_clock, strategy, caplog):
     async def crasher(inbox):

@@ -346,9 +346,26 @@ async def lists_it(job, _):
 
 
 @pytest.mark.parametrize("then", [awaits_the_result, gets_it, lists_it])
-def test_reading_a_failed_job_receives_its_errors_except_assertions(then):
+def test_reading_a_failed_job_receives_its_errors_except_assertions_and_typos(then):
     assert verdict(running_a_job([KeyError(), TypeError()], then, retries=1)) == ""
     assert "assertion failed in job mail" in verdict(running_a_job([AssertionError()], then, retries=0))
+    assert "NameError" in verdict(running_a_job([NameError()], then, retries=0))
+
+
+def test_a_retry_does_not_excuse_a_wrong_key():
+    async def test(_):
+        app, left = App("shop", "embedded:"), ["subjct"]
+
+        @app.job
+        async def mail() -> None:
+            if left:
+                print({"subject": "tea"}[left.pop()])
+
+        async with app.open():
+            await mail.enqueue()
+            await trio.sleep(59)
+
+    assert "KeyError: 'subjct'" in verdict(test)
 
 
 @pytest.mark.parametrize(("error", "passes"), [(KeyError, True), (NameError, False)])
