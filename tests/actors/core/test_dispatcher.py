@@ -1,0 +1,292 @@
+"""A step that the dispatcher or an ask takes cannot be told from one that Trio takes, as with `inline=False`."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import socket
+import sys
+import threading
+import traceback
+from contextlib import suppress
+
+import pytest
+import trio
+from trio.testing import MockClock
+
+from actors import Actor, ActorCrashed, AskCycle, Call, aio, method, open_system
+from actors.aio import _guest
+from tests._scale import scaled
+
+from ._random_programs import Checker, Declared, World, describe, protected_interrupt, random_program
+
+RANDOM_ERRORS = pytest.mark.actor_system(unread_failures=(KeyError, Declared, AskCycle, RuntimeError))
+
+SEEDS = range(scaled(40, 400))
+
+
+def outcome_on_trio(program, *, inline, instruments=()):
+    world = World()
+
+    async def main():
+        async with open_system(inline=inline) as system:
+            await world.start(system)
+            for step in program:
+                with suppress(Exception):
+                    await world.run([step])
+                await trio.sleep(100)
+
+    try:
+        trio.run(main, clock=MockClock(autojump_threshold=0), instruments=instruments)
+    except* KeyboardInterrupt:
+        world.outcome["interrupted"] = True
+    assert world.outcome.get("interrupted", False) is world.is_interrupted
+    assert [problem for checker in (*instruments, *world.checkers) for problem in checker.problems] == []
+    assert "AssertionError" not in repr(world.outcome)
+    return world.outcome
+
+
+@RANDOM_ERRORS
+@pytest.mark.parametrize("variant", ["plain", "instrument", "Ctrl-C"])
+def test_random_programs_have_the_same_outcome(variant):
+    if variant == "Ctrl-C" and threading.current_thread() is not threading.main_thread():
+        pytest.skip("Only the main thread gets signals.")
+    for seed in SEEDS:
+        program = random_program(seed, interrupts=variant == "Ctrl-C")
+        instruments = [Checker()] if variant == "instrument" else []
+        assert outcome_on_trio(program, inline=True, instruments=instruments) == outcome_on_trio(
+            program, inline=False
+        ), f"seed {seed}"
+
+
+def outcome_on_asyncio(program, *, inline):
+    world = World(is_timed=False)
+
+    async def main():
+        async with aio.open_system(inline=inline) as system:
+            await aio.call(world.start(system))
+            for step in program:
+                try:
+                    world.outcome[step.number] = await aio.ask(world.refs[step.choice], world.message(step))
+                except Exception as error:
+                    world.outcome[step.number] = describe(error)
+
+    asyncio.run(main())
+    assert [problem for checker in world.checkers for problem in checker.problems] == []
+    assert "AssertionError" not in repr(world.outcome)
+    return world.outcome
+
+
+@RANDOM_ERRORS
+def test_random_programs_have_the_same_outcome_under_asyncio(monkeypatch):
+    programs = [random_program(seed, is_timed=False) for seed in SEEDS]
+    outcomes = [outcome_on_asyncio(program, inline=True) for program in programs]
+    monkeypatch.setattr(_guest, "can_host_rounds", lambda: False)
+    for seed, (program, outcome) in enumerate(zip(programs, outcomes, strict=True)):
+        assert outcome == outcome_on_asyncio(program, inline=False), f"seed {seed}"
+
+
+class Doer(Actor[Call["Doer"]]):
+    @method
+    async def do(self, function: object) -> object:
+        return await function()
+
+    @method
+    async def bounce(self, other: object, is_over: object) -> None:
+        if not is_over():
+            await other.send(Doer.bounce(self.context.ref, is_over))
+
+
+async def callers():
+    return [frame.name for frame in traceback.extract_stack()]
+
+
+async def started(system):
+    """Return an actor that has handled a message, and is idle."""
+    doer = await system.spawn(Doer)
+    await doer.ask(Doer.do(callers))
+    await trio.testing.wait_all_tasks_blocked()
+    return doer
+
+
+@pytest.mark.parametrize(
+    ("options", "is_nested"), [({}, True), ({"inline": False}, False), ({"slices": "count"}, False)], ids=repr
+)
+async def test_an_ask_takes_the_step_of_an_idle_actor(options, is_nested):
+    async with open_system(**options) as system:
+        assert ("ask" in await (await started(system)).ask(Doer.do(callers))) is is_nested
+
+
+async def test_a_handler_has_the_whole_stack_however_deep_its_caller_is():
+    def recurse(frames):
+        return frames and 1 + recurse(frames - 1)
+
+    async def parse():
+        return recurse(sys.getrecursionlimit() - 200)
+
+    async def descend(frames):
+        return await (descend(frames - 1) if frames else doer.ask(Doer.do(parse)))
+
+    async with open_system() as system:
+        doer = await started(system)
+        for frames in range(0, 500, 20):
+            assert await descend(frames)
+
+
+async def test_a_crash_has_no_frames_of_its_asker():
+    async def fail():
+        raise KeyError
+
+    with pytest.raises(ExceptionGroup):
+        async with open_system() as system:
+            with pytest.raises(ActorCrashed) as crashed:
+                await (await started(system)).ask(Doer.do(fail))
+    assert {"ask", "step"}.isdisjoint(frame.name for frame in traceback.extract_tb(crashed.value.cause.__traceback__))
+
+
+async def test_a_handler_sees_the_deadline_of_an_asker_that_has_not_suspended():
+    class Timed(Actor[Call["Timed"]]):
+        @method
+        async def deadline(self) -> float:
+            return self.context.deadline
+
+    async with open_system() as system:
+        timed = await system.spawn(Timed)
+        for _ in range(3):
+            with trio.move_on_after(60) as scope:
+                assert await timed.ask(Timed.deadline()) == scope.deadline
+
+
+def test_a_deferred_ctrl_c_ends_the_next_ask():
+    async def main():
+        async with open_system() as system:
+            doer = await started(system)
+            protected_interrupt()
+            replies.append(await doer.ask(Doer.do(callers)))
+
+    replies = []
+    with pytest.RaisesGroup(KeyboardInterrupt, allow_unwrapped=True, flatten_subgroups=True):
+        trio.run(main)
+    assert replies == []
+
+
+@pytest.mark.parametrize("flood", ["asks", "sends"])
+async def test_timers_and_sockets_get_their_turn_in_a_flood_of_messages(flood):
+    """The flood ends only if they do, so this needs no measurement of time."""
+    is_over, (ours, theirs) = [], trio.socket.socketpair()
+
+    async def ask_forever():
+        while not is_over:
+            await first.ask(Doer.do(lambda: second.ask(Doer.do(callers))))
+
+    async with open_system() as system, trio.open_nursery() as nursery:
+        first, second = await started(system), await started(system)
+        if flood == "asks":
+            nursery.start_soon(ask_forever)
+        else:
+            first.tell(Doer.bounce(second, lambda: is_over))
+        with ours, theirs:
+            await trio.sleep(0.01)
+            nursery.start_soon(theirs.send, b"x")
+            assert await ours.recv(1) == b"x"
+        is_over.append(True)
+
+
+async def test_each_round_of_trio_takes_at_most_a_slice_of_messages():
+    handled, rounds = [], 0
+
+    async with open_system() as system:
+        first, second = await started(system), await started(system)
+        first.tell(Doer.bounce(second, lambda: handled.append(None) or len(handled) == 5000))
+        while len(handled) < 5000:
+            await trio.lowlevel.checkpoint()
+            rounds += 1
+    assert 5000 / 66 <= rounds < 5000
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="needs fork")
+@pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")
+async def test_a_child_that_a_handler_forks_does_not_continue_its_asker():
+    async def fork():
+        return os.fork()
+
+    async with open_system() as system:
+        pid = await (await started(system)).ask(Doer.do(fork))
+        if pid == 0:
+            os._exit(7)
+        assert await trio.to_thread.run_sync(os.waitpid, pid, 0) == (pid, 0)
+
+
+# -- asyncio
+
+
+def on_asyncio(test):
+    async def main():
+        async with aio.open_system() as system:
+            return await test(await aio.call(started(system)))
+
+    return asyncio.run(main())
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="needs epoll")
+def test_an_idle_guest_run_needs_no_thread_and_still_serves_timers_and_sockets(monkeypatch):
+    monkeypatch.setattr("trio._core._run.start_thread_soon", None)
+    ours, theirs = socket.socketpair()
+
+    async def wait():
+        await trio.sleep(0.005)
+        await trio.lowlevel.wait_readable(ours)
+        return ours.recv(1)
+
+    async def test(doer):
+        asyncio.get_running_loop().call_later(0.02, theirs.send, b"x")
+        return await aio.ask(doer, Doer.do(wait))
+
+    with ours, theirs:
+        assert on_asyncio(test) == b"x"
+
+
+def test_a_handler_does_not_run_in_the_asyncio_task_of_its_caller():
+    async def look():
+        return asyncio.current_task(), "ask" in await callers()
+
+    async def test(doer):
+        return [await aio.ask(doer, Doer.do(look)) for _ in range(3)][-1]
+
+    assert on_asyncio(test) == (None, True)
+
+
+def test_a_loop_of_asks_sends_nothing_after_its_task_is_cancelled():
+    async def test(doer):
+        async def note():
+            handled.append(None)
+
+        with suppress(asyncio.CancelledError):
+            while True:
+                await aio.ask(doer, Doer.do(note))
+                if len(handled) == 5:
+                    asyncio.current_task().cancel()
+        asyncio.current_task().uncancel()
+
+    handled = []
+    on_asyncio(test)
+    assert len(handled) == 5
+
+
+@pytest.mark.parametrize("how", ["timeout", "cancellation"])
+def test_an_abandoned_ask_from_asyncio_cancels_its_handler(how):
+    async def hang():
+        try:
+            await trio.sleep_forever()
+        finally:
+            ended.append(None)
+
+    async def test(doer):
+        with pytest.raises(trio.TooSlowError if how == "timeout" else TimeoutError):
+            async with asyncio.timeout(None if how == "timeout" else 0.2):
+                await aio.ask(doer, Doer.do(hang), timeout=0.2 if how == "timeout" else None)
+        assert await aio.ask(doer, Doer.do(callers))
+
+    ended = []
+    on_asyncio(test)
+    assert ended == [None]
