@@ -85,19 +85,20 @@ class TaskSteps:
         state.task = task
         if self.instruments:
             self.tell_instruments("before_task_step", task)
+        trap: Any = None
         ending: outcome.Outcome[object] | None = None
         try:
             trap = task.context.run(task.coro.send, RESUME)
         except StopIteration as returned:
-            trap, ending = None, outcome.Value(returned.value)
+            ending = outcome.Value(returned.value)
         except BaseException as raised:  # noqa: ASYNC103 (the task's nursery raises it)
             own_entry = raised.__traceback__
-            trap, ending = None, outcome.Error(BaseException.with_traceback(raised, own_entry and own_entry.tb_next))
+            ending = outcome.Error(BaseException.with_traceback(raised, own_entry and own_entry.tb_next))
             del own_entry  # It refers to this frame.
         if type(trap) is _WAIT:
             task._schedule_points += 1
             task._cancel_points += 1
-            task._abort_func = trap.abort_func
+            task._abort_func = trap.abort_func  # pyright: ignore[reportOptionalMemberAccess]
             if runner.ki_pending and task is runner.main_task:
                 task._attempt_delivery_of_pending_ki()
             if task._cancel_status.effectively_cancelled:

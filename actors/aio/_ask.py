@@ -27,6 +27,8 @@ if TYPE_CHECKING:
 M = TypeVar("M")
 R = TypeVar("R")
 
+_PLAIN_ASK: Final = vars(Ref)["ask"]
+
 EXTRA_SLICE: Final = 200e-6
 """Seconds by which a task of asyncio may exceed a time slice, because a round of its loop costs more than Trio's."""
 
@@ -87,8 +89,8 @@ async def ask(
         return await call(ref.ask(msg, request_id=request_id, timeout=timeout))
     if in_trio_task():
         return await ref.ask(msg, timeout=timeout)
-    is_plain = isinstance(ref, Ref) and type(ref).ask is Ref.ask  # unlike a pool
-    if not (is_plain and ref.mailbox_.slice.thread == get_ident() and current_cell() is None):
+    is_plain = type(ref).ask is _PLAIN_ASK  # unlike a pool or an entity
+    if not (is_plain and isinstance(ref, Ref) and ref.mailbox_.slice.thread == get_ident() and current_cell() is None):
         return await call(ref.ask(msg, timeout=timeout))
     box = ref.mailbox_
     cell, slice_ = box.cell, box.slice

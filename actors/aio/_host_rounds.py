@@ -11,6 +11,8 @@ Without epoll, or if Trio lacks one of the names, `can_host_rounds` is false, an
 
 from __future__ import annotations
 
+import asyncio
+from contextvars import Context
 from functools import cache
 from math import ceil
 from threading import get_ident
@@ -23,13 +25,14 @@ import trio
 from lifecycle._util._trio_internals import unsupported_error
 
 if TYPE_CHECKING:
-    import asyncio
+    from collections.abc import Callable
 
 POSTPONE_BY: Final = 0.01
 """Seconds after which a round checks again whether its loop is back in the run's thread."""
 
+_RUN: Final = "trio._core._run"
 _NAMES: Final = (
-    *("TheIOManager._epoll", "TheIOManager.get_events"),
+    *("TheIOManager._epoll", "TheIOManager._force_wakeup", "TheIOManager.get_events"),
     *("GuestState.done_callback", "GuestState.runner", "GuestState.unrolled_run_gen"),
     *("Runner.guest_tick_scheduled", "Runner.io_manager", "Runner.main_task_outcome"),
 )
@@ -38,7 +41,23 @@ _NAMES: Final = (
 @cache
 def can_host_rounds() -> bool:
     """Return whether this version of Trio has all the names on this platform."""
-    return unsupported_error("A hosted round", *(f"trio._core._run.{name}" for name in _NAMES)) is None
+    return unsupported_error("A hosted round", *(f"{_RUN}.{name}" for name in _NAMES)) is None
+
+
+@final
+class _Wakeup:
+    """Stands in for the socket pair through which Trio interrupts its own wait. A callback is several times cheaper."""
+
+    def __init__(self, sockets: Any, run_round_soon: Callable[[], bool]) -> None:
+        self._sockets = sockets
+        self._run_round_soon = run_round_soon
+
+    def __getattr__(self, name: str) -> object:
+        return getattr(self._sockets, name)
+
+    def wakeup_thread_and_signal_safe(self) -> None:
+        if not self._run_round_soon():
+            self._sockets.wakeup_thread_and_signal_safe()
 
 
 @final
@@ -49,9 +68,23 @@ class HostRounds:
         self._loop = loop
         self._guest = first_round.__self__
         self._thread = get_ident()
-        self._descriptor: int = self._guest.runner.io_manager._epoll.fileno()
+        self._context = Context()
+        io_manager = self._guest.runner.io_manager
+        self._descriptor: int = io_manager._epoll.fileno()
+        io_manager._force_wakeup = _Wakeup(io_manager._force_wakeup, self._run_round_soon)
         self._is_watching = False
         self._next_round: asyncio.Handle = loop.call_soon(self._run_round, True)
+
+    def _run_round_soon(self) -> bool:
+        """End the wait, because the host has woken a task. Return False unless this thread is running the loop."""
+        try:
+            is_in_loop = asyncio.get_running_loop() is self._loop
+        except RuntimeError:
+            return False
+        if is_in_loop:
+            self._next_round.cancel()
+            self._next_round = self._loop.call_soon(self._run_round, True, context=self._context)
+        return is_in_loop
 
     def _run_round(self, is_due: bool) -> None:
         """Run a round because it `is_due`, or else because the epoll instance was readable."""
@@ -81,7 +114,7 @@ class HostRounds:
         elif timeout <= 0:
             self._next_round = self._loop.call_soon(self._run_round, True)
         else:
-            runner.guest_tick_scheduled = False  # Trio then makes its epoll instance readable when a task wakes.
+            runner.guest_tick_scheduled = False  # Trio then calls `_Wakeup` when the host wakes a task.
             self._wait(timeout)
 
     def _wait(self, timeout: float) -> None:

@@ -85,7 +85,7 @@ class UnseenFailures:
 
     def add(self, raised: BaseException, place: str, job: Hashable, excuse: Excuse | None) -> None:
         """Handle `report_caught`."""
-        if (identity := remote_identity(raised)) in self._received_early:
+        if (identity := remote_identity(raised)) is not None and identity in self._received_early:
             self._received_early.remove(identity)
             return
         for part in _new_parts(raised):

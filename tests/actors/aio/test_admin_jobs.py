@@ -303,6 +303,7 @@ async def test_jobs_are_cancelled_and_paused(autojump_clock):
         assert [export[name] for name in ("State", "Scheduled", "Cancelled")] == ["paused", 1, 3]
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 @pytest.mark.system
 async def test_actions_on_all_jobs_can_be_sent_in_parts(autojump_clock, monkeypatch):
     monkeypatch.setattr("actors.page._jobs_api.PART_TIME", 0)

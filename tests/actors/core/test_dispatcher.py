@@ -14,13 +14,13 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from actors import Actor, ActorCrashed, AskCycle, Call, aio, method, open_system
+from actors import Actor, ActorCrashed, ActorStopped, AskCycle, Call, aio, method, open_system
 from actors.aio import _guest
 from tests._scale import scaled
 
 from ._random_programs import Checker, Declared, World, describe, protected_interrupt, random_program
 
-RANDOM_ERRORS = pytest.mark.actor_system(unread_failures=(KeyError, Declared, AskCycle, RuntimeError))
+RANDOM_ERRORS = pytest.mark.actor_system(unread_failures=(KeyError, Declared, AskCycle, RuntimeError, ActorStopped))
 
 SEEDS = range(scaled(40, 400))
 
