@@ -55,7 +55,7 @@ class HeldNotices:
 
     def _is_blocked(self, sender: Cell) -> bool:
         # A local actor's blocked sends end with its tasks and timers. Those of a remote actor or a proxy outlive it.
-        is_local = sender.task is not None and (sender.links is None or sender.links.stands_for == ())
+        is_local = sender.runner != "none" and (sender.links is None or sender.links.stands_for == ())
         waiting = () if is_local else self._box.waiting or ()
         return any(parked.item[1] is sender and not parked.is_cancelled for parked in waiting)
 

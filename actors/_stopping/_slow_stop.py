@@ -58,7 +58,7 @@ def internal_stop() -> Generator[None, None, None]:
 
 def warn_if_slow(cell: Cell, operation: str) -> SlowStopWarning | None:
     """Begin to watch a local actor that is about to be asked to stop, unless it can stop at once."""
-    if cell.task is None or cell.exit is not None or _is_internal_stop.get():
+    if cell.runner == "none" or cell.exit is not None or _is_internal_stop.get():
         return None
     has_only_handlers = cell.target is not None and not cell.target.hooks_ and cell.behaviors is None
     has_nothing_to_clean_up = cell.children is None and cell.resources is None

@@ -4,7 +4,7 @@ An *incarnation* starts with fresh state from the factory and ends when the body
 Between incarnations, the task waits for the supervisor's decision (`_restart`). An unsupervised actor has only one.
 After the last, the task stops the children, calls the `stopping` hook and publishes the exit (`_termination`).
 `_cleanup` has the steps that a restart and the termination share, and `_old_children` lets the children of a crashed
-instance finish their messages.
+instance finish their messages. Some actors begin without a task (`_dormant`).
 
 The task never raises an `Exception`: failures are reported to the supervisor or the parent.
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from trio.lowlevel import current_task
+from trio.lowlevel import cancel_shielded_checkpoint, current_task
 
 from actors._core._current import CURRENT
 from actors._core._ended import break_cycles
@@ -21,10 +21,19 @@ if TYPE_CHECKING:
     from actors._core._message import Exit
 
 
+def start_task(cell: Cell) -> None:
+    """Start the task of an actor that is registered in its group."""
+    cell.group.start_registered(cell, run, cell)
+
+
 async def run(cell: Cell) -> None:
     """Run the actor until it has terminated."""
     cell.task = task = current_task()
-    cell.vars = task.context
+    if cell.runner == "dormant":
+        # A copy would not do, because a handler may reset a variable with a token from an earlier one.
+        cell.runner, task.context = "task", cell.vars
+        await cancel_shielded_checkpoint()  # The next step runs in that context.
+    cell.runner, cell.vars = "task", task.context
     CURRENT.set(cell)
     clear_trace_context()
     exit_ = EXITS["kill"]  # It remains so if the task itself is cancelled.
