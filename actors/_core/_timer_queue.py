@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import heapq
 import math
+import sys
 from datetime import timedelta
 from typing import Generic, TypeVar
 
@@ -15,6 +16,7 @@ from lifecycle._util._validation import is_number
 P = TypeVar("P")
 
 MIN_PERIOD = 1e-6
+_MAX_FLOAT = sys.float_info.max
 
 
 @attrs.define(eq=False)
@@ -47,10 +49,9 @@ class TimerQueue(Generic[P]):
         """Add a timer. `due` may be in the past or `math.inf`; NaN raises `ValueError`."""
         if math.isnan(due):
             raise ValueError("Timer due time must not be NaN")
-        self._sequence += 1
-        entry = TimerEntry(due, self._sequence, payload)
-        self._live[entry.sequence] = entry
-        heapq.heappush(self._heap, (due, entry.sequence))
+        self._sequence = sequence = self._sequence + 1
+        self._live[sequence] = entry = TimerEntry(due, sequence, payload)
+        heapq.heappush(self._heap, (due, sequence))
         return entry
 
     def cancel(self, entry: TimerEntry[P]) -> bool:
@@ -58,7 +59,10 @@ class TimerQueue(Generic[P]):
         if self._live.get(entry.sequence) is not entry:
             return False
         del self._live[entry.sequence]
-        self._compact()
+        if self._heap[-1][1] == entry.sequence:  # usual for a timeout, which is the latest timer and soon cancelled
+            self._heap.pop()
+        if len(self._heap) > 2 * len(self._live):
+            self._compact()
         return True
 
     def pop_due(self, now: float) -> list[TimerEntry[P]]:
@@ -69,7 +73,8 @@ class TimerQueue(Generic[P]):
             entry = self._live.pop(sequence, None)
             if entry is not None:
                 due.append(entry)
-        self._compact()
+        if len(self._heap) > 2 * len(self._live):
+            self._compact()
         return due
 
     def next_due(self) -> float:
@@ -80,9 +85,8 @@ class TimerQueue(Generic[P]):
 
     def _compact(self) -> None:
         # A rebuild removes at least half of the keys, so its cost is amortized over the cancellations.
-        if len(self._heap) > 2 * len(self._live):
-            self._heap = [key for key in self._heap if key[1] in self._live]
-            heapq.heapify(self._heap)
+        self._heap = [key for key in self._heap if key[1] in self._live]
+        heapq.heapify(self._heap)
 
 
 @attrs.frozen
@@ -112,6 +116,8 @@ def fixed_rate(first: float, period: float, number: int, now: float) -> Tick:
 
 def check_delay(delay: float | timedelta) -> float:
     """Return `delay` in seconds. Raises `TimerInvalid` unless it is finite and not negative."""
+    if (type(delay) is float or type(delay) is int) and 0 <= delay <= _MAX_FLOAT:  # the common case, without a call
+        return delay
     if is_number(delay) and delay >= 0:
         return delay
     if isinstance(delay, timedelta):

@@ -45,6 +45,8 @@ def references_of(cell: Cell, of_code: dict[int, References]) -> References:
         code = type(actor).stopping if "stopping" in actor.hooks_ else None
     if (shared := of_code.get(id(code))) is None:
         shared = of_code[id(code)] = _search([code])
+    if not values:
+        return shared
     return _search(values) | shared if shared else _search(values)
 
 

@@ -49,6 +49,8 @@ def layers(fn: Any, *, guess: bool = False) -> list[Any]:
 
 def is_async(fn: object) -> bool:
     """Return whether a call of `fn` enters an `async def`, and so always returns a coroutine."""
+    if type(fn) is FunctionType and fn.__code__.co_flags & inspect.CO_COROUTINE:  # Each spawn of a function asks.
+        return True
     return inspect.iscoroutinefunction(call_target(fn))
 
 
