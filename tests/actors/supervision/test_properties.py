@@ -288,14 +288,14 @@ async def tear_down(script: list[tuple[str, int, float]], end: str, inline: bool
     async with small_system() as outer:
         for _ in range(2):
             world.watchers.append(await outer.spawn(Watcher, told))
-        adopt = TaskGroup.adopt
+        register = TaskGroup.register
 
-        def adopt_and_note(group: TaskGroup, record: Any, *args: Any) -> None:
+        def register_and_note(group: TaskGroup, record: Any) -> None:
             if isinstance(record, Cell):
                 world.cells.append(record)
-            adopt(group, record, *args)
+            register(group, record)
 
-        with patch.object(TaskGroup, "adopt", adopt_and_note):
+        with patch.object(TaskGroup, "register", register_and_note):
             system = await live_and_die(world, script, end, inline)
         await settled()
     assert system.report is not None
