@@ -1,0 +1,314 @@
+"""A class actor without hooks has no task until it needs one. Nothing else tells it from one with `inline=False`.
+
+The test kit has no dormant actors, so these tests open their own systems.
+"""
+
+from __future__ import annotations
+
+import gc
+import weakref
+from contextlib import asynccontextmanager
+from contextvars import ContextVar
+
+import pytest
+import trio
+from hypothesis import given, settings, strategies as st
+from trio.testing import MockClock, wait_all_tasks_blocked
+
+from actors import (
+    Actor,
+    ActorError,
+    Call,
+    Child,
+    StartFailed,
+    Terminated,
+    handles,
+    method,
+    one_for_all,
+    one_for_one,
+    open_system,
+)
+from lifecycle import RuntimeConfig, open_runtime
+from tests._scale import scaled
+
+USER = ContextVar("user", default="")
+
+
+class Crash(Exception):
+    pass
+
+
+class Doer(Actor[Call["Doer"] | Terminated]):
+    def __init__(self, key=None, log=None):
+        self.log, self.total = log, 0
+
+    @method
+    def do(self, step: object) -> object:
+        return step(self)
+
+    @method
+    async def wait(self, step: object) -> object:
+        await trio.lowlevel.checkpoint()
+        return step(self)
+
+    @handles(Terminated)
+    def terminated(self, msg):
+        self.log.append(msg.reason.kind)
+
+
+def add(actor):
+    actor.total += 1
+    return actor.total
+
+
+def crash(actor):
+    raise Crash
+
+
+class SpawnedTasks(trio.abc.Instrument):
+    def __init__(self):
+        self.count = 0
+        trio.lowlevel.add_instrument(self)
+
+    def task_spawned(self, task):
+        self.count += 1
+
+
+async def spawn(system, body, *args):
+    return await system.spawn(body, None, *args)
+
+
+async def supervise(system, body, *args):
+    return await (await system.supervise(one_for_one())).start(Child(body, None, *args))
+
+
+async def by_key(system, body, *args):
+    keys = await system.per_key(body, *args)
+    return await keys.ask(None, Doer.do(lambda actor: actor.context.ref))
+
+
+STARTS = pytest.mark.parametrize("start", [spawn, supervise, by_key])
+
+
+@pytest.mark.parametrize("end", ["stop", "drain", "kill"])
+async def test_actors_live_and_end_without_tasks(autojump_clock, end):
+    async with open_system() as system:
+        supervision, keys = await system.supervise(one_for_one()), await system.per_key(Doer)
+        tasks = SpawnedTasks()
+        for key in range(50):
+            for ref in (await system.spawn(Doer), await supervision.start(Child(Doer))):
+                assert [await ref.ask(Doer.do(add)) for _ in range(2)] == [1, 2]
+            assert await keys.ask(key, Doer.do(add)) == 1
+        await system.wait_idle()
+        assert {actor.state for actor in system.dump().actors} == {"idle"}
+        getattr(system, end)()
+    assert tasks.count < 10
+    assert system.report.totals().total == 152
+    assert system.report.is_healthy()
+
+
+@STARTS
+@pytest.mark.parametrize(("end", "kind"), [("stop", "stopped"), ("drain", "drained"), ("kill", "killed")])
+async def test_a_stop_is_a_checkpoint_that_notifies_watchers_and_frees_the_actor(autojump_clock, start, end, kind):
+    async with open_system() as system:
+        log = []
+        ref, watcher = await start(system, Doer), await spawn(system, Doer, log)
+        instance = await ref.ask(Doer.do(weakref.ref))
+        await watcher.ask(Doer.do(lambda actor: actor.context.watch(ref)))
+        gc.disable()
+        try:
+            with trio.testing.assert_checkpoints():
+                assert (await getattr(ref, end)()).kind == kind
+            assert instance() is None
+        finally:
+            gc.enable()
+        await system.wait_idle()
+        assert log == [kind]
+
+
+@STARTS
+async def test_the_task_takes_over_the_context_variables_with_their_tokens(autojump_clock, start):
+    def set_user(actor):
+        actor.context.ref.tell(Doer.do(add))  # This starts the task, before the variable changes.
+        actor.token = USER.set("ada")
+
+    def reset_user(actor):
+        user = USER.get()
+        USER.reset(actor.token)
+        return user, USER.get()
+
+    async with open_system() as system:
+        USER.set("spawner")
+        ref = await start(system, Doer)
+        USER.set("caller")
+        await ref.ask(Doer.do(set_user))
+        assert await ref.ask(Doer.wait(reset_user)) == ("ada", "spawner")
+        assert USER.get() == "caller"
+
+
+@STARTS
+async def test_a_background_task_can_enter_a_manager_and_ends_with_its_actor(autojump_clock, start):
+    log = []
+
+    @asynccontextmanager
+    async def manager():
+        try:
+            yield "entered"
+        finally:
+            log.append("exited")
+
+    async def background(context):
+        await trio.sleep(1)
+        log.append(await context.enter(manager()))
+        try:
+            await trio.sleep_forever()
+        finally:
+            log.append("cancelled")
+
+    async with open_system() as system:
+        ref = await start(system, Doer)
+        await ref.ask(Doer.do(lambda actor: actor.context.start_soon(background, actor.context)))
+        await trio.sleep(2)
+        await ref.stop()
+        assert log == ["entered", "cancelled", "exited"]
+
+
+async def test_a_slow_stop_is_logged(autojump_clock, caplog):
+    async with open_system() as system:
+        ref = await system.spawn(Doer)
+        await ref.ask(Doer.do(lambda actor: actor.context.start_service(trio.sleep, 7)))
+        await ref.stop()
+    assert "is waiting for a background task" in caplog.text
+
+
+async def test_a_shutdown_waits_for_the_timer_that_answers_a_deferred_request(autojump_clock):
+    replies = []
+
+    def defer(actor):
+        reply = actor.context.later(Doer.do)
+        actor.context.send_after(2, Doer.do(lambda _: reply.set("late")))
+
+    class Asker(Actor[Call["Asker"]]):
+        @method
+        async def ask(self, ref: object) -> None:
+            replies.append(await ref.ask(Doer.do(defer)))
+
+    async with open_system() as system:
+        (await system.spawn(Asker)).tell(Asker.ask(await system.spawn(Doer)))
+        await wait_all_tasks_blocked()
+    assert replies == ["late"]
+    assert system.report.is_healthy()
+
+
+class FailsOnce(Doer):
+    def __init__(self, key, calls):
+        super().__init__()
+        calls.append(key)
+        if len(calls) == 1:
+            raise Crash
+
+
+@pytest.mark.actor_system(unread_failures=Crash)
+async def test_a_failed_factory_of_a_key_is_restarted_for_the_same_request(autojump_clock):
+    calls = []
+    async with open_system() as system:
+        keys = await system.per_key(FailsOnce, calls)
+        assert await keys.ask("a", Doer.do(lambda actor: actor.context.ref.generation)) == 2
+        assert (calls, system.crashes) == (["a", "a"], 1)
+
+
+async def test_a_failed_factory_of_a_child_fails_its_start(autojump_clock):
+    calls = []
+    async with open_system() as system:
+        supervision = await system.supervise(one_for_one())
+        with pytest.raises(StartFailed) as caught:
+            await supervision.start(Child(FailsOnce, "a", calls, name="child"))
+        assert isinstance(caught.value.__cause__, Crash)
+        assert (calls, supervision.children()) == (["a"], ())
+
+
+async def test_a_tell_for_a_new_key_does_not_run_the_factory(autojump_clock):
+    calls = [None]
+    async with open_system() as system:
+        keys = await system.per_key(FailsOnce, calls)
+        keys.tell("a", Doer.do(add))
+        assert calls == [None]
+        assert await keys.ask("a", Doer.do(add)) == 2
+
+
+async def test_a_key_expires(autojump_clock):
+    async with open_system() as system:
+        keys = await system.per_key(Doer, idle_timeout=5)
+        assert await keys.ask("a", Doer.do(add)) == 1
+        await trio.sleep(6)
+        assert keys.keys == ()
+        assert await keys.ask("a", Doer.do(add)) == 1
+
+
+@STARTS
+@pytest.mark.parametrize("is_nested", [False, True])
+async def test_the_cancellation_of_the_program_kills_them(autojump_clock, start, is_nested):
+    with trio.move_on_after(1) as scope:
+        async with (
+            open_runtime(RuntimeConfig(signals=False)) as root,
+            open_system(root if is_nested else None) as system,
+        ):
+            idle, parent = await start(system, Doer), await start(system, Doer)
+            await parent.ask(Doer.do(lambda actor: actor.context.start_soon(trio.sleep_forever)))
+            await trio.sleep_forever()
+    assert scope.cancelled_caught
+    assert trio.current_time() == 1
+    assert [(await ref.wait_stopped()).kind for ref in (idle, parent)] == ["killed", "killed"]
+
+
+STEPS = {
+    "add": add,
+    "crash": crash,
+    "stash": lambda actor: actor.context.stash() if add(actor) == 1 else actor.context.unstash_all(),
+    "become": lambda actor: actor.context.become(Doer()),
+    "timer": lambda actor: bool(actor.context.send_after(1.5, Doer.do(add))),
+    "task": lambda actor: bool(actor.context.start_soon(trio.sleep_forever)),
+    "stop itself": lambda actor: actor.context.stop(),
+    "drain itself": lambda actor: actor.context.drain(),
+}
+ACTIONS = st.tuples(
+    st.integers(0, 4),
+    st.sampled_from(["ask", "ask", "ask", "tell", "async", "stop", "drain", "kill"]),
+    st.sampled_from(sorted(STEPS)),
+)
+
+
+async def outcomes(actions, end, inline):
+    """Apply the actions to a spawned actor, two siblings and two keys, and return all that a program can see."""
+    seen = []
+    async with open_system(inline=inline, seed=0) as system:
+        supervision = await system.supervise(one_for_all(100), Child(Doer), Child(Doer, restart="transient"))
+        refs, keys = [await system.spawn(Doer), *supervision.children()], await system.per_key(Doer)
+        for index, action, step in actions:
+            if index == 0 and step == "crash":  # That would end the system.
+                continue
+            message = (Doer.wait if action == "async" else Doer.do)(STEPS[step])
+            target, key = (refs[index], ()) if index < len(refs) else (keys, (index,))
+            try:
+                if action == "tell":
+                    target.tell(*key, message)
+                elif action in ("ask", "async"):
+                    seen.append(await target.ask(*key, message, timeout=0.25))
+                elif hasattr(target, action):  # A key has no `kill`.
+                    seen.append(await getattr(target, action)(*key))
+            except (ActorError, trio.TooSlowError) as error:
+                seen.append(type(error))
+            await trio.sleep(1)
+            seen.append([(each.path, each.state, each.generation, each.queued) for each in system.dump().actors])
+        getattr(system, end)()
+    return seen, system.report.totals(), system.report.is_healthy(), system.crashes, system.dead_letters.by_reason
+
+
+@pytest.mark.actor_system(unread_failures=Crash)
+@settings(max_examples=scaled(60, 600))
+@given(st.lists(ACTIONS, max_size=8), st.sampled_from(["drain", "stop", "kill"]))
+def test_a_random_program_has_the_same_outcomes_as_with_tasks(actions, end):
+    dormant, with_tasks = (
+        trio.run(outcomes, actions, end, inline, clock=MockClock(autojump_threshold=0)) for inline in (True, False)
+    )
+    assert dormant == with_tasks
