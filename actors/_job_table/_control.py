@@ -43,6 +43,9 @@ DELAY_CAUSE: Final = (
 """Why a job is `SCHEDULED`, in the SQL of both databases. Each has an index on this expression."""
 
 _DUE: Final = (State.SCHEDULED, State.READY, State.SUSPECT, State.INCOMING, State.BLOCKED)
+_STATE_NAMES: Final[dict[State, JobState]] = {
+    one: "waiting" if one in _DUE else cast("JobState", one.name.lower()) for one in State
+}
 SELECTIONS: Final[dict[JobState | None, tuple[tuple[State, ...], tuple[int, ...]]]] = {
     "waiting": (_DUE, (DECLINED,)),
     "scheduled": ((), (DELAYED,)),
@@ -109,7 +112,7 @@ class JobDetails(Struct, frozen=True, kw_only=True):
 
     @property
     def is_delayed(self) -> bool:
-        return self.job.state == State.SCHEDULED and self.job.at > self.now
+        return self.job.at > self.now and self.job.state == State.SCHEDULED
 
     @property
     def position(self) -> Position:
@@ -119,7 +122,7 @@ class JobDetails(Struct, frozen=True, kw_only=True):
     def state(self) -> JobState:
         if self.is_delayed and not self.result:
             return "retrying" if self.job.failures or self.job.crashes else "scheduled"
-        return "waiting" if self.job.state in _DUE else cast("JobState", self.job.state.name.lower())
+        return _STATE_NAMES[self.job.state]
 
 
 class Release(NamedTuple):

@@ -9,6 +9,7 @@ from actors._job_table._values import (
     ISOLATE_AFTER,
     MAX_ATTEMPT_RECORDS,
     MAX_PAGE_BYTES,
+    STATES,
     AttemptRecord,
     State,
     StoredJob,
@@ -32,7 +33,7 @@ def stored_job(queue: str, row: Sequence[Any]) -> StoredJob:
     return StoredJob(
         id=id,
         queue=queue,
-        state=State(state),
+        state=STATES[state],
         at=at,
         arguments=arguments,
         enqueued_at=enqueued_at,

@@ -8,7 +8,7 @@ import pytest
 import trio
 
 from actors._job_table._control import JOB_STATES, OLDEST, START
-from actors._job_table._values import KEEP_CANCELLED, Failure, QueueDeclaration, Settlement, State
+from actors._job_table._values import KEEP_CANCELLED, MAX_PAGE_BYTES, Failure, QueueDeclaration, Settlement, State
 
 from ._table import HOUR, ids, new
 
@@ -26,6 +26,14 @@ async def listed(table, state, queue="q", limit=1000):
         found += [each.job.id for each in page]
         after = page[-1].position
     return found
+
+
+async def test_a_page_of_a_listing_ends_with_the_job_that_fills_it(table):
+    await table.add(*"abc", arguments=bytes(MAX_PAGE_BYTES // 2))
+    newest = table.jobs.control.newest
+    assert [each.job.id for each in await newest("q", None, 10, START)] == ["c", "b"]
+    assert [each.job.arguments for each in await newest("q", None, 10, START, prefix=2)] == [bytes(2)] * 3
+    assert await listed(table, None) == ["c", "b", "a"]
 
 
 async def one_in_each_state(table):

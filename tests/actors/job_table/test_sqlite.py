@@ -12,6 +12,7 @@ import pytest
 import trio
 import trio.testing
 
+from actors._job_table._control import START
 from actors._job_table._sqlite import _file
 from actors._job_table._values import SIZE_SAMPLE, Failure, QueueDeclaration, State
 from leases import NO_LEASE, NewerFormat
@@ -47,6 +48,20 @@ async def test_succeeded_jobs_free_the_space_of_their_arguments(table, batch):
         await table.jobs.insert([new(str(first + n))._replace(arguments=bytes(1000)) for n in range(batch)])
         await worker.settle(await worker.claim(), "succeeded")
     assert await size() - before < 900 * 600
+
+
+async def selects_of(table, call):
+    """Return the number of queries that `call` makes."""
+    statements = []
+    await table.store.run_sql_("test", lambda db: db.set_trace_callback(statements.append))
+    await call
+    await table.store.run_sql_("test", lambda db: db.set_trace_callback(None))
+    return sum(each.lstrip().startswith("SELECT") for each in statements)
+
+
+async def test_a_batch_and_a_page_of_jobs_need_no_query_for_each_job(table):
+    assert 0 < await selects_of(table, table.jobs.insert_all([new(str(number)) for number in range(200)])) < 30
+    assert 0 < await selects_of(table, table.jobs.control.newest("q", None, 200, START)) < 30
 
 
 async def test_only_the_writes_of_workers_skip_the_fsync(table):
