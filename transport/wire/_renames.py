@@ -10,7 +10,7 @@ from collections import deque
 from functools import lru_cache
 from typing import Any, Final, NamedTuple
 
-from ._builtins import type_of
+from ._builtins import pack, type_of
 from ._invalid import InvalidValue, Key
 from ._pydantic import ROOT, UNSET, declared_classes, extra_names, is_model, is_root_model
 from ._type_check import Kind, class_of, required, sent_fields
@@ -33,6 +33,17 @@ def has_defaults(kind: Kind) -> bool:
     """Return whether `kind` needs `check_names`. A missing field without a default is an error anyway."""
     classes = filter(class_of, declared_classes(kind))
     return any(is_model(cls) or not required(cls).issuperset(sent_fields(cls)) for cls in classes)
+
+
+def has_same_fields(data: bytes, value: object) -> bool:
+    """Return whether `value` would be sent as `data`, which rules out a rename much faster than `check_names`.
+
+    The type of `value` must be one that msgspec encodes without hooks.
+    """
+    try:
+        return pack(value) == data
+    except Exception:  # An initializer has put a value of another type into a field.
+        return False
 
 
 def check_names(data: bytes, value: object) -> None:
@@ -64,18 +75,18 @@ def _check(data: Any, value: Any, extras: list[str]) -> None:
             return None
         # A key may have been converted, and Pydantic loads a `TypedDict` in the order of its class.
         pairs = zip(data.items(), value.values(), strict=True)
-        parts = [(Key(key), item, value.get(key, in_place)) for (key, item), in_place in pairs]
+        parts = [(key, item, value.get(key, in_place)) for (key, item), in_place in pairs]
     elif data.__class__ is list and not _CONTAINERS.isdisjoint(map(type, data)):
         if issubclass(cls, set | frozenset):
-            parts = [(Key(at), item, _similar_item(item, value)) for at, item in enumerate(data)]
+            parts = [(at, item, _similar_item(item, value)) for at, item in enumerate(data)]
         elif issubclass(cls, list | tuple | deque) and len(data) == len(value):
-            parts = [(Key(at), *pair) for at, pair in enumerate(zip(data, value, strict=True))]
+            parts = zip(range(len(data)), data, value, strict=True)
     for key, item, decoded in parts:
         if item.__class__ in _CONTAINERS:
             try:
                 _check(item, decoded, extras)
             except RenamedField as error:
-                raise error.within(key) from None
+                raise error.within(Key(key) if names is None else key) from None
     return None
 
 

@@ -36,13 +36,19 @@ def check_size(value: Any, limit: int) -> None:
 
 
 def _subtract_items(items: Collection[Any], left: int) -> int:
-    """Like `_subtract`, but without a loop in Python for many numbers or many strings."""
+    """Like `_subtract`, but without a loop in Python for many numbers, strings or instances of one class."""
     if len(items) >= _MANY_ITEMS:
         classes = set(map(type, items))
         if classes.issubset(NUMBERS):
             return left
         if classes.issubset((str, bytes)):
             return left - sum(map(len, items))
+        if len(classes) == 1 and (names := _counted_fields(classes.pop())):
+            left -= len(items)
+            for name in names:
+                if left >= 0:
+                    left = _subtract_items([*map(attrgetter(name), items)], left)
+            return left
     return _subtract(items, left)
 
 
@@ -69,16 +75,21 @@ def _subtract(values: Iterable[Any], left: int) -> int:
 @lru_cache(maxsize=1024)
 def _parts_getter(cls: Any) -> Callable[[Any], Iterable[Any]] | None:
     """Return a function that lists what is serialized of an instance, or None if that is nothing or unknown."""
-    if nearest(cls) is not None or (is_model(cls) and _has_serializer(cls.__pydantic_core_schema__)):
-        return None
-    if class_of(cls):
-        if not (names := sent_fields(cls)):
-            return None
+    if names := _counted_fields(cls):
         get = attrgetter(*names)
         return get if len(names) > 1 else lambda value: (get(value),)
+    if class_of(cls) or nearest(cls) is not None:
+        return None
     if issubclass(cls, Mapping):
         return lambda value: chain(value, value.values())
     return iter if issubclass(cls, SEQUENCES) else None
+
+
+@lru_cache(maxsize=1024)
+def _counted_fields(cls: Any) -> list[str]:
+    """Return the fields that are serialized as they are. Only a class without a serializer of its own has any."""
+    has_serializer = nearest(cls) is not None or (is_model(cls) and _has_serializer(cls.__pydantic_core_schema__))
+    return sent_fields(cls) if class_of(cls) and not has_serializer else []
 
 
 def _has_serializer(node: Any) -> bool:

@@ -330,10 +330,9 @@ def test_a_class_whose_fields_cannot_be_known_is_refused(cls: type[Any], problem
 def test_simple_classes_use_the_native_fast_path() -> None:
     """The serialization figures in benchmarks/README.md depend on it."""
     out, back = TypeChecker(reading=False), TypeChecker(reading=True)
-    assert [cls for cls in (Circle, IntBox, Keywords) if not (out.is_simple(cls) and back.is_simple(cls))] == []
+    assert [cls for cls in (Circle, IntBox, Keywords, Cached) if not (out.is_simple(cls) and back.is_simple(cls))] == []
     others = (Private, OwnInit, Even, Marked, Pair, Tree, Percent)
     assert [cls for cls in others if out.is_simple(cls) or back.is_simple(cls)] == []
-    assert (out.is_simple(Cached), back.is_simple(Cached)) == (False, True)
 
 
 # -- unions of classes

@@ -1,0 +1,161 @@
+"""The shortcuts for large values write the same bytes and refuse the same values as the general code."""
+
+from __future__ import annotations
+
+import dataclasses
+import gc
+import os
+import threading
+from typing import ClassVar
+
+import attrs
+import msgspec
+import pytest
+
+from transport.wire import _codec
+from transport.wire._collector import LARGE_BYTES, without_collections
+from transport.wire._values import ValueCodec, check_size, without_schema
+
+LIMIT = 10**7
+
+
+@dataclasses.dataclass
+class Row:
+    unit: ClassVar[str] = "kg"
+    id: int = 0
+    name: str = ""
+
+
+@dataclasses.dataclass
+class OtherRow(Row):
+    pass
+
+
+@attrs.define(slots=False)
+class AttrsRow:
+    id: int = 0
+    name: str = ""
+
+
+class Negated:
+    """A descriptor that keeps another value in `__dict__`, under the name of its field."""
+
+    def __get__(self, instance, owner):
+        return 0 if instance is None else -vars(instance)["id"]
+
+    def __set__(self, instance, value):
+        vars(instance)["id"] = -value
+
+
+@dataclasses.dataclass
+class DescribedRow:
+    id: int = Negated()
+    name: str = ""
+
+
+class Proxy:
+    def __init__(self, target):
+        self._target = target
+
+    __class__ = property(lambda self: type(self._target))
+
+    def __getattr__(self, name):
+        return getattr(self._target, name)
+
+
+def stored_fields(kind, value):
+    return without_schema(ValueCodec(kind, LIMIT).encode_state(value))
+
+
+@pytest.mark.parametrize("cls", [Row, AttrsRow, DescribedRow])
+def test_an_instance_is_written_as_its_fields_in_their_declared_order(cls):
+    row = cls(7, "a")
+    vars(row)["id"] = vars(row).pop("id")
+    vars(row)["__library__"] = 1
+    assert stored_fields(list[cls], [row]) == msgspec.msgpack.encode([{"id": 7, "name": "a"}])
+
+
+def test_a_lazy_proxy_is_written_as_its_target():
+    assert stored_fields(list[Row], [Row(1), Proxy(Row(2))]) == stored_fields(list[Row], [Row(1), Row(2)])
+
+
+@pytest.mark.parametrize("slots", [False, True])
+@pytest.mark.parametrize("count", [14, 15, 16])
+def test_class_variables_do_not_count_as_fields(slots, count):
+    fields = {f"field{number}": number for number in range(count)}
+    cls = dataclasses.make_dataclass("Wide", [*((name, int) for name in fields), ("k", ClassVar[int], 1)], slots=slots)
+    codec = ValueCodec(cls, LIMIT)
+    assert codec.decode(codec.encode(cls(**fields))) == cls(**fields)
+    assert stored_fields(cls, cls(**fields)) == msgspec.msgpack.encode(fields)
+
+
+def row_with_attribute():
+    row = Row()
+    row.note = "lost"
+    return row
+
+
+@pytest.mark.parametrize("wrong", [OtherRow(), {"id": 0, "name": ""}, Row("0"), row_with_attribute()])
+def test_one_wrong_item_among_many_is_refused(wrong):
+    with pytest.raises(ValueError, match=r"\[50\]"):
+        ValueCodec(list[Row], LIMIT).encode_state([Row()] * 50 + [wrong])
+
+
+@pytest.mark.parametrize("count", [10, 100])
+def test_the_size_of_many_instances_is_the_sum_of_their_sizes(count):
+    rows, size = [Row(1, "x" * 1000)] * count, 1002 * count
+    check_size(rows, size)
+    with pytest.raises(ValueError, match=f"at least {size} bytes"):
+        check_size(rows, size - 1)
+
+
+def test_only_a_message_from_other_classes_is_searched_for_renames(monkeypatch):
+    searched = []
+    monkeypatch.setattr(_codec, "check_names", lambda data, value: searched.append(value))
+    codec = _codec.build_codec("rows", list[Row])
+    assert codec.read(*codec.write([Row(1, "a")])) == [Row(1, "a")]
+    assert codec.read(msgspec.msgpack.encode([{"id": 2, "title": "a"}]), b"") == [Row(2)]
+    assert searched == [[Row(2)]]
+
+
+@pytest.fixture
+def restores_collector():
+    was_enabled = gc.isenabled()
+    gc.enable()
+    yield
+    (gc.enable if was_enabled else gc.disable)()
+
+
+@pytest.mark.usefixtures("restores_collector")
+class TestCollector:
+    def test_a_large_value_is_decoded_without_a_collection_in_between(self):
+        codec, generations = ValueCodec(list[Row], LIMIT), []
+        data = codec.encode_state([Row()] * LARGE_BYTES)
+        gc.callbacks.append(lambda phase, info: generations.append(info["generation"]))
+        try:
+            rows = codec.decode_own(data)
+        finally:
+            gc.callbacks.pop()
+        assert len(rows) == LARGE_BYTES
+        assert len(generations) <= 2  # One may start and stop afterward.
+
+    @pytest.mark.parametrize("is_enabled", [False, True])
+    def test_it_is_left_as_it_was_also_after_an_error(self, is_enabled):
+        (gc.enable if is_enabled else gc.disable)()
+        assert without_collections(lambda data: gc.isenabled(), b"") is False
+        with pytest.raises(ValueError, match="invalid literal"):
+            without_collections(int, b"x")
+        assert gc.isenabled() == is_enabled
+
+    @pytest.mark.system
+    @pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
+    def test_it_runs_in_a_child_that_another_thread_has_forked(self):
+        barrier = threading.Barrier(2)
+        thread = threading.Thread(target=without_collections, args=(lambda _: (barrier.wait(), barrier.wait()), b""))
+        thread.start()
+        barrier.wait()
+        if (child := os.fork()) == 0:
+            os._exit(0 if gc.isenabled() else 1)
+        barrier.wait()
+        thread.join()
+        assert os.waitpid(child, 0)[1] == 0

@@ -1,0 +1,44 @@
+"""Postpone garbage collection while a large value is decoded.
+
+Each collection during the decoding would find no garbage, but would move the new objects to an older generation. An
+entity decodes its state for every turn, so a large state would cause a full collection every few turns.
+"""
+
+from __future__ import annotations
+
+import gc
+import os
+from typing import TYPE_CHECKING, Final, TypeVar
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+T = TypeVar("T")
+
+LARGE_BYTES: Final = 16_000
+"""A smaller value rarely has enough objects to start a collection."""
+
+_pauses: Final[list[None]] = []  # Unlike a counter, a list loses no update between threads.
+
+
+def without_collections(decode: Callable[[bytes], T], data: bytes) -> T:
+    """Return `decode(data)`, and leave the collector as it was."""
+    if not gc.isenabled():
+        return decode(data)
+    _pauses.append(None)
+    try:
+        gc.disable()
+        return decode(data)
+    finally:
+        gc.enable()
+        del _pauses[-1:]
+
+
+def _resume_in_child() -> None:
+    """The thread that would end the pause does not exist in a forked child."""
+    if _pauses:
+        _pauses.clear()
+        gc.enable()
+
+
+os.register_at_fork(after_in_child=_resume_in_child)
