@@ -22,7 +22,7 @@ from lifecycle._util._callables import name_of
 from ._cell import Cell
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Collection, Iterator
 
     from lifecycle import TaskGroup
 
@@ -52,19 +52,36 @@ def dump_system(system: System) -> TreeDump:
     return TreeDump(system.name, tuple(actors), omitted)
 
 
-def walk(system: System) -> Iterator[tuple[Cell, int, str, int]]:
+def walk(system: System, *, with_missing: bool = False) -> Iterator[tuple[Cell, int, str, int]]:
     """Yield `(cell, level, path, child count)` for each actor, depth first and in start order.
 
-    A caller that awaits during iteration may miss new actors or see terminated ones.
+    A caller that awaits during iteration may miss new actors or see terminated ones. `with_missing` adds the actors
+    for which `awaits_replacement` is true.
     """
     todo: list[tuple[Cell, int, str]] = [(cell, 0, "") for cell in cells_of(system.group)]
     while todo:
         cell, level, above = todo.pop()
         path = f"{above}/{cell.name}"
         children = [] if cell.child_group is None else cells_of(cell.child_group)
+        if with_missing and cell.recovery is not None:
+            children[:0] = [each for each in _to_replace(cell) if each.exit is not None and each not in children]
         below = above if cell.body.transparent else path
         todo.extend([(child, level + 1, below) for child in children])
         yield cell, level, path, len(children)
+
+
+def _to_replace(cell: Cell | None) -> Collection[Cell]:
+    return () if cell is None or cell.recovery is None else (cell.recovery.to_replace or {}).values()
+
+
+def awaits_replacement(cell: Cell) -> bool:
+    """Return whether an actor has terminated with a failure, and its supervisor replaces it when that restarts."""
+    return cell.exit is not None and cell in _to_replace(cell.namespace.cell)
+
+
+def restarts_of(cell: Cell) -> int:
+    """Return the number of an actor's restarts, including those of the actors that it has replaced."""
+    return max(0, cell.generation - 1 + (0 if cell.recovery is None else cell.recovery.earlier_starts))
 
 
 def cells_of(group: TaskGroup) -> list[Cell]:
@@ -93,6 +110,8 @@ def dump_actor(cell: Cell, level: int, path: str, *, stack: bool = True) -> Acto
     state: str = cell.state
     if state == "running":
         state = "paused" if cell.system.is_worker_paused_.get(cell) else state if busy else "idle"
+    elif awaits_replacement(cell):
+        state = "restarting"
     return ActorDump(
         path=path,
         level=level,

@@ -45,7 +45,7 @@ def task_stack(task: trio.lowlevel.Task | None) -> tuple[str, ...]:
         lines.append("(inside an awaitable that shows no frames)")
     if thread_name is not None:
         lines.extend(_thread_lines(thread_name))
-    return tuple(lines[-MAX_FRAMES:])
+    return tuple(lines) if len(lines) <= MAX_FRAMES else ("(outer frames omitted)", *lines[1 - MAX_FRAMES :])
 
 
 def thread_frames(ident: int, frames: dict[int, FrameType] | None = None) -> tuple[str, ...]:

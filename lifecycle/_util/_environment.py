@@ -143,6 +143,12 @@ def new_random(seed: int | None = None) -> Random:
     return Random(process.random.getrandbits(64) if seed is None and process is not None else seed)
 
 
+def process_name() -> str:
+    """Return `HOST:PID`, or a name that a seeded test can reproduce."""
+    process = seeded_process()
+    return f"{os.uname().nodename}:{os.getpid()}" if process is None else process.name
+
+
 def id_random() -> Random:
     """Return the generator for unique IDs. It is cryptographic, except in a simulation. Use `secrets` for secrets."""
     environment = simulated_environment()
