@@ -19,7 +19,9 @@ from trio.testing import MockClock
 
 from actors.testing._scheduler import seeded_scheduler
 from tests._clocks import SLOW_RATE
+from tests._missing import skip_or_fail
 from tests._scale import scaled
+from tests._temp_dirs import quick_place
 from tools.conformance import COMPLETE, ROOT, MalformedRow, row_of, rows_of
 
 if TYPE_CHECKING:
@@ -63,6 +65,18 @@ def pytest_collection(session: pytest.Session) -> Generator[None, object, object
         gc.freeze()
         gc.enable()
         gc.set_threshold(20_000)
+
+
+@pytest.fixture(scope="session")
+def chromium() -> Generator[str]:
+    """The DevTools address of the one browser that all tests share."""
+    from benchmarks.page._browser import NoBrowser, browser
+
+    try:
+        with browser(quick_place()) as address:
+            yield address
+    except NoBrowser as missing:
+        skip_or_fail(str(missing))
 
 
 @pytest.fixture(autouse=True, scope="module")

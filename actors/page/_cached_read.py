@@ -36,6 +36,7 @@ class CachedRead(Generic[T]):
         self._share = share
         self._error: str | None = None
         self._stale_at = inf
+        self._read_at: float | None = None
         self._wanted = trio.Event()
         self._pause = trio.CancelScope()
 
@@ -53,6 +54,11 @@ class CachedRead(Generic[T]):
         """The reason that the value is stale, or None."""
         return self._error or ("no response" if trio.current_time() >= self._stale_at else None)
 
+    @property
+    def age(self) -> float | None:
+        """Seconds since the value was read, or None before that. It is large after a time without viewers."""
+        return None if self._read_at is None else round(trio.current_time() - self._read_at, 1)
+
     async def run(self) -> None:
         """Refresh on request until cancelled."""
         while True:
@@ -63,6 +69,7 @@ class CachedRead(Generic[T]):
             try:
                 with trio.move_on_after(READ_TIMEOUT) as scope:
                     self._value = await self._read()
+                    self._read_at = trio.current_time()
                 self._error = "no response" if scope.cancelled_caught else None
             except Exception as exc:  # a store failure must not crash the dashboard
                 _log.debug("Cannot refresh a dashboard tab", exc_info=exc)

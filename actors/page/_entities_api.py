@@ -25,7 +25,7 @@ from ._api import FORMAT
 from ._discovery import components
 from ._job_rows import entity_row, job_row
 from ._store_answer import STORE_TIMEOUT, Refused, decode_body, store_answer
-from ._text import MAX_TEXT
+from ._text import MAX_TEXT, WHOLE_TEXT
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -42,6 +42,8 @@ T = TypeVar("T")
 MAX_FAILING: Final = 100
 MAX_PER_SECTION: Final = 20
 MAX_STATE_LINES: Final = 200
+MAX_PER_WHOLE_SECTION: Final = 1000
+"""A request for the `whole` entity has this limit, and none on its state or texts."""
 _SECTIONS: Final = ("reminders", "pending", "dead_letters")
 
 _log = get_logger("tenure.page")
@@ -110,14 +112,16 @@ class EntitiesApi:
             raise Refused(403, "Sign in to see an entity.")
         query = dict(parse_qsl(request.query))
         name, found = EntityName(query.get("type", ""), query.get("key", ""), query.get("hex")), list[object]()
-        for url, types in self._stores().items():
+        is_whole = "whole" in query
+        for url, types in (stores := self._stores()).items():
             for kind in [name.type] if name.type else types:
-                if details := await self._in_thread(presenter, partial(_show, url, _selection(kind, name))):
+                if details := await self._in_thread(presenter, partial(_show, url, _selection(kind, name), is_whole)):
                     monitor, ids = self._jobs.monitor, [id for _, id in details["jobs"]]
                     jobs = await monitor.browser().summaries(ids) if monitor is not None and ids else ()
                     rows = [job_row(job, redacted=False) | {"arguments": None} for job in jobs]
                     found.append(details | entity_row(kind, details["key"], redacted=False) | {"jobs": rows})
-        return presenter.present({"format": FORMAT, "entities": found})
+        page = {"format": FORMAT, "entities": found, "is_readable": bool(stores)}
+        return presenter.present(page, WHOLE_TEXT if is_whole else MAX_TEXT)
 
     async def _redrive(self, request: HttpRequest, presenter: Presenter) -> object:
         """`POST /entities/redrive` with an `EntityName`"""
@@ -149,14 +153,22 @@ def _list_failing(url: str) -> list[dict[str, Any]]:
     return [*list_entities(url, Selection(), failing=True, limit=MAX_FAILING + 1, timeout=STORE_TIMEOUT)]
 
 
-def _show(url: str, entity: Selection) -> dict[str, Any] | None:
-    """Describe an entity, with its data as text of bounded length."""
+def _show(url: str, entity: Selection, is_whole: bool) -> dict[str, Any] | None:
+    """Describe an entity, with its data as text. `is_long` says whether there is more to see with `is_whole`."""
     from actors.entities._admin._inspect import NoSuchEntity, show_entity
 
     with suppress(NoSuchEntity):
-        details = show_entity(url, entity, MAX_PER_SECTION, STORE_TIMEOUT)
-        for message in (each for name in _SECTIONS for each in details[name]):
-            message["message"] = json.dumps(message["message"], ensure_ascii=False)[: MAX_TEXT + 1]
-        lines = json.dumps(details["state"], indent=2, ensure_ascii=False).split("\n", MAX_STATE_LINES)
-        return details | {"state": [*lines[:-1], "..."] if len(lines) > MAX_STATE_LINES else lines}
+        details = show_entity(url, entity, MAX_PER_WHOLE_SECTION if is_whole else MAX_PER_SECTION, STORE_TIMEOUT)
+        messages = [each for name in _SECTIONS for each in details[name]]
+        for each in messages:
+            each["message"] = json.dumps(each["message"], ensure_ascii=False)
+        lines = json.dumps(details["state"], indent=2, ensure_ascii=False).split("\n")
+        is_long = (
+            len(lines) > MAX_STATE_LINES
+            or any(len(text) > MAX_TEXT for text in (*lines, *(each["message"] for each in messages)))
+            or any(details["counts"][name] > MAX_PER_SECTION for name in (*_SECTIONS, "jobs"))
+        )
+        if len(lines) > MAX_STATE_LINES and not is_whole:
+            lines[MAX_STATE_LINES:] = [f"... and {len(lines) - MAX_STATE_LINES:,} more"]
+        return details | {"state": lines, "is_long": is_long}
     return None

@@ -16,16 +16,15 @@ if TYPE_CHECKING:
     from ._job_source import Call, JobView
 
 
-def _repr(length: int, items: int) -> reprlib.Repr:
+def _short_repr() -> reprlib.Repr:
     limits = reprlib.Repr()
-    limits.maxstring = limits.maxother = limits.maxlong = length
-    limits.maxdict = limits.maxlist = limits.maxtuple = items
+    limits.maxstring = limits.maxother = limits.maxlong = MAX_NAME
+    limits.maxdict = limits.maxlist = limits.maxtuple = 20
     limits.maxlevel = 4
     return limits
 
 
-_SHORT: Final = _repr(MAX_NAME, 20).repr
-_LONG: Final = _repr(MAX_TEXT - MAX_NAME, 100).repr
+_SHORT: Final = _short_repr().repr
 _PUBLIC_FIELDS: Final = ("id", "job", "state", "holder")
 
 
@@ -96,10 +95,15 @@ def job_page(job: JobView, stack: tuple[str, ...], *, redacted: bool) -> dict[st
         for each in job.attempts
     ]
     call = None if redacted else job.call()
+    arguments = [REDACTED] * job.has_arguments if call is None else call.texts(repr)
+    result = (REDACTED if redacted else repr(job.result())) if job.has_result else None
+    texts = [*arguments, result or "", *(line for each in job.attempts for line in each.traceback.splitlines())]
     return {
         **_row(job, call),
-        "arguments": [REDACTED] * job.has_arguments if call is None else call.texts(_LONG),
-        "result": (REDACTED if redacted else _LONG(job.result())) if job.has_result else None,
+        "arguments": arguments,
+        "result": result,
+        "is_long": not redacted and any(len(text) > MAX_TEXT for text in texts),
         "attempts": attempts,
+        "may_lack_attempts": job.may_lack_attempts,
         "stack": _lines([*stack], redacted=redacted),
     }

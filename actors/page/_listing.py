@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import sys
 from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias, cast, get_args
 from urllib.parse import parse_qsl
 
 import attrs
+
+from actors._core._inspection import restarts_of
 
 from ._rows import row_of
 from ._tree_index import YieldTimer
@@ -16,9 +19,10 @@ if TYPE_CHECKING:
     from actors._core._cell import Cell
 
     from ._presenter import Presenter
+    from ._rates import Rates
     from ._tree_index import FlatTree
 
-SortKey: TypeAlias = Literal["path", "queued", "handled", "age", "restarts"]
+SortKey: TypeAlias = Literal["path", "queued", "handled", "age", "restarts", "rate"]
 """`path` is tree order, parents first. The other keys sort in descending order."""
 
 MAX_LIMIT: Final = 10_000
@@ -28,7 +32,7 @@ SORT_KEYS: Final[dict[str, Callable[[Cell], float]]] = {
     "queued": lambda cell: cell.mailbox.depth,
     "handled": lambda cell: cell.handled,
     "age": lambda cell: cell.age,
-    "restarts": lambda cell: max(0, cell.generation - 1),
+    "restarts": restarts_of,
 }
 
 
@@ -44,35 +48,42 @@ class TreeQuery:
     sort: SortKey = "path"
     limit: int = 1000
     filter: str = ""
+    since: str | None = None
+    """The `mark` of the response since which to measure rates. An empty one only requests a mark."""
 
     @classmethod
     def parse(cls, query: str) -> TreeQuery:
         """Parse a URL query string. Raises `BadQuery`."""
         given = dict(parse_qsl(query, keep_blank_values=True))
-        unknown = given.keys() - {"under", "sort", "limit", "filter"}
+        unknown = given.keys() - {"under", "sort", "limit", "filter", "since"}
         if unknown:
-            raise BadQuery(f"unknown parameter {min(unknown)!r}: valid parameters are under, sort, limit and filter")
+            raise BadQuery(f"unknown parameter {min(unknown)!r}: use under, sort, limit, filter or since")
         sort = given.get("sort", "path")
         if sort not in get_args(SortKey):
             raise BadQuery(f"sort must be one of {', '.join(get_args(SortKey))}")
+        if sort == "rate" and "since" not in given:
+            raise BadQuery("sort=rate needs since, which is empty in the first request")
         limit = given.get("limit", "1000")
         if not (limit.isascii() and limit.isdecimal() and len(limit) <= 5 and 1 <= int(limit) <= MAX_LIMIT):
             raise BadQuery(f"limit must be an integer from 1 to {MAX_LIMIT}")
         under = given.get("under", "/")
         if not under.startswith("/"):
             raise BadQuery("under must be the path of an actor, such as /bank")
-        return cls(under.rstrip("/") or "/", cast("SortKey", sort), int(limit), given.get("filter", ""))
+        wanted, since = given.get("filter", ""), given.get("since")
+        return cls(under.rstrip("/") or "/", cast("SortKey", sort), int(limit), wanted, since)
 
 
-async def select(tree: FlatTree, query: TreeQuery, presenter: Presenter) -> tuple[list[Any], int]:
-    """Return the matching rows, as JSON values, and the number omitted by the limit.
+async def select(tree: FlatTree, query: TreeQuery, presenter: Presenter, rates: Rates | None) -> dict[str, Any]:
+    """Return the matching `actors`, the number `omitted` by the limit, and any `rate` of them all, as JSON values.
 
     Yields once per time slice. Raises `BadQuery` if `query.under` does not exist.
     """
     tree = await presenter.tree(tree)
     cells = tree.cells
     positions = await find_matching(tree, query.under, query.filter)
-    if query.sort != "path":
+    if query.sort == "rate":
+        positions = await sort_descending(positions, lambda position: _activity(cells[position], position, rates))
+    elif query.sort != "path":
         key = SORT_KEYS[query.sort]
         positions = await sort_descending(positions, lambda position: key(cells[position]))
     timer = YieldTimer()
@@ -81,7 +92,20 @@ async def select(tree: FlatTree, query: TreeQuery, presenter: Presenter) -> tupl
         if timer.expired:
             await timer.yield_now()
         rows.append(presenter.present(row_of(cells[position], tree.levels[position], tree.paths[position])))
-    return rows, len(positions) - len(rows)
+        if rates is not None:
+            rows[-1]["rate"] = round(rates.of_actors[position], 1)
+    found: dict[str, Any] = {"omitted": len(positions) - len(rows), "actors": rows}
+    if rates is not None:
+        is_whole_system = query.under == "/" and not query.filter.strip()
+        total = sum(map(rates.of_actors.__getitem__, positions)) + (rates.of_ended if is_whole_system else 0)
+        found["rate"] = round(total, 1)
+    return found
+
+
+def _activity(cell: Cell, position: int, rates: Rates | None) -> float:
+    """An actor that is stuck in a message has no rate, but comes before the idle ones."""
+    rate = 0.0 if rates is None else rates.of_actors[position]
+    return rate or (sys.float_info.min if cell.current is not None or cell.activities else 0.0)
 
 
 async def find_matching(tree: FlatTree, under: str, wanted: str) -> list[int]:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final, final
 import attrs
 import trio
 
-from lifecycle import MetricsUnavailable
+from lifecycle import MetricsUnavailable, Schedule
 
 from ._cached_read import CachedRead
 from ._discovery import components, find_schedules
@@ -18,19 +18,24 @@ from ._tables import (
     Table,
     channels_table,
     entities_tables,
+    leaders_table,
     leases_table,
-    mark_stale,
+    loading,
     nodes_table,
     schedules_table,
     tubes_table,
+    with_age,
 )
-from ._text import public
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
+
     from actors import System
+    from actors._core._cell import Cell
+    from actors._supervision._leader import Candidate, Holder
     from actors.mq import ChannelClient
     from leases import LeaseManager
-    from lifecycle import Schedule, Schedules, ScheduleSnapshot, ServiceLifecycle
+    from lifecycle import Schedules, ServiceLifecycle
     from transport import HttpPage
 
     from ._discovery import PanelActors, PanelName
@@ -47,6 +52,9 @@ TITLES: Final[dict[PanelName, str]] = {
 
 CHANNEL_POLL_INTERVAL: Final = 5.0
 """Seconds between channel polls. Each poll makes several store calls per channel."""
+
+HOLDER_POLL_INTERVAL: Final = 2.0
+"""Seconds between polls of the locks' holders. Each makes two store calls per lock."""
 
 SCHEDULE_SEARCH_INTERVAL: Final = 5.0
 """Seconds between searches for schedules, which visit every task."""
@@ -85,14 +93,14 @@ class Panels:
         self._system = system
         self._sources = sources
         self.jobs = JobsPanel(system)
-        loading = [Table(public("Channels"), public("loading"), (), ())]
-        self._channels = CachedRead(self._read_channels, loading, CHANNEL_POLL_INTERVAL)
-        self._schedules = CachedRead(partial(find_schedules, system), list["Schedule"](), SCHEDULE_SEARCH_INTERVAL)
+        self._channels = CachedRead(self._read_channels, [loading("Channels")], CHANNEL_POLL_INTERVAL)
+        self._holders = CachedRead(self._read_holders, dict["Candidate", "Holder | None"](), HOLDER_POLL_INTERVAL)
+        self._schedules = CachedRead(partial(find_schedules, system), list[Schedule](), SCHEDULE_SEARCH_INTERVAL)
 
     async def run(self) -> None:
         """Refresh the data that viewers ask for. Runs until cancelled."""
         async with trio.open_nursery() as nursery:
-            for cached in (self._channels, self._schedules, self.jobs.polls):
+            for cached in (self._channels, self._holders, self._schedules, self.jobs.polls):
                 nursery.start_soon(cached.run)
 
     def tabs(self, found: PanelActors) -> list[tuple[PanelName, str]]:
@@ -117,25 +125,34 @@ class Panels:
             case "tubes" if made:
                 return [tubes_table(tube for owner in made for tube in owner.tubes)]
             case "schedules":
-                cron, local = self.jobs.schedule_tables(), self._schedule_snapshots(made)
+                cron, local = self.jobs.schedule_tables(), self._local_schedules(found.get(name, ()))
                 return [*cron, schedules_table(local)] if local or not cron else cron
             case "leases":
-                managers = dict.fromkeys([*(actor.manager for actor in made), sources.leases])
-                return [leases_table(manager.snapshot()) for manager in managers if manager is not None]
+                of_locks = [each.lock.manager_ for each in components(self._system, "leases")]
+                managers = dict.fromkeys([*(actor.manager for actor in made), *of_locks, sources.leases])
+                leases = [leases_table(manager.snapshot()) for manager in managers if manager is not None]
+                return [*self._leader_tables(), *leases]
             case "nodes":
                 from actors.node import GetNode
 
                 return [nodes_table(actor.get(GetNode())) for actor in made]
             case "channels" if self._clients():
-                return mark_stale(self._channels.get(), self._channels.problem)
+                return with_age(self._channels.get(), self._channels)
             case _:
                 return []
 
-    def _schedule_snapshots(self, actors: list[Any]) -> list[ScheduleSnapshot]:
+    def _local_schedules(self, tasks: Iterable[Cell]) -> list[Schedule]:
         registry = self._sources.schedules
-        running = dict.fromkeys([*(actor.schedule for actor in actors), *self._schedules.get()])
-        seen = [each.snapshot() for each in running if registry is None or registry.find(each.name) is not each]
-        return [*seen, *(registry.snapshot() if registry else ())]
+        given = [] if registry is None else [registry.find(each.name) for each in registry.snapshot()]
+        return [*dict.fromkeys(filter(None, [*map(_schedule_of, tasks), *self._schedules.get(), *given]))]
+
+    def _leader_tables(self) -> list[Table]:
+        candidates: list[Candidate] = components(self._system, "leases")
+        return with_age([leaders_table(candidates, self._holders.get())], self._holders) if candidates else []
+
+    async def _read_holders(self) -> dict[Candidate, Holder | None]:
+        candidates: list[Candidate] = components(self._system, "leases")
+        return {each: await each.lock.holder() for each in candidates}
 
     def _clients(self) -> list[ChannelClient]:
         """Return the given client, or else one of the system's for each store and cluster."""
@@ -150,3 +167,9 @@ class Panels:
             channels_table(await each.channels(), f"Channels of {each.stores.cluster}" if clients[1:] else "Channels")
             for each in clients
         ]
+
+
+def _schedule_of(task: Cell) -> Schedule | None:
+    """Return the schedule of a `ScheduledTask`. While one restarts after a failed run, only its arguments have it."""
+    sources = getattr(task.original_instance, "schedule", None), *task.body.args
+    return next((each for each in sources if isinstance(each, Schedule)), None)

@@ -16,7 +16,7 @@ import msgspec
 
 from actors._core._cell import Cell
 from actors._core._ended import EndedCell
-from actors._core._inspection import body_name
+from actors._core._inspection import awaits_replacement, body_name
 from lifecycle._util._text import printable
 
 from ._text import MAX_TEXT, REDACTED, PublicText, public_path
@@ -40,20 +40,23 @@ class Presenter:
         self._system = system
         self._trees: WeakKeyDictionary[FlatTree, FlatTree] = WeakKeyDictionary()
 
-    def present(self, value: Any) -> Any:
-        """Convert a value to JSON types. Dictionary keys are field or class names, and are never redacted."""
+    def present(self, value: Any, limit: int = MAX_TEXT) -> Any:
+        """Convert a value to JSON types, with up to `limit` characters of each text.
+
+        Dictionary keys are field or class names, and are never redacted.
+        """
         kind: object = type(cast("object", value))
         if value is None or kind is int or kind is float or kind is bool:
             return value
         if kind is PublicText:
             return str(value)
         if isinstance(value, msgspec.Struct):
-            return {name: self.present(getattr(value, name)) for name in value.__struct_fields__}
+            return {name: self.present(getattr(value, name), limit) for name in value.__struct_fields__}
         if isinstance(value, dict):
-            return {printable(key): self.present(item) for key, item in cast("dict[str, Any]", value).items()}
+            return {printable(key): self.present(item, limit) for key, item in cast("dict[str, Any]", value).items()}
         if isinstance(value, list | tuple):
-            return [self.present(item) for item in cast("list[Any]", value)]
-        return REDACTED if self.redacted else printable(str(value), MAX_TEXT)
+            return [self.present(item, limit) for item in cast("list[Any]", value)]
+        return REDACTED if self.redacted else printable(str(value), limit)
 
     def path_of(self, cell: Cell) -> str:
         """Return an actor's path for `present`. Redacted, an entity's actor is named like `Cart:[redacted]#12`."""
@@ -91,7 +94,8 @@ class Presenter:
         if cell is not None and not (self.redacted and _entity_of(cell) is not None):
             return cell
         position = tree.find(path)
-        return None if position is None or tree.cells[position].exit is not None else tree.cells[position]
+        cell = None if position is None else tree.cells[position]
+        return cell if cell is not None and (cell.exit is None or awaits_replacement(cell)) else None
 
 
 def _entity_of(cell: Cell) -> Cell | None:

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from itertools import islice
+from collections import Counter
+from itertools import chain, islice
 from typing import TYPE_CHECKING, Any, Final
 
 import trio
 
-from actors._core._inspection import cells_of, dump_actor
+from actors._core._inspection import cells_of, dump_actor, restarts_of
 from actors._mailbox._envelopes import SystemEnvelope
 from lifecycle._util._struct import Struct
 
@@ -21,8 +22,11 @@ if TYPE_CHECKING:
     from lifecycle import Budget
 
 MAX_LISTED: Final = 200
-"""Maximum children, watchers and queued messages listed per actor."""
 MAX_JOBS: Final = 32
+"""Maximum children, watchers and running jobs listed per actor. A `Detail` also has their counts."""
+
+MAX_COUNTED: Final = 20_000
+"""Maximum queued messages that are counted by class, which blocks the event loop for a few milliseconds."""
 
 
 class Row(Struct, frozen=True):
@@ -65,11 +69,14 @@ class Detail(Row, frozen=True, kw_only=True):
     stack: tuple[str, ...]
     jobs: tuple[RunningJob, ...]
     """The oldest that a worker is running."""
+    job_count: int
     parent: str | None
     children: tuple[str, ...]
     child_count: int
     watchers: tuple[str, ...]
+    watcher_count: int
     watching: tuple[str, ...]
+    watching_count: int
     sender: str | None
     """Path of the actor that sent the current message."""
     mailbox: dict[str, int]
@@ -82,15 +89,18 @@ class Detail(Row, frozen=True, kw_only=True):
     """The restart policy, or None if the actor is unsupervised."""
     error_age: float | None
     """Seconds since the last crash."""
+    error_handling: str | None
+    """The class of its message, or its job."""
+    error_location: str | None
     budget: BudgetUsage | None
 
 
 def row_of(cell: Cell, level: int, path: str) -> Row:
     """Take a snapshot of the actor's state and counters. `path` must come from the tree of a `Presenter`."""
-    return Row(*_row_fields(dump_actor(cell, level, public_path(path), stack=False)))
+    return Row(*_row_fields(cell, dump_actor(cell, level, public_path(path), stack=False)))
 
 
-def _row_fields(state: ActorDump) -> tuple[Any, ...]:
+def _row_fields(cell: Cell, state: ActorDump) -> tuple[Any, ...]:
     """Return the values of `Row`'s fields in order."""
     message, age = (None, None) if state.message is None else (public(state.message), round(state.age, 3))
     return (
@@ -98,7 +108,7 @@ def _row_fields(state: ActorDump) -> tuple[Any, ...]:
         state.level,
         public(state.body),
         public(state.state),
-        max(0, state.generation - 1),
+        restarts_of(cell),
         state.queued,
         state.capacity,
         state.handled,
@@ -117,17 +127,20 @@ def detail_of(cell: Cell, path_of: Callable[[Cell], str]) -> Detail:
     children = [] if cell.child_group is None else cells_of(cell.child_group)[::-1]
     restart = None if cell.supervisor is None else cell.supervisor.restart_of(cell)
     return Detail(
-        *_row_fields(state),
+        *_row_fields(cell, state),
         stack=state.stack,
         jobs=tuple(
             RunningJob(public(each.label()), round(trio.current_time() - each.began, 3), each.stack())
             for each in islice((cell.activities or {}).values(), MAX_JOBS)
         ),
+        job_count=len(cell.activities or ()),
         parent=None if parent is None else path_of(parent),
         children=_paths(children, path_of),
         child_count=len(children),
         watchers=() if links is None else _paths(links.watchers, path_of),
+        watcher_count=0 if links is None else len(links.watchers),
         watching=() if links is None else _paths(links.watching, path_of),
+        watching_count=0 if links is None else len(links.watching),
         sender=None if sender is None else path_of(sender),
         mailbox=_queued_classes(cell),
         policy=public(box.spec.policy_name),
@@ -136,6 +149,8 @@ def detail_of(cell: Cell, path_of: Callable[[Cell], str]) -> Detail:
         timers=cell.system.timers.count_of(cell),
         restart=None if restart is None else public(restart),
         error_age=None if crash is None else round(trio.current_time() - crash.at, 3),
+        error_handling=None if crash is None or crash.handling is None else public(crash.handling),
+        error_location=None if crash is None else crash.location,
         budget=None if box.spec.budget is None else _budget_usage(box.spec.budget),
     )
 
@@ -150,9 +165,10 @@ def _paths(cells: Iterable[Cell], path_of: Callable[[Cell], str]) -> tuple[str, 
 
 
 def _queued_classes(cell: Cell) -> dict[str, int]:
-    found: dict[str, int] = {}
-    items = [*islice(cell.mailbox.control, MAX_LISTED), *islice(cell.mailbox.data, MAX_LISTED)]
-    for item in items:
-        name = "(notice)" if isinstance(item, SystemEnvelope) else str(public(type(item[0]).__qualname__))
-        found[name] = found.get(name, 0) + 1
+    box, found = cell.mailbox, Counter[str]()
+    items = islice(chain(box.control, box.data), MAX_COUNTED)
+    for kind, count in Counter(None if isinstance(item, SystemEnvelope) else type(item[0]) for item in items).items():
+        found["(notice)" if kind is None else str(public(kind.__qualname__))] += count
+    if (rest := len(box.control) + len(box.data) - MAX_COUNTED) > 0:
+        found["(not counted)"] = rest
     return found

@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from actors._core._system import System
 
     from ._history import Sample
+    from ._subtrees import SubtreeSums
 
 ACTIVE_INTERVAL: Final = 1.0
 IDLE_INTERVAL: Final = 5.0
@@ -75,6 +76,8 @@ class TreeSample:
     queued: int
     rate: float
     """Total messages per second, including those of actors that have terminated."""
+    subtrees: dict[int, SubtreeSums] = attrs.field(factory=dict[int, "SubtreeSums"])
+    """The sums that viewers have needed so far, by position."""
 
     def rate_of(self, position: int) -> float:
         """Return one actor's messages per second since the previous sample."""
@@ -178,7 +181,7 @@ class TreeSampler:
         """Measure the system's messages per second. Actors such as entities may start and stop between samples."""
         total = self.system.handled_by_ended_
         if tree is self.index.tree and self.index.is_current:
-            total += sum(handled)
+            total += sum(handled) - sum(handled[position] for position in tree.missing)
         elif tree is self.last.tree:  # Its rebuild was postponed, so the messages of new actors would be missed.
             return self.last.rate
         else:

@@ -37,10 +37,16 @@ class Refused(Exception):
 
 
 async def store_answer(call: Callable[[], Awaitable[object]], presenter: Presenter, failure: str) -> HttpResponse:
-    """Return the result of `call` as JSON. `failure` begins the response to a store error."""
+    """Return the result of `call` as JSON. `failure` begins the response to a store error.
+
+    A header has the duration, by which the browser spaces its requests. Its own clock would include the network.
+    """
+    began = trio.current_time()
     try:
         with trio.move_on_after(STORE_TIMEOUT):
-            return json_answer(await call(), presenter)
+            value = await call()
+            timing = "Server-Timing", f"store;dur={(trio.current_time() - began) * 1000:.0f}"
+            return json_answer(value, presenter, timing)
     except Refused as refusal:
         return text_answer(refusal.status, str(refusal))
     except InvalidSetting as error:  # The store is etcd.

@@ -5,29 +5,34 @@ Each table describes its own columns, so the front end needs no component-specif
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, Literal, Protocol, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, Literal, Protocol, TypeAlias
 
 from lifecycle._util._struct import Struct, replace
+from lifecycle._util._text import counted
 
 from ._text import public
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence, Sized
+    from collections.abc import Iterable, Mapping, Sequence, Sized
 
+    from actors._supervision._leader import Candidate, Holder
     from actors.entities import EntitiesSnapshot
     from actors.mq import ChannelSnapshot
     from actors.node import NodeSnapshot
     from leases import LeaseManagerSnapshot
-    from lifecycle import ScheduleSnapshot
+    from lifecycle import Schedule
+
+    from ._cached_read import CachedRead
 
 MAX_ROWS: Final = 500
 
-PUBLIC_COLUMNS: Final = frozenset(
-    ("Channel", "Job", "Kind", "Link", "Partitions owned", "Peer", "Schedule", "State", "Store", "Tube", "Type")
-)
+PUBLIC_COLUMNS: Final = frozenset((
+    "Actor", "Channel", "Job", "Kind", "Link", "Outcome", "Partitions owned", "Peer", "Schedule", "State", "Store",
+    "Tube", "Type",
+))  # fmt: skip
 """The columns whose text is visible without authorization. Lease labels are not, since they name locked keys."""
 
-ColumnFormat: TypeAlias = Literal["text", "state", "count", "rate", "bytes", "time", "date"]
+ColumnFormat: TypeAlias = Literal["text", "error", "state", "count", "rate", "bytes", "time", "date"]
 """The display format of a column. Times are in seconds, and dates in seconds since the epoch."""
 
 
@@ -44,19 +49,36 @@ class Table(Struct, frozen=True):
     note: str
     columns: tuple[Column, ...]
     rows: Sequence[tuple[object, ...]]
+    age: float | None = None
+    """Seconds since its rows were read from a store."""
+    problem: str | None = None
+    """Why they cannot be read now."""
 
 
-def table(title: str, noun: str, columns: Iterable[tuple[str, ColumnFormat]], rows: list[tuple[object, ...]]) -> Table:
-    """Build a table truncated to `MAX_ROWS`. `noun` labels the row count."""
-    note = f"{len(rows)} {noun}" if len(rows) <= MAX_ROWS else f"the first {MAX_ROWS} of {len(rows)} {noun}"
+def table(
+    title: str,
+    noun: str,
+    columns: Iterable[tuple[str, ColumnFormat]],
+    rows: list[tuple[object, ...]],
+    remark: str = "",
+    omitted: int = 0,
+) -> Table:
+    """Build a table truncated to `MAX_ROWS`. Its note counts each row as a `noun`, also the `omitted` ones."""
+    total = len(rows) + omitted
+    note = f"{f'the first {MAX_ROWS} of ' if total > MAX_ROWS else ''}{counted(total, noun)}{remark}"
     heads = tuple(Column(public(name), public(kind)) for name, kind in columns)
     shown = [tuple(map(_cell, heads, row)) for row in rows[:MAX_ROWS]]
     return Table(public(title), public(note), heads, shown)
 
 
-def mark_stale(tables: list[Table], problem: str | None) -> list[Table]:
-    """Replace the notes of tables whose store cannot be read, if there is a `problem`."""
-    return [replace(each, note=f"stale: cannot read the store ({problem})") for each in tables] if problem else tables
+def loading(title: str) -> Table:
+    """Return the placeholder for a table that has not been read yet."""
+    return Table(public(title), public("loading"), (), ())
+
+
+def with_age(tables: list[Table], source: CachedRead[Any]) -> list[Table]:
+    """Add how current they are to tables that show the value of `source`."""
+    return [replace(each, age=source.age, problem=source.problem) for each in tables]
 
 
 def _cell(column: Column, value: object) -> object:
@@ -102,22 +124,23 @@ def tubes_table(tubes: Iterable[TubeCounters]) -> Table:
         )
         for tube in sorted(tubes, key=lambda tube: tube.number)
     ]
-    return table("Tubes", "tubes", TUBE_COLUMNS, rows)
+    return table("Tubes", "tube", TUBE_COLUMNS, rows)
 
 
 SCHEDULE_COLUMNS: Final[tuple[tuple[str, ColumnFormat], ...]] = (
     ("Schedule", "text"), ("Kind", "text"), ("State", "state"), ("Next run in", "time"), ("Running", "count"),
     ("Runs", "count"), ("Failures", "count"), ("Skipped", "count"), ("Last run time", "time"), ("Longest", "time"),
+    ("Last error", "error"),
 )  # fmt: skip
 
 
-def schedules_table(schedules: Iterable[ScheduleSnapshot]) -> Table:
+def schedules_table(schedules: Iterable[Schedule]) -> Table:
     """List schedules with the time until their next run."""
     rows: list[tuple[object, ...]] = [
         (
             seen.name,
             seen.mode.replace("_", " "),
-            seen.state,
+            "failing" if schedule.is_failing_ and not schedule.paused else seen.state,
             seen.next_due,
             seen.active,
             seen.runs,
@@ -125,10 +148,12 @@ def schedules_table(schedules: Iterable[ScheduleSnapshot]) -> Table:
             seen.skips,
             seen.last_elapsed,
             seen.max_elapsed,
+            schedule.last_problem_,
         )
-        for seen in schedules
+        for schedule in schedules
+        for seen in [schedule.snapshot()]
     ]
-    return table("Schedules", "schedules", SCHEDULE_COLUMNS, rows)
+    return table("Schedules", "schedule", SCHEDULE_COLUMNS, rows)
 
 
 LEASE_COLUMNS: Final[tuple[tuple[str, ColumnFormat], ...]] = (
@@ -154,7 +179,32 @@ def leases_table(manager: LeaseManagerSnapshot) -> Table:
         )
         for lease in manager.leases
     ]
-    return table("Leases", f"leases, {manager.losses} lost so far", LEASE_COLUMNS, rows)
+    return table("Leases", "lease", LEASE_COLUMNS, rows, f", {manager.losses} lost so far", manager.left_out)
+
+
+LOCK_COLUMNS: Final[tuple[tuple[str, ColumnFormat], ...]] = (
+    ("Actor", "text"), ("State", "state"), ("Lock", "text"), ("Holder", "text"), ("Holder's lease", "text"),
+)  # fmt: skip
+
+
+def leaders_table(candidates: Iterable[Candidate], holders: Mapping[Candidate, Holder | None]) -> Table:
+    """List the actors that run in one process at a time. `holders` may lack the newest."""
+    rows: list[tuple[object, ...]] = [
+        (
+            each.path,
+            "leader" if each.is_leader else "standby",
+            each.lock.name,
+            *(_holder_cells(holders[each]) if each in holders else (None, None)),
+        )
+        for each in candidates
+    ]
+    return table("Leaders", "lock", LOCK_COLUMNS, rows)
+
+
+def _holder_cells(holder: Holder | None) -> tuple[object, object]:
+    if holder is None:
+        return public("nobody"), None
+    return holder.value.decode(errors="replace") or public("an unnamed process"), f"{holder.lease_id:x}"
 
 
 NODE_COLUMNS: Final[tuple[tuple[str, ColumnFormat], ...]] = (
@@ -177,7 +227,7 @@ def nodes_table(node: NodeSnapshot) -> Table:
         round_trip = None if link is None else link.round_trip
         state = "up" if peer.up else "down"
         rows.append((peer.node, state, round_trip, peer.refs, peer.waiting, peer.in_hand, *wire))
-    return table(f"Peers of {node.name}", "peers", NODE_COLUMNS, rows)
+    return table(f"Peers of {node.name}", "peer", NODE_COLUMNS, rows)
 
 
 CHANNEL_COLUMNS: Final[tuple[tuple[str, ColumnFormat], ...]] = (
@@ -202,7 +252,7 @@ def channels_table(channels: Iterable[ChannelSnapshot], title: str) -> Table:
         )
         for seen in channels
     ]
-    return table(title, "channels", CHANNEL_COLUMNS, rows)
+    return table(title, "channel", CHANNEL_COLUMNS, rows)
 
 
 ENTITY_TYPE_COLUMNS: Final[tuple[tuple[str, ColumnFormat], ...]] = (
@@ -249,6 +299,6 @@ def entities_tables(snapshots: Sequence[EntitiesSnapshot]) -> list[Table]:
         for seen in snapshots
     ]
     return [
-        table("Entity types", "in this process", ENTITY_TYPE_COLUMNS, types),
-        table("Entity stores", "open", ENTITY_STORE_COLUMNS, stores),
+        table("Entity types", "type", ENTITY_TYPE_COLUMNS, types, " in this process"),
+        table("Entity stores", "open store", ENTITY_STORE_COLUMNS, stores),
     ]

@@ -14,6 +14,9 @@ MAX_TEXT: Final = 1000
 MAX_PATH: Final = 2000
 """Maximum characters in a name, in other text such as an error, and in an actor path."""
 
+WHOLE_TEXT: Final = sys.maxsize
+"""The limit for a client that has asked to see all of a job or an entity."""
+
 
 @final
 class PublicText(str):

@@ -72,6 +72,9 @@ class FlatTree:
     """The actors that supply component tabs."""
     infrastructure: set[int] = attrs.field(factory=set[int])
     """The positions of the outermost subtrees that have Tenure's own actors, and none of the application's."""
+    missing: list[int] = attrs.field(factory=list[int])
+    """The positions of the actors that had already terminated, and are listed until they are replaced."""
+    read_at: float = attrs.field(factory=trio.current_time)
 
     def __len__(self) -> int:
         return len(self.cells)
@@ -140,7 +143,7 @@ async def read_tree(system: System) -> FlatTree:
                 infrastructure.pop()
             infrastructure.append(top)
 
-    for cell, level, path, width in walk(system):
+    for cell, level, path, width in walk(system, with_missing=True):
         if timer.expired:
             await timer.yield_now()
         position = len(tree.cells)
@@ -148,6 +151,8 @@ async def read_tree(system: System) -> FlatTree:
             finish_subtree()
         ancestors.append(position)
         tree.cells.append(cell)
+        if cell.exit is not None:
+            tree.missing.append(position)
         tree.boxes.append(cell.mailbox)
         tree.levels.append(level)
         tree.paths.append(printable_path(path))

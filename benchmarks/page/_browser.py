@@ -140,6 +140,7 @@ class Tab:
         self._session = session["sessionId"]
         for domain in ("Runtime", "Log", "Page"):
             await self.call(f"{domain}.enable")
+        await self.call("Network.clearBrowserCookies")  # All ports of a host share them, and so would all tests.
 
     async def go(self, url: str) -> None:
         """Navigate to `url`."""

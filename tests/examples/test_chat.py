@@ -11,9 +11,8 @@ import trio
 from benchmarks.page._browser import open_tab
 from tests._subprocess import ROOT
 from tests.actors.aio._server import serving
-from tests.actors.page.test_browser import chromium  # noqa: F401 (a fixture)
 
-from .test_shop import PATIENCE, check_backup, python, variables  # noqa: F401 (fixtures)
+from .test_shop import PATIENCE, check_backup, python, variables  # noqa: F401 (a fixture)
 
 pytestmark = [pytest.mark.system, pytest.mark.timeout(600)]
 

@@ -15,7 +15,6 @@ from examples.gateway import MAX_LINE
 from examples.websocket_gateway import MAX_MESSAGE
 from tests import _subprocess
 from tests._polling import until
-from tests.actors.page.test_browser import chromium  # noqa: F401 (a fixture)
 
 pytestmark = pytest.mark.system
 
@@ -196,7 +195,7 @@ async def test_message_may_have_several_lines(gateway, nursery):
     assert await read_lines(client, 4) == ["one", "* error: a name must be one word", "two", ""]
 
 
-async def test_two_tabs_chat_through_the_page(gateway, chromium):  # noqa: F811
+async def test_two_tabs_chat_through_the_page(gateway, chromium):
     async def say(tab, text):
         await tab.call("Page.bringToFront")
         await tab.click("input")

@@ -102,7 +102,7 @@ class JobMetrics(Collector):
                 "paused": job.is_paused,
                 "rate_limit": 1 / job.start_gap if job.start_gap else None,
                 "mean_duration_seconds": None if job.queue is None else job.queue.mean_duration,
-                "last_tick_timestamp_seconds": None if job.schedule is None else job.schedule.last_run,
+                "last_tick_timestamp_seconds": None if job.schedule is None else job.schedule.last_tick,
                 "tick_overdue_seconds": job.tick_overdue,
             }
             for name, value in values.items():

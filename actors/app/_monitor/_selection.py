@@ -133,7 +133,7 @@ class JobSelection:
     ) -> tuple[list[JobView], Position | None]:
         """Return up to `limit` jobs, newest first, and where to continue, if anywhere. A search may have none yet."""
         if self._state == "failed" and not self._monitor.can_have_table:
-            return await self.last_failed(limit, prefix) if after == START else [], None
+            return await self._page_of_letters(limit, after, prefix)
         control, found = await self._browser.control("Listing jobs that have not failed"), list[JobDetails]()
         queue, until = None if self._job is None else self._job.channel, trio.current_time() + seconds
         next_after = None
@@ -147,6 +147,12 @@ class JobSelection:
             if len(found) > limit or (self._search and trio.current_time() >= until):
                 next_after = found[limit - 1].position if len(found) > limit else after
         return await self._browser.views(found[:limit]), next_after
+
+    async def _page_of_letters(self, limit: int, after: Position, prefix: int) -> tuple[list[JobView], Position | None]:
+        """Like `newest`, on etcd. Dead letters cannot be read backward, so a position is the number to skip."""
+        start = 0 if after == START else max(0, int(after.time))
+        found = await self.last_failed((end := start + limit) + 1, prefix)
+        return found[start:end], Position(end, end, "") if len(found) > end else None
 
     async def last_failed(self, limit: int, prefix: int = LISTED_BYTES) -> list[JobView]:
         """Return the last failed jobs of each queue, newest first. It reads all of those that are in channels."""

@@ -15,7 +15,7 @@ import attrs
 
 from actors._job_table._control import UNFINISHED_STATES, JobDetails
 from actors._job_table._ends import Recipient
-from actors._job_table._values import AttemptRecord
+from actors._job_table._values import MAX_ATTEMPT_RECORDS, AttemptRecord
 from actors.app._info import attempts_of, shown_argument, stored_arguments, stored_id
 from actors.app._registry._definition import SECRET_RESULT
 from actors.mq._job_queues._conversion import ID_HEADER
@@ -157,6 +157,11 @@ class JobView:
         """The error of its last failed attempt, unless it has succeeded since."""
         errors = [error for each in self.attempts if (error := each.problem)]
         return errors[-1] if errors and self.state != "succeeded" else ""
+
+    @property
+    def may_lack_attempts(self) -> bool:
+        """Whether it has as many failed attempts as the store keeps, so that earlier ones may be gone."""
+        return isinstance(self.source, JobDetails) and len(self.source.job.attempts) >= MAX_ATTEMPT_RECORDS
 
     @property
     def worker(self) -> str:

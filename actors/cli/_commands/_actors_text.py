@@ -5,23 +5,27 @@ from __future__ import annotations
 import sys
 from typing import TYPE_CHECKING
 
+from msgspec import UNSET
 from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
 from actors.cli._format import duration
-from lifecycle._util._text import printable
+from lifecycle._util._text import counted, printable
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping, Sequence
+    from collections.abc import Iterator, Sequence
 
-    from ._dashboard_client import ActorDetails, ActorRow, ActorTree
+    from ._dashboard_client import ActorDetails, ActorRow, ActorTree, BusyActors
 
 MAX_DEPTH = 12
 """Maximum indentation level. Deeper actors are drawn at this level."""
 
 PIPE_WIDTH = 400
 """Output width when standard output is not a terminal."""
+
+MAX_QUIET_AGE = 2.0
+"""Seconds after which the headline has the age of the list of actors."""
 
 NEARLY_FULL = 0.8
 """Fraction of mailbox capacity at which the queue length turns red."""
@@ -42,25 +46,54 @@ def show(shown: object) -> None:
     print("\n".join(line.rstrip() for line in text.get().splitlines()))
 
 
-def headline(tree: ActorTree) -> str:
-    """Return the system name, uptime and actor count."""
-    omitted = f", {tree.omitted:,} of them not shown" if tree.omitted else ""
-    return f"{printable(tree.system)}, up {duration(tree.uptime)}, {tree.total:,} actors{omitted}"
+def headline(tree: ActorTree, cut: int = 0) -> str:
+    """Return the system name, uptime, actor count and any rate. The table lacks the last `cut` rows."""
+    parts = [printable(tree.system), f"up {duration(tree.uptime)}", f"{tree.total:,} actor{'s' * (tree.total != 1)}"]
+    if omitted := tree.omitted + cut:
+        parts.append(f"{omitted:,} of them not shown")
+    if tree.listed_age and tree.listed_age >= MAX_QUIET_AGE:
+        parts.append(f"listed {duration(tree.listed_age)} ago")
+    if tree.rate is not UNSET:
+        parts.append(f"{_rate(tree.rate)} message{'s' * (tree.rate != 1)} per second")
+    return ", ".join(parts)
+
+
+def _rate(value: float) -> str:
+    """An actor that is slow must not look idle."""
+    return f"{value:.1f}" if value < 10 and value % 1 else f"{value:,.0f}"
 
 
 def details(actor: ActorDetails) -> Iterator[str]:
     """Yield the lines of one actor's detail view."""
-    yield f"{printable(actor.path)}, {printable(actor.body)}: {printable(actor.state)}, {actor.restarts} restarts"
+    restarts = counted(actor.restarts, "restart")
+    yield f"{printable(actor.path)}, {printable(actor.body)}: {printable(actor.state)}, {restarts}"
     capacity = "" if actor.capacity is None else f" of {actor.capacity:,}"
     yield f"{actor.queued:,}{capacity} messages queued, {actor.handled:,} handled"
     if actor.message is not None:
         yield f"processing for {duration(actor.age)}: {printable(actor.message)}"
     if actor.error is not None:
         yield f"last error: {printable(actor.error)}"
-    for name, lines in (*_stacks(actor), ("children", actor.children), ("watched by", actor.watchers)):
-        if lines:
-            yield f"\n{name}:"
-            yield from (f"  {printable(line.rstrip())}" for line in lines)
+    for name, text in ("while handling", actor.error_handling), ("raised at", actor.error_location):
+        if text is not None:
+            yield f"  {name} {printable(text)}"
+    for name, lines in _stacks(actor):
+        yield from _section(name, lines, len(lines))
+    yield from _more_jobs(actor)
+    yield from _section("children", actor.children, actor.child_count)
+    yield from _section("watched by", actor.watchers, actor.watcher_count)
+
+
+def _section(name: str, lines: Sequence[str], total: int) -> Iterator[str]:
+    if lines:
+        yield f"\n{name}:"
+        yield from (f"  {printable(line.rstrip())}" for line in lines)
+    if total > len(lines):
+        yield f"  and {total - len(lines):,} more"
+
+
+def _more_jobs(actor: ActorDetails) -> Iterator[str]:
+    if (more := actor.job_count - len(actor.jobs)) > 0:
+        yield from ("", f"{printable(actor.path)} also runs {counted(more, 'newer job')}.")
 
 
 def _stacks(actor: ActorDetails) -> list[tuple[str, Sequence[str]]]:
@@ -69,24 +102,27 @@ def _stacks(actor: ActorDetails) -> list[tuple[str, Sequence[str]]]:
     return jobs or [("stack", actor.stack)]
 
 
-def stack_lines(actors: Sequence[ActorDetails]) -> Iterator[str]:
+def stack_lines(busy: BusyActors) -> Iterator[str]:
     """Yield the lines of `--stacks`."""
-    for actor in actors:
+    for actor in busy.actors:
         for name, lines in _stacks(actor) if actor.message else ():
             what = name if actor.jobs else f"{printable(actor.message or '')}, processing for {duration(actor.age)}"
             yield from ("", f"{printable(actor.path)}: {what}", *(f"  {printable(line.rstrip())}" for line in lines))
+        yield from _more_jobs(actor)
+    if busy.has_more:
+        yield from ("", "More actors are busy, for less time. Select them with --under or --filter.")
 
 
-def table(rows: Sequence[ActorRow], *, as_tree: bool, rates: Mapping[str, float] | None = None) -> Table:
+def table(rows: Sequence[ActorRow], *, as_tree: bool, with_rates: bool = False) -> Table:
     """Build a table with one row per actor, labeled by tree position or by full path."""
-    rate = [] if rates is None else ["RATE/S"]
+    rate = ["RATE/S"] if with_rates else []
     headers = ["ACTOR", "STATE", "WAITING", "HANDLED", *rate, "RESTARTS", "BUSY", "MESSAGE/ERROR"]
     cells: list[list[Text]] = []
     names = _tree_labels(rows) if as_tree else [printable(row.path) for row in rows]
     for row, name in zip(rows, names, strict=True):
         numbers = [_waiting(row), Text(f"{row.handled:,}")]
-        if rates is not None:
-            numbers.append(Text(f"{rates[row.path]:,.0f}" if row.path in rates else "-"))
+        if with_rates:
+            numbers.append(Text("-" if row.rate is UNSET else _rate(row.rate)))
         numbers += [Text(str(row.restarts), "yellow" if row.restarts else ""), Text(duration(row.age))]
         parts = [Text(printable(text), style) for text, style in ((row.message, ""), (row.error, "red")) if text]
         what = Text("; last error: ").join(parts) or Text("-")

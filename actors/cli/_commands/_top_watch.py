@@ -1,4 +1,4 @@
-"""The view of `tenure top`: its message rates and sort order, and its interactive and one-shot output."""
+"""The view of `tenure top`, and its interactive and one-shot output. The dashboard measures, sums and sorts."""
 
 from __future__ import annotations
 
@@ -25,17 +25,17 @@ if TYPE_CHECKING:
     from rich.console import Console
     from rich.table import Table
 
-    from ._dashboard_client import ActorRow, ActorTree, DashboardClient
+    from ._dashboard_client import ActorTree, DashboardClient
 
 API_SORT_KEYS: Final = {
     "path": "path",
     "waiting": "queued",
     "handled": "handled",
-    "rate": "handled",
+    "rate": "rate",
     "restarts": "restarts",
     "in-hand": "age",
 }
-"""The server-side sort key for each column. The API has no rates, so the handled count approximates them."""
+"""The server-side sort key for each column."""
 
 MIN_RATE_INTERVAL: Final = 0.1
 """Minimum seconds between rate samples. A key press polls immediately, which would give a noisy rate."""
@@ -58,65 +58,42 @@ class TopView:
         self._client = client
         self._under = under
         self._filter = filter
-        self._handled: dict[str, int] = {}
-        self._sampled_at = -inf
-        self._rates: dict[str, float] = {}
+        self._polled_at = -inf
 
     async def poll(self) -> None:
         """Poll the dashboard. Raises the errors of `DashboardClient.tree`, keeping the previous data."""
-        tree = await self._client.tree(sort=API_SORT_KEYS[self.sort], under=self._under, filter=self._filter)
-        self.stacks = [*stack_lines(await self._client.busy(tree))] if self.has_stacks else []
-        self.tree = tree
-        now = trio.current_time()
-        passed = now - self._sampled_at
-        if passed < MIN_RATE_INTERVAL:
-            return
-        handled = {row.path: row.handled for row in tree.actors}
-        self._rates = {
-            path: (count - self._handled[path]) / passed
-            for path, count in handled.items()
-            if count >= self._handled.get(path, count + 1)  # a lower count means a new actor reused the path
-        }
-        self._handled, self._sampled_at = handled, now
+        await trio.sleep_until(self._polled_at + MIN_RATE_INTERVAL)
+        since, sort = (self.tree and self.tree.mark) or "", API_SORT_KEYS[self.sort]
+        self.tree = await self._client.tree(sort=sort, under=self._under, filter=self._filter, since=since)
+        self._polled_at = trio.current_time()
+        self.stacks = [*stack_lines(await self._client.busy(self._under, self._filter))] if self.has_stacks else []
 
     @property
     def redacted(self) -> bool:
         """Whether the dashboard redacts application data."""
         return self._client.redacted
 
-    @property
-    def headline(self) -> str:
-        """The system summary and total message rate."""
+    def render(self, limit: int | None = None) -> tuple[str, Table]:
+        """Return the headline, and the table with at most `limit` rows."""
         assert self.tree is not None
-        return f"{headline(self.tree)}, {sum(self._rates.values()):,.0f} messages per second"
-
-    def table(self, limit: int | None = None) -> Table:
-        """Build the sorted table with at most `limit` rows."""
-        assert self.tree is not None
-        rows = list(self.tree.actors)
-        if self.sort != "path":
-            rows.sort(key=lambda row: (self._sort_key(row), bool(row.message)), reverse=True)
-        return table(rows[:limit], as_tree=self.sort == "path", rates=self._rates)
-
-    def _sort_key(self, row: ActorRow) -> float:
-        if self.sort == "rate":
-            return self._rates.get(row.path, 0.0)
-        value: float | None = getattr(row, API_SORT_KEYS[self.sort])
-        return value or 0.0
+        rows = self.tree.actors[:limit]
+        head = headline(self.tree, cut=len(self.tree.actors) - len(rows))
+        return head, table(rows, as_tree=self.sort == "path", with_rates=True)
 
 
 async def print_once(view: TopView, every: float, as_json: bool) -> None:
-    """Print the table after two polls (rates need both), or the JSON of a single poll."""
+    """Print the table or the JSON after two polls, because rates need both."""
     await view.poll()
     if view.redacted:
         print(f"tenure top: {REDACTED_NOTE}", file=sys.stderr)
+    await trio.sleep(every)
+    await view.poll()
     if as_json:
         print(msgspec.json.encode(view.tree).decode())
         return
-    await trio.sleep(every)
-    await view.poll()
-    print(view.headline)
-    show(view.table())
+    head, rows = view.render()
+    print(head)
+    show(rows)
     for line in view.stacks:
         print(line)
 
@@ -129,12 +106,13 @@ async def watch(view: TopView, every: float) -> None:
         problem = ""
         while True:
             notes = [Text(REDACTED_NOTE, "yellow")] if view.redacted else []
-            stacks = [Text(line) for line in view.stacks[: target.height * 2 // 3]]
-            lines = max(1, target.height - 4 - len(notes) - len(stacks))
-            head = Text(problem, "red") if problem else Text(view.headline, "bold")
+            notes += [Text("Showing the last data received.", "red")] if problem else []
+            stacks = [Text(line) for line in _first_lines(view.stacks, target.height * 2 // 3)]
+            summary, rows = view.render(max(1, target.height - 4 - len(notes) - len(stacks)))
+            head = Text(problem, "red") if problem else Text(summary, "bold")
             for line in (head, *notes, *stacks):  # a wrapped line would push the key help off the screen
                 line.truncate(target.width, overflow="ellipsis")
-            live.update(Group(head, *notes, view.table(lines), *stacks, Text(HELP, "dim")), refresh=True)
+            live.update(Group(head, *notes, rows, *stacks, Text(HELP, "dim")), refresh=True)
             with trio.move_on_after(every):
                 if await _handle_key(view, keys):
                     return
@@ -145,6 +123,12 @@ async def watch(view: TopView, every: float) -> None:
                 raise
             except DashboardError as error:
                 problem = str(error)
+
+
+def _first_lines(stacks: list[str], limit: int) -> list[str]:
+    if len(stacks) <= limit:
+        return stacks
+    return [*stacks[: limit - 1], f"{len(stacks) - limit + 1} more lines; see tenure tree --stacks"]
 
 
 def _screen(target: Console) -> Live:

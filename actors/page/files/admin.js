@@ -90,7 +90,7 @@ export async function confirmSelection(name, { job, state, match }, isAuthorized
     const { data, problem } = await get(`jobs/count.json${query({ job, state, match, after })}`);
     if (problem) return report(problem);
     [total, searched, after] = [total + data.count, searched + data.searched, data.after ?? data.start];
-    report(data.after ? `Searched ${format.count(searched)} jobs, found ${format.count(total)}` : "");
+    report(data.after ? `Searched ${format.counted(searched, "job")}, found ${format.count(total)}` : "");
     if (data.after) continue;
     setText(title, total ? `${verb} ${total.toLocaleString("en-US")} ${which(total)}${verb === "Run" ? " now" : ""}?` : `There are no ${which()}.`);
     go.disabled = !total;

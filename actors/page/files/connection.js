@@ -22,7 +22,7 @@ export class Connection {
   #retryDelay = 500;
   #timers = {};
 
-  /** `hooks`: `state(name, details)` for live, lost and full, and `message(data, redacted)`. */
+  /** `hooks`: `state(name, details)` for connecting, live, lost and full, and `message(data, redacted)`. */
   constructor(hooks) {
     this.#hooks = hooks;
     document.addEventListener("visibilitychange", () => this.#onVisibilityChange());
@@ -84,6 +84,7 @@ export class Connection {
         clearTimeout(this.#timers.retry);
         this.#polling?.abort();
         this.#polling = null;
+        this.#hooks.state("connecting");
       }, HIDDEN_TIMEOUT_MS);
     }
   }

@@ -129,6 +129,8 @@ export class Detail {
       add(label, stack, () => [el("p", {}), el("ol", { class: "stack" }, ...stack.map(frame))]);
       setText(this.sections.get(label).root.children[1], `Running for ${format.time(Math.floor(age))}`);
     }
+    const moreJobs = actor.job_count - actor.jobs.length;
+    if (moreJobs) add("Newer jobs", moreJobs, () => [el("p", {}, `${format.count(moreJobs)} more`)]);
     if (actor.message && !actor.jobs.length) {
       add("Current message", [actor.message, actor.sender], () => [
         el("p", {}, el("b", {}, actor.message), this.since, ...(actor.sender ? [", from ", this.#link(actor.sender)] : [])),
@@ -137,7 +139,13 @@ export class Detail {
     }
     if (actor.stack.length && !actor.jobs.length) add("Stack", actor.stack, () => [el("ol", { class: "stack" }, ...actor.stack.map(frame))]);
     if (actor.error) {
-      add("Last error", actor.error, () => [el("p", { class: "error" }, actor.error), this.ago]);
+      const { error, error_handling: handling, error_location: location } = actor;
+      add("Last error", [error, handling, location], () => [
+        el("p", { class: "error" }, error),
+        handling && el("p", {}, "While handling ", el("b", {}, handling)),
+        location && el("ol", { class: "stack", "aria-label": "Raised at" }, frame(location)),
+        this.ago,
+      ].filter(Boolean));
       setText(this.ago, `${format.time(actor.error_age)} ago`);
     }
     const queued = Object.entries(actor.mailbox);
@@ -146,12 +154,12 @@ export class Detail {
       add("Mailbox", queued, () => [el("ul", { class: "chips" }, ...chips())]);
     }
     if (actor.budget) add("Budget", actor.budget, () => budget(actor.budget));
-    const actors = (title, paths, total = paths.length) => {
+    const actors = (title, paths, total) => {
       if (paths.length) add(title, [paths, total], () => this.#actors(paths, total));
     };
     actors("Children", actor.children, actor.child_count);
-    actors("Watched by", actor.watchers);
-    actors("Watches", actor.watching);
+    actors("Watched by", actor.watchers, actor.watcher_count);
+    actors("Watches", actor.watching, actor.watching_count);
     this.#keepSections(names);
   }
 
@@ -184,6 +192,6 @@ function frame(line) {
 function budget({ path, count, most, size, most_bytes: mostBytes }) {
   const meter = (value, limit, show) =>
     limit == null ? null : el("p", {}, el("meter", { value, max: limit, high: limit * 0.8 }), ` ${show(value)} of ${show(limit)}`);
-  const messages = (value) => `${format.count(value)} messages`;
+  const messages = (value) => format.counted(value, "message");
   return [el("p", {}, path), meter(count, most, messages), meter(size, mostBytes, format.bytes)].filter(Boolean);
 }

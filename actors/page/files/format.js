@@ -1,5 +1,7 @@
 // Formatting of counts, rates, durations, dates and sizes.
 
+const MAX_QUIET_AGE = 7; // seconds
+
 const whole = new Intl.NumberFormat("en-US", { maximumFractionDigits: 0 });
 const tenths = new Intl.NumberFormat("en-US", { maximumFractionDigits: 1 });
 const dates = new Intl.DateTimeFormat("en-US", {
@@ -13,6 +15,16 @@ export function date(seconds) {
 
 export function count(value) {
   return whole.format(value);
+}
+
+/** `1 actor`, `2 actors`. */
+export function counted(value, one, more = `${one}s`) {
+  return `${count(value)} ${value === 1 ? one : more}`;
+}
+
+/** `Read 12 s ago`, or nothing for data that is as current as its usual refresh makes it. */
+export function age(verb, seconds) {
+  return seconds > MAX_QUIET_AGE ? `${verb} ${time(Math.round(seconds))} ago` : "";
 }
 
 /** Per second: `0`, `0.4`, `12`, `2,013`. */

@@ -1,11 +1,14 @@
 // Requests for jobs, which bypass the live connection because they read the store, and links to their views.
 
 import { el } from "./dom.js";
+import * as format from "./format.js";
 import { token } from "./token.js";
 
 const PAGE_SIZE = 50;
 const MIN_REFRESH_MS = 2000;
-const REFRESH_SHARE = 0.01; // a slow request is repeated less often
+const MAX_REFRESH_MS = 30000;
+const REFRESH_SHARE = 0.01; // a request that is slow in the store is repeated less often
+const TIMEOUT_MS = 30000;
 
 export const STATES = ["waiting", "scheduled", "retrying", "running", "succeeded", "failed", "cancelled"];
 
@@ -21,13 +24,16 @@ export function link(route, attributes, ...children) {
 }
 
 /**
- * Keeps one resource current. `show({data, problem, isMissing, redacted})` gets each response.
+ * Keeps one resource current. `show({data, at, problem, isMissing, redacted})` gets each response.
  *
- * A search is shown in parts until it has filled a page. It can read every job, so only `reload` repeats it.
+ * A search is shown in parts until it has filled a page. It can read every job, so only `searchAgain` repeats it.
+ * Meanwhile, the jobs that it has found are kept current.
  */
 export class Resource {
   #url = null;
   #key = "";
+  #turn = 0; // a response to an earlier one is dropped
+  #found = null; // the data of a finished search
   #staleAt = 0;
   #isLoading = false;
 
@@ -38,9 +44,15 @@ export class Resource {
   /** Loads `url` if it is new or stale, or if `access` has changed. Null loads nothing. */
   follow(url, access) {
     const key = JSON.stringify([url, access, token.value]);
-    if (key !== this.#key) this.#staleAt = 0;
+    const isNew = key !== this.#key;
     [this.#url, this.#key] = [url, key];
-    this.#load();
+    if (isNew) this.searchAgain();
+    else this.#load();
+  }
+
+  searchAgain() {
+    [this.#turn, this.#found] = [this.#turn + 1, null];
+    this.reload();
   }
 
   reload() {
@@ -49,34 +61,54 @@ export class Resource {
   }
 
   async #load() {
-    const [url, began] = [this.#url, Date.now()];
-    if (url == null || this.#isLoading || began < this.#staleAt) return;
-    this.#isLoading = true;
-    this.#staleAt = Infinity;
+    if (this.#url == null || this.#isLoading || Date.now() < this.#staleAt) return;
+    const turn = this.#turn;
+    [this.#isLoading, this.#staleAt] = [true, Infinity];
+    const result = await (this.#found ? withCurrentStates(this.#found) : this.#read(this.#url, turn));
+    this.#isLoading = false;
+    if (this.#staleAt) this.#staleAt = Date.now() + Math.max(MIN_REFRESH_MS, Math.min(MAX_REFRESH_MS, (result.cost ?? 0) / REFRESH_SHARE));
+    if (turn === this.#turn) {
+      if (result.data?.searched != null) this.#found = result.data;
+      this.show(result);
+    }
+    this.#load(); // the view may have changed meanwhile
+  }
+
+  async #read(url, turn) {
     let result = await get(url);
-    while (result.data?.searched != null && result.data.after && result.data.jobs.length < PAGE_SIZE && this.#staleAt) {
+    if (result.data?.searched == null) return result;
+    while (result.data?.after && result.data.jobs.length < PAGE_SIZE && turn === this.#turn) {
       const { jobs, searched, after } = result.data;
       this.show({ data: { jobs, searched, isPartial: true } });
       const [path, search] = url.split("?");
       result = await get(path + query({ ...Object.fromEntries(new URLSearchParams(search)), after, limit: PAGE_SIZE - jobs.length }));
       if (result.data) Object.assign(result.data, { jobs: [...jobs, ...result.data.jobs], searched: searched + result.data.searched });
     }
-    this.#isLoading = false;
-    if (this.#staleAt && result.data?.searched == null) this.#staleAt = Date.now() + Math.max(MIN_REFRESH_MS, Math.min(30000, (Date.now() - began) / REFRESH_SHARE));
-    if (url === this.#url && (this.#staleAt || result.data?.searched == null)) this.show(result);
-    this.#load(); // the view may have changed meanwhile
+    return result.data ? { ...result, cost: 0, data: { ...result.data, searchedAt: result.at } } : result;
   }
 }
 
-/** Returns `{data, redacted}` or `{problem, isMissing}`. */
+/** Returns the result of a search again. Its jobs keep their arguments, which a success may have deleted. */
+async function withCurrentStates(found) {
+  if (!found.jobs.length) return { data: found };
+  const result = await get(`jobs/states.json${query({ ids: found.jobs.map((job) => job.id).join() })}`);
+  const calls = new Map(found.jobs.map((job) => [job.id, { task: job.task, arguments: job.arguments }]));
+  return result.data ? { ...result, data: { ...found, jobs: result.data.jobs.map((job) => ({ ...job, ...calls.get(job.id) })) } } : result;
+}
+
+/** Returns `{data, redacted, at, cost}` or `{problem, isMissing}`. `at` is in seconds, and `cost` the server's milliseconds. */
 export async function get(url) {
   try {
-    const answer = await fetch(url, { headers: token.headers(), redirect: "manual" });
+    const answer = await fetch(url, { headers: token.headers(), redirect: "manual", signal: AbortSignal.timeout(TIMEOUT_MS) });
     const text = await answer.text();
-    if (answer.ok) return { data: JSON.parse(text), redacted: answer.headers.has("Tenure-Redacted") };
+    const cost = Number(/store;dur=(\d+)/.exec(answer.headers.get("Server-Timing"))?.[1] ?? 0);
+    if (answer.ok) return { data: JSON.parse(text), redacted: answer.headers.has("Tenure-Redacted"), at: Date.now() / 1000, cost };
     const isOwn = answer.headers.get("Content-Type")?.startsWith("text/plain");
     return { problem: isOwn ? text.trim() : `The server returned HTTP ${answer.status}.`, isMissing: answer.status === 404 };
   } catch {
     return { problem: "The server is unreachable." };
   }
 }
+
+/** Returns the age of a response as text, or nothing if it is recent. */
+export const ageOf = ({ at }) => format.age("Read", Date.now() / 1000 - at);

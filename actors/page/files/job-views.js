@@ -57,13 +57,18 @@ export function row(job, hooks) {
       reason(job),
       el("small", {}, badge(job), " · ", el("code", {}, job.id),
         ...(time == null ? [] : [` · ${TIME_LABELS[job.state] ?? "finished"} `, since(time)]),
-        job.failures ? ` · ${format.count(job.failures)} failed ${job.failures === 1 ? "attempt" : "attempts"}` : null,
+        job.failures ? ` · ${format.counted(job.failures, "failed attempt")}` : null,
         job.state === "running" && job.worker ? ` · on ${job.worker}` : null,
         ...(job.entity ? [" · for ", entityLink(job.entity)] : []))),
     ...buttons(job, hooks));
 }
 
-export function page(job, hooks) {
+/** The jobs of a search are kept current, but newer matches are not added. */
+export function searchNote(searchedAt, onclick) {
+  return el("p", {}, el("small", {}, "Searched ", since(searchedAt), " "), el("button", { type: "button", id: "search-again", onclick }, "Search again"));
+}
+
+export function page(job, hooks, isWhole) {
   const date = (seconds) => seconds != null && [format.date(seconds), " (", since(seconds), ")"];
   const facts = [
     ["Id", [el("code", {}, job.id)]],
@@ -83,10 +88,11 @@ export function page(job, hooks) {
     reason(job),
     job.is_cancelling ? el("p", { class: "reason" }, "It ends when its process has interrupted it. A thread must check is_cancelled; if it hangs, restart its worker to free its lock key.") : null,
     el("dl", {}, ...facts.filter(([, value]) => value).map(([name, value]) => el("div", {}, el("dt", {}, name), el("dd", {}, ...value)))),
+    job.is_long && !isWhole ? el("p", { class: "cut" }, "Long values are truncated. ", link({ id: job.id, whole: 1 }, {}, "Show all")) : null,
     ...block("Arguments", job.arguments, job.state === "succeeded" ? "None are kept without keep_result." : "None."),
     ...(job.result == null ? [] : block("Result", [job.result])),
     ...(job.state !== "running" || job.reason ? [] : block("Stack, most recent call last", job.stack, `See this page on the dashboard of its process, ${job.worker} (host and PID).`)),
-    el("h3", {}, "Attempts, newest first"),
+    el("h3", {}, `Attempts, newest first${job.may_lack_attempts ? "; earlier ones are not kept" : ""}`),
     job.attempts.length ? el("ol", {}, ...job.attempts.toReversed().map(attempt)) : el("p", { class: "none" }, "None."),
   ].filter(Boolean);
 }
@@ -103,12 +109,12 @@ function attempt({ worker, started_at: began, ended_at: ended, error, location, 
 
 /** `running` is null if it is unknown. */
 export function worker({ name, joinedAt, jobs, running }) {
-  const served = jobs.length > 8 ? `${format.count(jobs.length)} jobs` : jobs.join(", ");
   const calls = (running ?? []).map((job) =>
     el("li", {}, link({ id: job.id }, { class: "call" }, el("b", {}, job.task ?? job.job), `(${job.arguments ?? ""})`),
       el("small", {}, " ", el("code", {}, job.id), " · started ", since(job.started_at), job.is_cancelling ? " · cancelling" : null)));
-  const facts = joinedAt == null ? [el("span", { class: "error" }, "not responding")] : ["started ", since(joinedAt), ` · serves ${served}`];
+  const isLost = running?.some((job) => job.reason?.code === "no_worker"); // the list of workers can be older than that of jobs
+  const facts = isLost ? [el("span", { class: "error" }, "not responding")] : joinedAt == null ? [] : ["started ", since(joinedAt), ` · serves ${jobs.join(", ")}`];
   return el("li", {}, el("div", {},
-    el("p", {}, el("b", {}, name), " ", el("small", { title: jobs.join(", ") }, ...facts)),
+    el("p", {}, el("b", {}, name), " ", el("small", {}, ...facts)),
     calls.length ? el("ul", {}, ...calls) : el("p", { class: "none" }, running ? "Idle" : "")));
 }

@@ -4,13 +4,12 @@
 import { confirmJobAction, confirmPause, confirmSelection } from "./admin.js";
 import { byId, el, setText } from "./dom.js";
 import * as format from "./format.js";
-import { link, query, Resource, STATES } from "./job-requests.js";
+import { ageOf, link, query, Resource, STATES } from "./job-requests.js";
 import * as views from "./job-views.js";
 import { Panels } from "./panels.js";
 import { Plot } from "./plot.js";
 
 const MAX_RUNNING = 200;
-const MAX_QUIET_AGE = 6; // seconds after which the counts show their age
 
 const PLOTS = [
   ["Finished per second", format.rate, 10],
@@ -25,6 +24,7 @@ export class Jobs {
   }));
   #table = new Panels(byId("queues"), (cell, title, row) => this.#fillCell(cell, title, row));
   #resource = new Resource((result) => this.#showResponse(result));
+  #query = null;
   #route = {};
   #guess = null; // the last search, if it was taken for an id
   #queues = []; // the rows of the table, by column title
@@ -32,7 +32,6 @@ export class Jobs {
   #response = {};
   #access = {};
   #plottedAt = 0;
-  #counted = {};
   #rendered = {};
 
   constructor() {
@@ -43,6 +42,8 @@ export class Jobs {
 
   /** Shows the view that a query string names. */
   open(search) {
+    if (search === this.#query) return;
+    this.#query = search;
     const route = Object.fromEntries(new URLSearchParams(search));
     if ((route.job || route.match) && !route.id) route.state ??= "all";
     if (!route.id) byId("job-search").value = route.match ?? "";
@@ -65,9 +66,6 @@ export class Jobs {
     document.body.toggleAttribute("data-stale", problem != null);
     const since = sample ? ` Showing the data of ${format.date(sample[0])}.` : "";
     setText(byId("stale"), problem == null ? "" : `Cannot read the store (${problem}).${since}`);
-    if (sample?.[0] !== this.#counted.sample) this.#counted = { sample: sample?.[0], at: Date.now() };
-    const age = Math.round((Date.now() - this.#counted.at) / 1000);
-    setText(byId("job-count-age"), sample && age > MAX_QUIET_AGE ? `Counted ${format.time(age)} ago` : "");
     setText(byId("unserved"), [
       unserved.length && `No process serves the backlog of ${unserved.join(", ")}. Start one, and check its TENURE_JOBS or jobs= setting.`,
       removed.length && `This version does not define ${removed.join(", ")}, and no process serves that backlog. Restore the job (after a rename, pass the old name as name=), or cancel its calls.`,
@@ -88,12 +86,12 @@ export class Jobs {
   #search(text) {
     const wanted = text.trim().toWellFormed();
     const { job, state = this.#summary.has_table ? "all" : "failed", match } = this.#route;
-    const id = /\b[0-9a-fA-F]{24}\b|[\w.-]+-\d{8}T\d{6}Z/.exec(wanted)?.[0]; // also from a line of a log
-    this.#guess = id && !this.#response.redacted ? { id, text: wanted } : null;
+    const inLogLine = /\b[0-9a-fA-F]{24}\b|[\w.-]+-\d{8}T\d{6}Z/.exec(wanted)?.[0];
+    const id = inLogLine ?? (this.#access.isAuthorized ? null : wanted); // only an id can be found without signing in
+    this.#guess = id ? { id, text: wanted } : null;
     if (this.#queues.some((queue) => queue.Job === wanted)) go({ state: "all", job: wanted });
     else if (id) go({ id });
-    else if (wanted && this.#response.redacted) go({ id: wanted });
-    else if (wanted && wanted === match && !this.#route.id) this.#resource.reload();
+    else if (wanted && wanted === match && !this.#route.id) this.#resource.searchAgain();
     else if (wanted || match) go({ state, job, match: wanted });
   }
 
@@ -104,6 +102,7 @@ export class Jobs {
   }
 
   fillScheduleCell(cell, title, [job]) {
+    if (title === "Job" && this.#summary.has_table) return linkIn(cell, { state: "all", job });
     if (title !== "Action") return false;
     const key = JSON.stringify([job, this.#access.canAct]);
     if (cell.dataset.key !== key) cell.replaceChildren(this.#runButton(job));
@@ -112,8 +111,8 @@ export class Jobs {
   }
 
   #url() {
-    const { id, job, state, match, after } = this.#route;
-    if (id) return `jobs/job.json${query({ id })}`;
+    const { id, job, state, match, after, whole } = this.#route;
+    if (id) return `jobs/job.json${query({ id, whole })}`;
     if (state) return `jobs/list.json${query({ job, state: state === "all" ? "" : state, match, after })}`;
     return this.#summary.has_table ? `jobs/list.json?state=running&limit=${MAX_RUNNING}` : null;
   }
@@ -130,22 +129,23 @@ export class Jobs {
   }
 
   #update() {
-    const { id, state } = this.#route;
+    const { id, state, whole } = this.#route;
     const { data, problem } = this.#response;
     const hooks = { canAct: this.#access.canAct, act: (action, job) => this.#act(action, { job: job.job, id: job.id, state: job.state }) };
     if (this.#summary.sample !== undefined) this.#resource.follow(this.#url(), this.#access);
     this.#showFilters();
     setText(byId("job-problem"), problem ?? "");
-    if (id) this.#render("job-page", data, () => (data ? views.page(data, hooks) : []));
+    setText(byId("job-age"), [format.age("Counted", this.#summary.age), ageOf(this.#response)].filter(Boolean).join(" · "));
+    if (id) this.#render("job-page", data, () => (data ? views.page(data, hooks, whole) : []));
     else if (state) this.#showList(data, hooks);
     else this.#showWorkers(data);
     for (const each of document.querySelectorAll("#jobs time")) setText(each, views.relative(each.dataset.at));
   }
 
-  /** Returns the number of jobs in a state, in the queues that the route selects. */
+  /** Returns the number of jobs in a state, in the queues that the route selects, if that is known. */
   #total(state) {
     const { job } = this.#route;
-    return this.#queues.filter((queue) => !job || queue.Job === job).reduce((sum, queue) => sum + queue[views.capitalized(state)], 0);
+    return job ? this.#queues.find((queue) => queue.Job === job)?.[views.capitalized(state)] : this.#summary.totals?.[state];
   }
 
   #showFilters() {
@@ -157,7 +157,7 @@ export class Jobs {
     ]);
     for (const each of byId("job-states").querySelectorAll("[data-state]:not([data-state=all])")) {
       const total = this.#total(each.dataset.state);
-      setText(each.lastChild, this.#summary.sample && !match ? format.count(total) : "");
+      setText(each.lastChild, total != null && !match ? format.count(total) : "");
       each.lastChild.className = total ? "" : "none";
     }
     const names = [...new Set([...this.#queues.map((queue) => queue.Job), ...(job ? [job] : [])])];
@@ -186,10 +186,11 @@ export class Jobs {
     this.#render("job-list", data?.jobs, () => (data?.jobs ?? []).map((each) => views.row(each, hooks)));
     const what = `${state === "all" ? "" : `${state} `}jobs${job ? ` of ${job}` : ""}${match ? ` match “${match}”` : ""}`;
     const isSearching = match && (data ? data.isPartial : !this.#response.problem);
-    const progress = data ? `Searched ${format.count(data.searched)} jobs…` : "Searching…";
+    const progress = data ? `Searched ${format.counted(data.searched, "job")}…` : "Searching…";
     const hint = match && ["all", "succeeded"].includes(state) ? " A succeeded job expires, and keeps its arguments only with keep_result." : "";
     setText(byId("no-jobs"), isSearching ? progress : data?.jobs.length === 0 ? `No ${after ? "older " : ""}${what}.${hint}` : "");
-    this.#render("job-pages", [this.#route, data?.after], () => [
+    this.#render("job-pages", [this.#route, data?.after, data?.searchedAt], () => [
+      data?.searchedAt && views.searchNote(data.searchedAt, () => this.#resource.searchAgain()),
       after && link({ state, job, match }, {}, "← Newest"), data?.after && link({ state, job, match, after: data.after }, { rel: "next" }, "Older →"),
     ].filter(Boolean));
   }
@@ -208,7 +209,6 @@ export class Jobs {
   #fillCell(cell, title, row) {
     const [job, state, isPaused] = [row[0], title.toLowerCase(), row[1] === "paused"];
     const { has_table: hasTable } = this.#summary;
-    cell.dataset.title = title; // for narrow screens, which show no column headings
     if (title === "Action") {
       const isSchedule = this.#summary.schedules.includes(job);
       const key = JSON.stringify([job, isPaused, isSchedule, this.#access.canAct]);
@@ -217,9 +217,7 @@ export class Jobs {
       return true;
     }
     if (hasTable ? title !== "Job" && !STATES.includes(state) : state !== "failed") return false;
-    const target = cell.firstElementChild ?? cell.appendChild(el("a"));
-    const href = `#jobs${query({ state: title === "Job" ? "all" : state, job })}`;
-    if (target.getAttribute("href") !== href) target.setAttribute("href", href);
+    const target = linkIn(cell, { state: title === "Job" ? "all" : state, job });
     target.dataset.state = state;
     return target;
   }
@@ -248,7 +246,14 @@ export class Jobs {
 }
 
 function withActions(table) {
-  return { ...table, columns: [...table.columns, { title: "Action", kind: "action" }], rows: table.rows.map((row) => [...row, ""]) };
+  return !table.columns.length ? table : { ...table, columns: [...table.columns, { title: "Action", kind: "action" }], rows: table.rows.map((row) => [...row, ""]) };
+}
+
+/** Returns the link in a table's cell, which it creates or updates. */
+function linkIn(cell, route) {
+  const [target, href] = [cell.firstElementChild ?? cell.appendChild(el("a")), `#jobs${query(route)}`];
+  if (target.getAttribute("href") !== href) target.setAttribute("href", href);
+  return target;
 }
 
 function go(route) {

@@ -43,7 +43,6 @@ const panels = new Panels(byId("tables"), (...cell) => jobs.fillScheduleCell(...
 const jobs = new Jobs();
 const entities = new Entities();
 let tab = "actors";
-let hasChosenTab = location.hash !== "";
 let head = {};
 
 // -- server updates
@@ -51,10 +50,8 @@ let head = {};
 function show(message, redacted) {
   if (message.head) showHead((head = message.head));
   showAccess(redacted);
-  if (message.points?.length) {
-    if (message.begins) plots.forEach((plot) => plot.clear());
-    plots.forEach((plot) => plot.add(message.points));
-  }
+  if (message.begins) plots.forEach((plot) => plot.clear());
+  if (message.points?.length) plots.forEach((plot) => plot.add(message.points));
   if (message.total != null) {
     table.show(message);
     showCount(message.total);
@@ -68,17 +65,17 @@ function show(message, redacted) {
 function showHead({ system, node, uptime, left, crashes, dead, tabs, home }) {
   setText(byId("system"), system);
   document.title = `${system} · Tenure`;
-  const some = (value, one, more) => value > 0 && `${format.count(value)} ${value === 1 ? one : more}`;
+  const some = (value, ...names) => value > 0 && format.counted(value, ...names);
   const facts = [
     node && node !== system ? `node ${node}` : "",
     left != null ? `shutting down, at most ${format.time(Math.max(0, Math.ceil(left)))} more` : `up ${format.time(Math.floor(uptime))}`,
-    home ? some(crashes, "error", "errors") : some(crashes, "crash", "crashes"), // the count includes failed attempts
-    some(dead, "dead letter", "dead letters"),
+    home ? some(crashes, "error") : some(crashes, "crash", "crashes"), // the count includes failed attempts
+    some(dead, "dead letter"),
   ];
   setText(byId("facts"), facts.filter(Boolean).join(" · "));
   document.body.toggleAttribute("data-stopping", left != null);
-  if (home && !hasChosenTab) selectTab(home);
   showTabs(tabs);
+  selectTab();
 }
 
 function showAccess(redacted) {
@@ -90,7 +87,7 @@ function showAccess(redacted) {
 
 function showCount(total) {
   const filtered = table.request.filter.trim() !== "";
-  setText(byId("shown"), filtered ? `${format.count(total)} of ${format.count(head.actors)}` : `${format.count(head.actors)} actors`);
+  setText(byId("shown"), filtered ? `${format.count(total)} of ${format.count(head.actors)}` : format.counted(head.actors, "actor"));
   if (!total) {
     table.empty.replaceChildren(
       filtered ? "No actors match this filter. " : "No actors yet.",
@@ -106,21 +103,17 @@ function showTabs(tabs) {
     root.dataset.names = names;
     root.replaceChildren(
       ...tabs.map(([name, title]) =>
-        el("button", { type: "button", role: "tab", "data-tab": name, onclick: () => chooseTab(name) }, title)),
+        el("button", { type: "button", role: "tab", "data-tab": name, onclick: () => go(`#${name}`) }, title)),
     );
-    if (!tabs.some(([name]) => name === tab)) selectTab("actors");
-    else if (isJobsUrl() && tabs.some(([name]) => name === "jobs")) selectTab("jobs");
-    else if (isEntitiesUrl() && tabs.some(([name]) => name === "entities")) selectTab("entities");
   }
-  for (const each of root.children) each.setAttribute("aria-selected", each.dataset.tab === tab);
 }
 
 function showConnection(state, { until, reason } = {}) {
   document.body.dataset.link = state;
-  setText(byId("link"), { live: "Live", lost: "Not connected", full: "Too many viewers" }[state]);
-  byId("lost").hidden = state === "live";
+  setText(byId("link"), { connecting: "Connecting", live: "Live", lost: "Not connected", full: "Too many viewers" }[state]);
+  byId("lost").hidden = until == null;
   clearInterval(showConnection.timer);
-  if (state === "live") return;
+  if (until == null) return;
   const updateCountdown = () => {
     const left = Math.max(0, Math.ceil((until - Date.now()) / 1000));
     const what = state === "full" ? `${reason}.` : `No connection to the server${reason ? ` (${reason})` : ""}. Showing the last data received.`;
@@ -132,62 +125,45 @@ function showConnection(state, { until, reason } = {}) {
 
 // -- user input
 
-/** Opens the detail pane. The path goes into the URL fragment so that the link can be shared. */
-function visit(path) {
-  const hash = path == null ? "" : `#${encodeURI(path)}`;
-  if (hash !== location.hash) history.pushState(null, "", hash || location.pathname);
+/** Changes the view. It is in the URL fragment, so that it can be shared and survives a reload. */
+function go(hash) {
+  if (hash !== location.hash) history.pushState(null, "", hash);
   opened();
 }
 
-function isJobsUrl() {
-  return /^#jobs($|\?)/.test(location.hash);
+/** Opens the detail pane, or with null closes it. */
+function visit(path) {
+  go(path == null ? "#actors" : `#${encodeURI(path)}`);
 }
 
-function isEntitiesUrl() {
-  return /^#entities($|\?)/.test(location.hash);
-}
-
-/** Returns the actor path in the URL fragment, or null if it is missing or malformed. */
-function pathFromUrl() {
+/** Returns the view that the URL fragment names, which is `#/PATH` for an actor, or `#TAB` with any `?QUERY`. */
+function route() {
+  const [, name, search = ""] = /^#([a-z]+)(\?.*)?$/.exec(location.hash) ?? [];
   try {
-    return decodeURI(location.hash.slice(1)) || null;
+    return location.hash.startsWith("#/") ? { name: "actors", path: decodeURI(location.hash.slice(1)) } : { name, search };
   } catch {
-    return null;
+    return { name: "actors" };
   }
 }
 
 function opened() {
-  if (isJobsUrl()) {
-    jobs.open(location.hash.slice("#jobs".length));
-    selectTab("jobs");
-  } else if (tab === "jobs") {
-    jobs.open("");
-  }
-  entities.open(isEntitiesUrl() ? location.hash.slice("#entities".length) : "");
-  if (isEntitiesUrl()) selectTab("entities");
-  const path = isJobsUrl() || isEntitiesUrl() ? null : pathFromUrl();
+  const { name, search, path = null } = route();
+  jobs.open(name === "jobs" ? search : "");
+  entities.open(name === "entities" ? search : "");
+  selectTab();
   if (path === detail.path) return;
   document.body.toggleAttribute("data-detail", path != null);
   detail.open(path);
-  if (path != null) {
-    selectTab("actors");
-    table.choose(path);
-  } else {
-    table.focus();
-  }
+  if (path != null) table.choose(path);
+  else table.focus();
   link.updateRequest({ actor: path });
 }
 
-/** Selects a tab for the user, and leaves the view of jobs that the URL names. */
-function chooseTab(name) {
-  if (isJobsUrl() || isEntitiesUrl()) history.pushState(null, "", location.pathname);
-  entities.open("");
-  if (name === "jobs") jobs.open("");
-  selectTab(name);
-}
-
-function selectTab(name) {
-  hasChosenTab = true;
+/** Selects the tab that the URL names, if the system has it. */
+function selectTab() {
+  const wanted = route().name ?? head.home;
+  const name = head.tabs?.some(([each]) => each === wanted) ? wanted : "actors";
+  for (const each of byId("tabs").children) each.setAttribute("aria-selected", each.dataset.tab === name);
   if (name === tab) return;
   tab = name;
   byId("actors").hidden = name !== "actors";
@@ -197,8 +173,7 @@ function selectTab(name) {
   byId("plots").hidden = name === "jobs";
   byId("job-plots").hidden = name !== "jobs";
   document.body.dataset.view = name;
-  if (name !== "actors" && detail.path != null && !isJobsUrl() && !isEntitiesUrl()) visit(null);
-  for (const each of byId("tabs").children) each.setAttribute("aria-selected", each.dataset.tab === name);
+  panels.show([]);
   link.updateRequest({ tab: name === "actors" ? "" : name });
 }
 
@@ -239,7 +214,7 @@ function press(event) {
   } else if (event.key === "/" && tab === "entities") {
     byId("entity-search").select();
   } else if (event.key === "/") {
-    if (tab !== "jobs") selectTab("actors");
+    if (tab !== "jobs" && tab !== "actors") go("#actors");
     byId(tab === "jobs" ? "job-search" : "filter").select();
   } else if (event.key === "?") {
     showKeys();
@@ -274,6 +249,5 @@ addEventListener("popstate", opened);
 
 applyTheme(localStorage.getItem("theme") ?? "auto");
 Object.assign(link.request, table.request);
-jobs.open("");
 opened();
 link.open();

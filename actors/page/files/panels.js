@@ -5,12 +5,13 @@ import * as format from "./format.js";
 
 const FORMATTERS = { count: format.count, rate: format.rate, bytes: format.bytes, time: format.time, date: format.date };
 
-function write(cell, { kind }, value, target) {
-  const isNone = value == null || value === "" || value === 0;
+function write(cell, { kind, title }, value, target) {
+  const isNone = target !== true && (value == null || value === "" || value === 0);
   cell.className = isNone ? `${kind} none` : kind;
+  cell.dataset.title = title; // for narrow screens, which show no column headings
   if (target === true) return;
   setText(target || cell, value == null ? "–" : (FORMATTERS[kind] ?? String)(value));
-  if (kind === "text") cell.title = value ?? "";
+  if (kind === "text" || kind === "error") cell.title = value ?? "";
   if (kind === "state") cell.dataset.state = value;
 }
 
@@ -20,6 +21,7 @@ class PanelTable {
     this.fill = fill;
     this.columns = columns;
     this.note = el("small", {});
+    this.age = el("small", { class: "age" });
     this.body = el("tbody", {});
     const heads = columns.map(({ kind, title }) => el("th", { class: kind, scope: "col" }, title));
     this.table = el(
@@ -28,13 +30,15 @@ class PanelTable {
       el("table", {}, el("thead", {}, el("tr", {}, ...heads)), this.body),
     );
     this.empty = el("p", { class: "empty" }, "No entries.");
-    this.root = el("section", {}, el("h2", {}, title, this.note), this.table, this.empty);
+    this.root = el("section", {}, el("h2", {}, title, this.note, this.age), this.table, this.empty);
   }
 
-  show({ note, rows }) {
+  show({ note, rows, age, problem }) {
     setText(this.note, note);
+    setText(this.age, [problem != null && `Cannot read the store (${problem})`, format.age("Read", age)].filter(Boolean).join(" · "));
+    this.root.classList.toggle("stale", problem != null);
     this.table.hidden = !rows.length;
-    this.empty.hidden = rows.length > 0;
+    this.empty.hidden = rows.length > 0 || !this.columns.length;
     while (this.body.rows.length > rows.length) this.body.lastChild.remove();
     for (const [number, row] of rows.entries()) {
       const line = this.body.rows[number] ?? this.body.appendChild(el("tr", {}, ...row.map(() => el("td"))));

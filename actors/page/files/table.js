@@ -3,7 +3,6 @@
 import { el, setText } from "./dom.js";
 import * as format from "./format.js";
 
-export const ROW_HEIGHT = 28; // pixels, as in page.css
 const OVERSCAN = 30; // extra rows rendered above and below the viewport
 const PREFETCH_MARGIN = 12; // request a new range when this few extra rows remain
 
@@ -55,7 +54,7 @@ export class Table {
       Object.assign(this.lines[number], change);
       this.#draw(this.rows.get(this.first + Number(number)), this.lines[number]);
     }
-    const height = `${total * ROW_HEIGHT}px`;
+    const height = `calc(${total} * var(--row))`;
     if (this.space.style.height !== height) this.space.style.height = height;
     this.scroller.setAttribute("aria-rowcount", total + 1);
     this.empty.hidden = total > 0;
@@ -78,7 +77,7 @@ export class Table {
         this.rows.delete(old);
         this.rows.set(number, row);
         row.number = number;
-        row.root.style.top = `${number * ROW_HEIGHT}px`;
+        row.root.style.top = `calc(${number} * var(--row))`;
         row.root.setAttribute("aria-rowindex", number + 2);
       }
       if (row.isFlat !== this.isFlat || !isSame(row.line, line)) this.#draw(row, line);
@@ -119,9 +118,9 @@ export class Table {
 
   /** Scrolls a row into view. */
   reveal(position) {
-    const top = position * ROW_HEIGHT, height = this.scroller.clientHeight - ROW_HEIGHT;
+    const row = this.#rowHeight, top = position * row, height = this.scroller.clientHeight - row;
     if (top < this.scroller.scrollTop) this.scroller.scrollTop = top;
-    else if (top + ROW_HEIGHT > this.scroller.scrollTop + height) this.scroller.scrollTop = top + ROW_HEIGHT - height;
+    else if (top + row > this.scroller.scrollTop + height) this.scroller.scrollTop = top + row - height;
   }
 
   focus() {
@@ -149,12 +148,12 @@ export class Table {
   /** Handles a navigation key when the table, or no element, has focus. */
   key(event) {
     if (event.ctrlKey || event.metaKey || event.altKey) return;
-    const page = Math.max(1, Math.floor(this.scroller.clientHeight / ROW_HEIGHT) - 2);
+    const page = Math.max(1, Math.floor(this.scroller.clientHeight / this.#rowHeight) - 2);
     const steps = { ArrowDown: 1, j: 1, ArrowUp: -1, k: -1, PageDown: page, PageUp: -page, Home: -Infinity, End: Infinity };
     const line = this.lines.find((each) => each.path === this.selectedPath);
     if (event.key in steps) {
       if (Number.isFinite(steps[event.key])) this.move(steps[event.key]);
-      else this.scroller.scrollTop = steps[event.key] < 0 ? 0 : this.total * ROW_HEIGHT;
+      else this.scroller.scrollTop = steps[event.key] < 0 ? 0 : this.scroller.scrollHeight;
     } else if (event.key === "Enter" && line) {
       this.#open(line.path);
     } else if (event.key === "ArrowRight" && line?.below && !line.open && !this.isFlat) {
@@ -179,13 +178,18 @@ export class Table {
     if (parent) this.move(this.lines.indexOf(parent) - position);
   }
 
+  /** In pixels. It depends on the table's width, and is unknown while the table is hidden. */
+  get #rowHeight() {
+    return this.head.offsetHeight || 1;
+  }
+
   #top() {
-    return Math.floor(this.scroller.scrollTop / ROW_HEIGHT);
+    return Math.floor(this.scroller.scrollTop / this.#rowHeight);
   }
 
   #scrolled() {
     const top = this.#top();
-    const seen = Math.ceil(this.scroller.clientHeight / ROW_HEIGHT) + 1;
+    const seen = Math.ceil(this.scroller.clientHeight / this.#rowHeight) + 1;
     const { first, count } = this.request;
     const isAbove = first === 0 || top >= first + PREFETCH_MARGIN;
     const isBelow = first + count >= this.total || top + seen <= first + count - PREFETCH_MARGIN;
@@ -271,13 +275,14 @@ export class Table {
     else row.root.removeAttribute("aria-expanded");
     setText(row.above, flat ? line.path.slice(0, split) : "");
     setText(row.own, line.path.slice(split));
-    setText(row.body, line.below && !line.open && !flat ? `${line.body} · ${format.count(line.below)} below` : line.body);
+    const isSum = line.errors != null; // it is collapsed, and has the values of its whole subtree
+    setText(row.body, isSum ? `${line.body} · with ${format.count(line.below)} below` : line.body);
     setText(row.state, line.state);
     setText(row.depth, line.queued ? format.count(line.queued) : "0");
-    const full = line.queued / line.capacity;
+    const full = isSum ? 0 : line.queued / line.capacity;
     row.bar.style.inlineSize = full < 0.1 ? "0" : `${Math.min(100, 100 * full)}%`;
     row.queued.classList.toggle("none", !line.queued);
-    row.queued.classList.toggle("hot", line.queued >= line.capacity / 2);
+    row.queued.classList.toggle("hot", full >= 0.5);
     setText(row.rate, format.rate(line.rate));
     row.rate.classList.toggle("none", !line.rate);
     setText(row.handled, format.count(line.handled));
@@ -286,7 +291,8 @@ export class Table {
     setText(row.message, line.message ?? "");
     setText(row.since, line.message && line.age >= 0.001 ? format.time(line.age) : "");
     row.age.classList.toggle("hot", line.age >= 10);
-    setText(row.error, line.error ?? "");
+    row.root.classList.toggle("busy", line.message != null);
+    setText(row.error, line.errors > 1 ? `${format.count(line.errors)} errors, last: ${line.error}` : (line.error ?? ""));
     row.error.title = line.error ?? "";
   }
 }

@@ -11,7 +11,6 @@ from benchmarks.page._browser import open_tab
 from tests._proxies import nginx
 
 from ..page._served import TOKEN, write_token
-from ..page.test_browser import chromium  # noqa: F401 (a fixture)
 from ._protected_app import KEY
 from ._server import serving
 
@@ -65,7 +64,7 @@ def test_commands_present_the_token_and_report_redaction(url, folder, capsys, co
     assert (rf"no card for {KEY} \ud83d" in output, errors) == (True, "")
 
 
-async def test_the_page_follows_the_login_and_signs_in_with_the_token(url, folder, chromium):  # noqa: F811
+async def test_the_page_follows_the_login_and_signs_in_with_the_token(url, folder, chromium):
     async def shows(text, *, redacted):
         await tab.until(f"document.querySelector('#table')?.innerText.includes({text!r})")
         assert await tab.run("document.querySelector('#redacted').hidden") is not redacted

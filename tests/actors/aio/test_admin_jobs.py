@@ -95,7 +95,8 @@ async def test_schedules_appear_in_both_tabs(autojump_clock):
     assert ["schedules", "Schedules"] in update["head"]["tabs"]
     (row,) = rows(update["part"])
     assert (row["Job"], row["Schedule"]) == ("report", "* * * * * (UTC)")
-    assert row["Next run"] - row["Last run"] in (60, 120)  # 120 at the instant of a tick
+    assert row["Outcome"] == "succeeded"
+    assert 55 < row["Next run"] - row["Last run"] < 121  # 120 at the instant of a tick
 
 
 async def test_the_backlog_of_a_removed_job_is_not_blamed_on_the_workers(tmp_path):
@@ -185,6 +186,7 @@ async def test_failed_jobs_are_retried_and_discarded(autojump_clock, caplog):
 
 
 @pytest.mark.parametrize("action", ["retry", "discard"])
+@pytest.mark.actor_system(unread_failures=ValueError)
 async def test_job_actions_need_authorization_and_the_same_origin(autojump_clock, tmp_path, action):
     other = {**STAFF, "Origin": "http://other.example"}
     refused = [

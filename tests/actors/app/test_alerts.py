@@ -295,6 +295,32 @@ def only_rule(alert):
     return yaml.safe_dump({"groups": [group]})
 
 
+@pytest.mark.parametrize(
+    ("alert", "series"),
+    [
+        ("ScheduledRunsFail", 'tenure_schedule_runs_total{result="failed"}'),
+        ("ScheduledRunsFail", 'tenure_schedule_runs_total{result="timed_out"}'),
+        ("SavesFail", 'tenure_metadata_writes_total{result="failed"}'),
+    ],
+)
+def test_a_failure_raises_its_alert_even_before_the_first_scrape(promtool, tmp_path, alert, series):
+    cases = {"0x200": [], "0x9 1x190": [10, 79], "1x200": [0, 10, 79], "0+1x200": [10, 79, 200]}
+    labels = {"result": series.split('"')[1]}
+    tests = [
+        {
+            "interval": "1m",
+            "input_series": [{"series": series, "values": values}],
+            "alert_rule_test": [
+                {"eval_time": f"{at}m", "alertname": alert, "exp_alerts": [{"exp_labels": labels}] * (at in firing)}
+                for at in (0, 10, 79, 200)
+            ],
+        }
+        for values, firing in cases.items()
+    ]
+    rules = (ROOT / "docs/prometheus/alerts.yml").read_text()
+    evaluate(promtool, tmp_path, rules, {"rule_files": ["rules.yml"], "tests": tests})
+
+
 def evaluate(promtool, folder, rules, test):
     (folder / "rules.yml").write_text(rules)
     (folder / "test.yml").write_text(yaml.safe_dump(test))

@@ -12,7 +12,7 @@ from urllib.parse import parse_qsl, urlsplit
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-SORTS = ("path", "queued", "handled", "age", "restarts")
+SORTS = ("path", "queued", "handled", "age", "restarts", "rate")
 
 
 def actor(path: str, **facts: object) -> dict[str, Any]:
@@ -45,8 +45,6 @@ class FakeDashboard:
         """A fixed (status, body) response to every request."""
         self.more: dict[str, list[str]] = {"stack": [], "children": [], "watchers": []}
         """Additional fields of `/actor.json`."""
-        self.handles = 0
-        """Added to every actor's handled count on each request."""
 
     def answer(self, target: str) -> tuple[int, bytes]:
         parts = urlsplit(target)
@@ -63,8 +61,6 @@ class FakeDashboard:
             return 404, b"there is nothing here\n"
         if query.get("sort", "path") not in SORTS:
             return 400, f"sort is one of {', '.join(SORTS)}\n".encode()
-        for row in self.actors:
-            row["handled"] += self.handles
         return 200, json.dumps(self._tree(query)).encode()
 
     def _tree(self, query: dict[str, str]) -> dict[str, object]:
@@ -73,7 +69,7 @@ class FakeDashboard:
         rows = [row for row in rows if text in row["path"] or text in row["body"]]
         sort = query.get("sort", "path")
         if sort != "path":
-            rows.sort(key=lambda row: -(row[sort] or 0))
+            rows.sort(key=lambda row: -(row.get(sort) or 0))
         shown = rows[: int(query.get("limit", "1000"))]
         counts = {"total": len(self.actors), "omitted": len(rows) - len(shown)}
         return {"format": 1, "system": "shop", "uptime": 12.3, **counts, "actors": shown}

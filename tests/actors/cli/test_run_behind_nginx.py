@@ -12,7 +12,6 @@ from tests._proxies import nginx
 from tests.project.tutorial_runner import marked_blocks
 
 from ..page._served import TOKEN, write_token
-from ..page.test_browser import chromium  # noqa: F401 (a fixture)
 from ..page.test_jobs_in_browser import confirm, press, shows
 from ._worker_page import SECRET, STAFF, client_of, worker
 
@@ -39,14 +38,13 @@ def location(upstream, prefix="/tenure/", host=None):
         (None, "/tenure/", "$host"),
     ],
 )
-async def test_the_live_view_and_the_actions_work_in_a_browser(chromium, tmp_path, admin, prefix, host):  # noqa: F811
+async def test_the_live_view_and_the_actions_work_in_a_browser(chromium, tmp_path, admin, prefix, host):
     name = "127.0.0.1" if host and not admin else "ops.test"
     with (
         worker(tmp_path, admin, "--admin-token-file", write_token(tmp_path)) as (_, upstream),
         nginx(tmp_path, location(upstream, prefix, host)) as port,
     ):
         async with open_tab(chromium) as tab:
-            await tab.call("Network.clearBrowserCookies")
             await tab.resize(1280, 800)
             await tab.go(f"http://{name}:{port}{prefix.rstrip('/')}")
             await press(tab, "#job-states [data-state=failed]")

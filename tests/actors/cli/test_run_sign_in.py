@@ -19,7 +19,6 @@ from tests._polling import wait_for
 from tests._subprocess import TIMEOUT, environment, start
 
 from ..page._served import TOKEN, write_token
-from ..page.test_browser import chromium  # noqa: F401 (a fixture)
 from ..page.test_jobs_in_browser import confirm, press, shows
 from ._worker_page import SECRET, SOURCE, worker
 
@@ -44,7 +43,7 @@ def link_on_a_terminal(folder, *options):
             process.wait(TIMEOUT)
 
 
-async def test_printed_link_signs_in_and_the_sign_in_survives_a_reload(chromium, tmp_path):  # noqa: F811
+async def test_printed_link_signs_in_and_the_sign_in_survives_a_reload(chromium, tmp_path):
     with link_on_a_terminal(tmp_path) as link:
         url, token = link.split("#token=")
         async with open_tab(chromium) as tab, open_tab(chromium) as stranger:
@@ -69,7 +68,7 @@ async def test_printed_link_signs_in_and_the_sign_in_survives_a_reload(chromium,
             assert tab.problems == []
 
 
-async def test_new_link_replaces_a_stale_or_malformed_token_in_an_open_tab(chromium, tmp_path):  # noqa: F811
+async def test_new_link_replaces_a_stale_or_malformed_token_in_an_open_tab(chromium, tmp_path):
     with link_on_a_terminal(tmp_path) as link:
         async with open_tab(chromium) as tab:
             for stale in "the-token-of-an-earlier-run", "%E2%82%AC%0A%":

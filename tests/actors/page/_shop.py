@@ -18,8 +18,8 @@ from ._served import Served, settings_with_token
 class Shop:
     """`charge` fails until `is_fixed`, and hangs for the card "hang". No process serves `export`."""
 
-    def __init__(self, admin: AdminApp | None = None) -> None:
-        self.app = app = App("shop", "embedded:", jobs=["charge"], admin=admin)
+    def __init__(self, admin: AdminApp | None = None, url: str = "embedded:") -> None:
+        self.app = app = App("shop", url, jobs=["charge"], admin=admin)
         self.is_fixed = False
         self.charged: list[str] = []
 

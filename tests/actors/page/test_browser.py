@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Generator
+from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
 from pathlib import Path
 
@@ -11,9 +11,7 @@ import pytest
 from actors import Child, one_for_one
 from actors.entities import open_entities
 from actors.page import PageSettings, _sampler
-from benchmarks.page._browser import NoBrowser, Tab, browser, open_tab
-from tests._missing import skip_or_fail
-from tests._temp_dirs import quick_place
+from benchmarks.page._browser import Tab, open_tab
 
 from .._systems import Doer, Note, Recorder, busy
 from .._trees import raises, spawns
@@ -25,20 +23,11 @@ LINES = "[...document.querySelectorAll('#table .lines .line')].sort((a, b) => a.
 PATHS = f"{LINES}.map((line) => line.querySelector('.c-path').title).join()"
 
 
-@pytest.fixture(scope="module")
-def chromium() -> Generator[str]:
-    """One browser for all tests here."""
-    try:
-        with browser(quick_place()) as address:
-            yield address
-    except NoBrowser as missing:
-        skip_or_fail(str(missing))
-
-
 @pytest.fixture(autouse=True)
 def fast_updates(monkeypatch: pytest.MonkeyPatch) -> None:
     """Send updates four times as often as usual."""
     monkeypatch.setattr(_sampler, "ACTIVE_INTERVAL", 0.25)
+    monkeypatch.setattr(_sampler, "COOLDOWN_FACTOR", 0)
 
 
 @asynccontextmanager
@@ -159,19 +148,21 @@ async def test_admin_buttons_are_hidden_without_token(chromium: str) -> None:
         assert await tab.run("document.querySelector('#detail .orders').hidden")
 
 
-async def test_reconnects_after_server_restart(chromium: str) -> None:
+async def test_reconnects_after_a_restart_that_adds_a_sign_in(chromium: str, tmp_path: Path) -> None:
     async with open_tab(chromium) as tab:
-        async with served() as page:
+        async with served(PageSettings()) as page:
             port = page.address[1]
             await tab.go(f"{page.url}/#/web/page")
             await shows(tab, "/web")
         await tab.until("document.body.dataset.link === 'lost'")
         assert "No connection" in await tab.until("document.querySelector('#lost').innerText")
-        async with served(PageSettings(port=port)) as page:
+        async with served(PageSettings(port=port, admin_token_file=write_token(tmp_path))) as page:
             await page.system.spawn(Doer, name="new")
             await tab.click("#retry")
             await shows(tab, "/web", "/new")
             await tab.until("document.querySelector('#lost').hidden")
+            assert await tab.run("document.querySelector('#shown').textContent") == "3 actors"
+            assert await tab.run("document.querySelector('#sign-in').checkVisibility()")
             await tab.until("document.querySelector('#detail h2').textContent === 'page'")
     assert [problem for problem in tab.problems if "net::ERR_" not in problem] == []
 
@@ -185,15 +176,16 @@ HOSTILE = (
     "__proto__",
     "\N{ARABIC LETTER ALEF}\N{HEBREW LETTER ALEF} mixed",
 )
+Evil = type("<b>Evil</b>", (Exception,), {})
 
 
+@pytest.mark.actor_system(unread_failures=Evil)
 async def test_names_and_errors_are_not_rendered_as_html(chromium: str) -> None:
     async with served() as page:
         for name in HOSTILE:
             await page.system.spawn(Doer, name=name)
-        evil = type("<b>Evil</b>", (Exception,), {})
         supervision = await page.system.supervise(one_for_one(), Child(Doer, name="breaker"), name="evil")
-        supervision.child("breaker", Doer).tell(raises(evil("<script>alert(1)</script>")))
+        supervision.child("breaker", Doer).tell(raises(Evil("<script>alert(1)</script>")))
         async with open_dashboard(chromium, page) as tab:
             names = await tab.until(f"{LINES}.length >= {len(HOSTILE) + 3} && {LINES}.map((line) => line.{NAME})")
             assert set(HOSTILE) <= set(names)

@@ -9,13 +9,17 @@ from actors.page import PageSettings
 from ._orders import Orders
 from ._served import TOKEN, write_token
 from ._shop import standalone
-from .test_browser import chromium, fast_updates, open_dashboard  # noqa: F401 (fixtures)
+from .test_browser import fast_updates, open_dashboard  # noqa: F401 (a fixture)
 from .test_jobs_in_browser import confirm, press, search, shows
 
-pytestmark = [pytest.mark.system, pytest.mark.usefixtures("long_backoff")]
+pytestmark = [
+    pytest.mark.system,
+    pytest.mark.usefixtures("long_backoff"),
+    pytest.mark.actor_system(unread_failures=(LookupError, ValueError, OSError)),
+]
 
 
-async def test_the_failing_list_leads_to_an_entity_that_runs_now(chromium, tmp_path):  # noqa: F811
+async def test_the_failing_list_leads_to_an_entity_that_runs_now(chromium, tmp_path):
     orders = Orders(f"sqlite:{tmp_path}/shop.db")
     async with standalone(orders, PageSettings(admin_token_file=write_token(tmp_path))) as page:
         await orders.place("<img src=x>\n")
@@ -40,7 +44,7 @@ async def test_the_failing_list_leads_to_an_entity_that_runs_now(chromium, tmp_p
             await shows(tab, "#tables", "Entity types")
 
 
-async def test_a_key_or_a_link_leads_to_the_job_that_a_workflow_waits_for(chromium, tmp_path):  # noqa: F811
+async def test_a_key_or_a_link_leads_to_the_job_that_a_workflow_waits_for(chromium, tmp_path):
     orders = Orders(f"sqlite:{tmp_path}/shop.db")
     async with standalone(orders) as page:
         ship, _, charge = await orders.place("order 17")
@@ -58,7 +62,7 @@ async def test_a_key_or_a_link_leads_to_the_job_that_a_workflow_waits_for(chromi
             await shows(tab, "[data-section=jobs] [data-action=retry]", "Retry")
 
 
-async def test_signing_in_reveals_the_keys(chromium, tmp_path):  # noqa: F811
+async def test_signing_in_reveals_the_keys(chromium, tmp_path):
     orders = Orders(f"sqlite:{tmp_path}/shop.db")
     async with standalone(orders, PageSettings(admin_token_file=write_token(tmp_path))) as page:
         await orders.arm("alice")

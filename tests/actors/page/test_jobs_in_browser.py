@@ -12,14 +12,15 @@ from tests._polling import until
 from ..aio._server import serving
 from ._served import TOKEN, write_token
 from ._shop import Shop, fail, standalone
-from .test_browser import HOSTILE, chromium, fast_updates, open_dashboard  # noqa: F401 (fixtures)
+from .test_browser import HOSTILE, fast_updates, open_dashboard  # noqa: F401 (a fixture)
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, pytest.mark.actor_system(unread_failures=ValueError)]
 
 
 @pytest.fixture(autouse=True)
 def fast_polls(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("actors.page._jobs.POLL_INTERVAL", 0.2)
+    monkeypatch.setattr("actors.page._jobs.POLL_SHARE", 1.0)
 
 
 async def shows(tab: Tab, selector: str, text: str) -> None:
@@ -60,7 +61,7 @@ async def fits_a_phone(tab: Tab) -> None:
     await tab.resize(1280, 800)
 
 
-async def test_failed_jobs_are_listed_retried_and_discarded(chromium, tmp_path):  # noqa: F811
+async def test_failed_jobs_are_listed_retried_and_discarded(chromium, tmp_path):
     shop = Shop()
     async with standalone(shop, PageSettings(admin_token_file=write_token(tmp_path))) as page:
         ids = await fail(shop, page, "\0" + "x" * 2**20, *HOSTILE[:2], "last")
@@ -98,7 +99,7 @@ async def test_failed_jobs_are_listed_retried_and_discarded(chromium, tmp_path):
             assert (shop.charged[0], HOSTILE[1] in shop.charged) == ("last", False)
 
 
-async def test_a_job_has_a_page_that_a_search_or_a_link_opens(chromium):  # noqa: F811
+async def test_a_job_has_a_page_that_a_search_or_a_link_opens(chromium):
     shop = Shop()
     async with standalone(shop) as page:
         failed, hostile = await fail(shop, page, "4242", HOSTILE[0] + "x" * 500)
@@ -124,7 +125,7 @@ async def test_a_job_has_a_page_that_a_search_or_a_link_opens(chromium):  # noqa
             tab.problems[:] = [each for each in tab.problems if "404" not in each]
 
 
-async def test_workers_pages_cancel_and_pause(chromium, tmp_path):  # noqa: F811
+async def test_workers_pages_cancel_and_pause(chromium, tmp_path):
     shop = Shop()
     async with standalone(shop, PageSettings(admin_token_file=write_token(tmp_path))) as page:
         running = await shop.charge.enqueue("hang")
@@ -149,7 +150,7 @@ async def test_workers_pages_cancel_and_pause(chromium, tmp_path):  # noqa: F811
             await shows(tab, "#job-states [data-state=cancelled]", "61")
 
 
-async def test_the_page_explains_disabled_actions_and_stale_data(chromium, monkeypatch):  # noqa: F811
+async def test_the_page_explains_disabled_actions_and_stale_data(chromium, monkeypatch):
     async def broken(self, concurrency):
         raise OSError("no route")
 
@@ -171,7 +172,7 @@ async def test_the_page_explains_disabled_actions_and_stale_data(chromium, monke
         assert not await tab.run("document.querySelector('#jobs').checkVisibility()")
 
 
-async def test_signing_in_reveals_arguments(chromium, tmp_path):  # noqa: F811
+async def test_signing_in_reveals_arguments(chromium, tmp_path):
     shop = Shop()
     async with standalone(shop, PageSettings(admin_token_file=write_token(tmp_path))) as page:
         await fail(shop, page, "4242")
@@ -183,7 +184,7 @@ async def test_signing_in_reveals_arguments(chromium, tmp_path):  # noqa: F811
             assert await tab.run("document.querySelector('#redacted').hidden")
 
 
-async def test_a_mounted_tab_follows_the_login(chromium, tmp_path):  # noqa: F811
+async def test_a_mounted_tab_follows_the_login(chromium, tmp_path):
     with serving("uvicorn", "tests.actors.page._shop_server:app", tmp_path) as server:
         async with open_tab(chromium) as tab:
             await tab.go(str(server.client.base_url.join("/admin/")))
@@ -198,7 +199,7 @@ async def test_a_mounted_tab_follows_the_login(chromium, tmp_path):  # noqa: F81
             assert tab.problems == []
 
 
-async def test_a_search_selects_the_jobs_to_retry(chromium, tmp_path, monkeypatch):  # noqa: F811
+async def test_a_search_selects_the_jobs_to_retry(chromium, tmp_path, monkeypatch):
     monkeypatch.setattr("actors.page._jobs_api.PART_TIME", 0)
     monkeypatch.setattr("actors.app._monitor._selection.STEP", 2)
     shop, document = Shop(), "5f" * 12
@@ -220,7 +221,7 @@ async def test_a_search_selects_the_jobs_to_retry(chromium, tmp_path, monkeypatc
     assert shop.charged == ["visa 1", "visa 2", "visa 3"]
 
 
-async def test_a_scheduled_job_and_a_schedule_run_now(chromium, tmp_path):  # noqa: F811
+async def test_a_scheduled_job_and_a_schedule_run_now(chromium, tmp_path):
     async def report() -> None: ...
 
     shop = Shop()

@@ -92,10 +92,11 @@ async def test_channel_polling_is_rate_limited_and_survives_errors(actor_system:
     screen = Screen(actor_system, PageSources(channels=client))
     notes = []
     for _ in range(8):
-        notes.append((await screen.update(tab="channels"))["part"][0]["note"])
+        (table,) = (await screen.update(tab="channels"))["part"]
+        notes.append((table["note"], table["age"], table["problem"]))
         await trio.sleep(1)
-    assert notes[:2] == ["loading", "0 channels"]
-    assert notes[-1] == "stale: cannot read the store (no route)"
+    assert notes[:2] == [("loading", None, None), ("0 channels", 1, None)]
+    assert notes[-1] == ("0 channels", 7, "no route")
     assert client.calls == 2
 
 

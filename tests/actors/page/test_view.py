@@ -8,7 +8,7 @@ import trio
 from actors import Child, Mailbox, System, one_for_one
 from lifecycle import Budget
 
-from .._systems import Break, Doer, Note, Recorder, busy, supervised
+from .._systems import Break, Crash, Doer, Note, Recorder, busy, supervised
 from .._trees import settled, sleeps
 from ._sample_tree import Screen, ViewRequest, spawn_tree
 
@@ -62,6 +62,7 @@ async def test_filter_matches_paths_and_classes(actor_system: System) -> None:
     assert (screen.paths, screen.total) == ([], 0)
 
 
+@pytest.mark.actor_system(unread_failures=Crash)
 @pytest.mark.parametrize("order", ["queued", "handled", "rate", "age", "restarts"])
 async def test_sort_includes_collapsed_actors(actor_system: System, order: str) -> None:
     quiet = await actor_system.spawn(Recorder, [], name="quiet")

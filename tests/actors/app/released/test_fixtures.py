@@ -121,8 +121,8 @@ async def test_listing_shows_every_queue_schedule_and_failed_job(restored):
     age = WRITTEN.timestamp() - restored.enqueued["first worker"]["enqueued_at"]
     assert listed["index"]["age"] == pytest.approx(age, abs=TIMEOUT)
     assert listed["sync"]["age"] is None  # Its retry is not due.
-    assert listed["report"]["schedule"]["last_run"] == WAITING_TICK.timestamp()
-    assert listed["cleanup"]["schedule"]["last_run"] is None
+    assert listed["report"]["schedule"]["last_tick"] == WAITING_TICK.timestamp()
+    assert (listed["cleanup"]["schedule"]["last_tick"], listed["report"]["schedule"]["last_run"]) == (None, None)
 
     assert failed.pop(tick_id(FAILED_TICK))["error"] == TICK_ERROR
     assert failed[restored.enqueued["not retried"]["id"]]["arguments"] == {"label": "not retried", "cents": 300}
@@ -209,7 +209,7 @@ async def test_schedules_continue_from_their_records(restored, now, missed):
     ran = sorted((run.job.scheduled_at, run.job.id, run.job.attempt) for run in restored.runs)
     assert ran == [(tick, tick_id(tick), 1) for tick in ticks]
     assert (listed["report"]["backlog"], listed["cleanup"]["backlog"]) == (0, 0)
-    assert listed["report"]["schedule"]["last_run"] == ticks[-1].timestamp()
+    assert listed["report"]["schedule"]["last_tick"] == ticks[-1].timestamp()
 
 
 async def test_outbox_jobs_of_an_export_run_once(url, capsys):
