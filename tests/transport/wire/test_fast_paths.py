@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import gc
+import itertools
 import os
 import threading
 from typing import ClassVar
@@ -73,6 +74,27 @@ def test_an_instance_is_written_as_its_fields_in_their_declared_order(cls):
     vars(row)["id"] = vars(row).pop("id")
     vars(row)["__library__"] = 1
     assert stored_fields(list[cls], [row]) == msgspec.msgpack.encode([{"id": 7, "name": "a"}])
+
+
+@pytest.mark.parametrize("kind", [Row, list[Row], dict[str, Row | None], Row | OtherRow])
+def test_a_field_is_written_even_if_only_the_class_has_its_value(kind):
+    """That is how msgspec loads a field that was added with a default."""
+
+    def wrapped(row):
+        return {list[Row]: [row], dict[str, Row | None]: {"a": row}}.get(kind, row)
+
+    codec, attributes = ValueCodec(kind, LIMIT), {"id": 7, "name": "a", "unit": "kg", "__library__": 1}
+    for count in range(len(attributes) + 1):
+        for names in itertools.permutations(attributes, count):
+            row = object.__new__(Row)
+            vars(row).update({name: attributes[name] for name in names})
+            assert codec.encode_state(wrapped(row)) == codec.encode_state(wrapped(Row(row.id, row.name))), names
+
+
+def test_a_message_that_arrived_without_a_field_is_forwarded_with_it():
+    codec = _codec.build_codec("row", Row)
+    received = codec.read(msgspec.msgpack.encode({"id": 2}), b"")
+    assert codec.write(received)[0] == msgspec.msgpack.encode({"id": 2, "name": ""})
 
 
 def test_a_lazy_proxy_is_written_as_its_target():
