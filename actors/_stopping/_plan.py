@@ -152,9 +152,9 @@ class Plan:
 def has_stop_code(cell: Cell) -> bool:
     """Return whether code runs or a task ends when the actor stops, or the application has asked for an order."""
     actor = cell.original_instance
-    if actor is None or cell.resources is not None or actor.starts_actors_on_demand_ or is_internal(cell):
+    if actor is None or "stopping" in actor.hooks_ or "__call__" in actor.hooks_:
         return True
-    if "stopping" in actor.hooks_ or "__call__" in actor.hooks_:
+    if cell.resources is not None or actor.starts_actors_on_demand_ or is_internal(cell):
         return True
     if (cell.needs is not None and cell.needs.needed) or own_timeout(cell) is not None:
         return True

@@ -17,6 +17,7 @@ from ._failed_runs import FailedRuns
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator
+    from contextlib import AbstractContextManager
 
     from lifecycle._lanes._call import CallOwner
 
@@ -80,22 +81,24 @@ class TaskTreeState:
             text = "task %s was cancelled while handling %r"
             _log.warning(text, task.path, error, exc_info=error, extra=place(task.path))
 
-    @contextmanager
-    def cleanup(self, group: TaskGroup, within: float | None = None) -> Generator[trio.CancelScope, None, None]:
+    def cleanup(self, group: TaskGroup, within: float | None = None) -> AbstractContextManager[trio.CancelScope]:
         """Return a shielded cancel scope for async cleanup.
 
         It expires after `within` seconds (by default the runtime's `shutdown_within`) or at the shutdown deadline,
         whichever is first, even if that deadline is set later.
         """
-        limit = trio.current_time() + (self.shutdown_within if within is None else within)
-        with self.until_end(group, limit) as scope:
-            scope.shield = True
-            yield scope
+        return self._scope(group, inf, self.shutdown_within if within is None else within, shield=True)
+
+    def until_end(self, group: TaskGroup, limit: float = inf) -> AbstractContextManager[trio.CancelScope]:
+        """Open a cancel scope that expires at `limit` or the group's shutdown deadline, even one set later."""
+        return self._scope(group, limit, inf, shield=False)
 
     @contextmanager
-    def until_end(self, group: TaskGroup, limit: float = inf) -> Generator[trio.CancelScope, None, None]:
-        """Open a cancel scope that expires at `limit` or the group's shutdown deadline, even one set later."""
-        with trio.CancelScope(deadline=min(limit, group.deadline.end)) as scope:
+    def _scope(
+        self, group: TaskGroup, limit: float, within: float, *, shield: bool
+    ) -> Generator[trio.CancelScope, None, None]:
+        deadline = min(trio.current_time() + within, limit, group.deadline.end)
+        with trio.CancelScope(deadline=deadline, shield=shield) as scope:
             self._cleanups[scope] = group
             try:
                 yield scope

@@ -118,6 +118,20 @@ async def test_unwatching_many_actors_takes_linear_time(autojump_clock, notices,
     await assert_linear(scenario)
 
 
+async def test_a_pool_shuts_down_in_linear_time(autojump_clock):
+    async def member(inbox):
+        async for _ in inbox:
+            pass
+
+    async def scenario(system, size, counting):
+        pool = await system.pool(member, size=size)
+        with counting, trio.CancelScope(shield=True):  # A shutdown cancels the block of the system.
+            system.drain()
+            await pool.wait_stopped()
+
+    await assert_linear(scenario)
+
+
 async def test_many_watchers_unwatch_in_linear_time(autojump_clock):
     async def scenario(system, size, counting):
         watched, watchers = await system.spawn(Doer), [await system.spawn(Watcher) for _ in range(size)]
