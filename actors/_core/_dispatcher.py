@@ -32,6 +32,7 @@ from typing import TYPE_CHECKING, Final, final
 import trio
 from trio.lowlevel import Abort, checkpoint, enable_ki_protection, reschedule
 
+from ._deadline import deadline_of
 from ._task_steps import TaskSteps, can_step
 from ._waits import RESUME, prepare_wait, wait_again
 
@@ -93,11 +94,14 @@ class Dispatcher:
         task, box.waiter = box.waiter, None
         assert task is not None
         box.data.append((ask.message, ask.sender, ask))
-        if self._thread == _CLOSED or not (steps := self._steps).claim_for_nested_step(task):
-            self.wake(task)
-            return False
         slice_ = self._slice
         left, end = slice_.left - 1, slice_.end
+        # A caller that has run past its slice may have run past a deadline too. Trio then cancels the ask in its next
+        # round, before the handler can start.
+        is_late = slice_.clock() > end and caller is not None and deadline_of(caller) <= trio.current_time()
+        if is_late or self._thread == _CLOSED or not (steps := self._steps).claim_for_nested_step(task):
+            self.wake(task)
+            return False
         ask.task, ask.is_caller_running = caller, True
         steps.step(task, caller)
         ask.task, ask.is_caller_running = None, False

@@ -89,7 +89,7 @@ async def ask(
         return await call(ref.ask(msg, request_id=request_id, timeout=timeout))
     if in_trio_task():
         return await ref.ask(msg, timeout=timeout)
-    is_plain = type(ref).ask is _PLAIN_ASK  # unlike a pool or an entity
+    is_plain = getattr(type(ref), "ask", None) is _PLAIN_ASK  # unlike a pool, an entity or a mock
     if not (is_plain and isinstance(ref, Ref) and ref.mailbox_.slice.thread == get_ident() and current_cell() is None):
         return await call(ref.ask(msg, timeout=timeout))
     box = ref.mailbox_
@@ -99,20 +99,23 @@ async def ask(
     is_plain_handler = type(msg) in box.inline
     caller = None if is_plain_handler else asyncio.current_task()
     slice_.left -= is_plain_handler
-    # A loop of asks that never suspend must not starve the event loop, nor outlast the cancellation of its task.
-    if slice_.left < 0 or (caller is not None and (slice_.clock() > slice_.end + EXTRA_SLICE or caller.cancelling())):
-        await asyncio.sleep(0)
-        slice_.renew()
-        seconds = max(0.0, expires_at - cell.system.clock_())
-    handler = None if box.waiter is None else box.inline.get(type(msg))
-    if handler is None or not seconds:
-        caller = caller or asyncio.current_task()
-        if not (seconds and caller and len(box.data) < box.fast_path_limit and type(msg) in box.data_types):
-            return await call(ref.ask(msg, timeout=seconds))
-        request = SteppedAsk(msg, None, cell, expires_at)
-        request.send(caller)
-        value: R = request.value if request.done and request.error is None else await request.wait_on_asyncio()
-        return value
+    try:
+        # A loop of asks that never suspend must not starve the event loop, nor outlast the cancellation of its task.
+        if slice_.left < 0 or (caller and (slice_.clock() > slice_.end + EXTRA_SLICE or caller.cancelling())):
+            await asyncio.sleep(0)
+            slice_.renew()
+            seconds = max(0.0, expires_at - cell.system.clock_())
+        handler = None if box.waiter is None else box.inline.get(type(msg))
+        if handler is None or not seconds:
+            caller = caller or asyncio.current_task()
+            if not (seconds and caller and len(box.data) < box.fast_path_limit and type(msg) in box.data_types):
+                return await call(ref.ask(msg, timeout=seconds))
+            request = SteppedAsk(msg, None, cell, expires_at)
+            request.send(caller)
+            value: R = request.value if request.done and request.error is None else await request.wait_on_asyncio()
+            return value
+    finally:
+        del caller  # avoid a reference cycle between the task and its exception
     cell.inline_expires_at = expires_at
     reply: R = run_inline(cell, handler, (msg, INLINE, None), None, None)
     if reply is PENDING:

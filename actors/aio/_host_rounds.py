@@ -12,7 +12,7 @@ Without epoll, or if Trio lacks one of the names, `can_host_rounds` is false, an
 from __future__ import annotations
 
 import asyncio
-from contextvars import Context
+from contextvars import Context, ContextVar
 from functools import cache
 from math import ceil
 from threading import get_ident
@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING, Any, Final, final
 import outcome
 import sniffio
 import trio
+from trio.lowlevel import in_trio_task
 
 from lifecycle._util._trio_internals import unsupported_error
 
@@ -29,6 +30,9 @@ if TYPE_CHECKING:
 
 POSTPONE_BY: Final = 0.01
 """Seconds after which a round checks again whether its loop is back in the run's thread."""
+
+IN_CALLBACK: Final = ContextVar("tenure_in_asyncio_callback", default=False)
+"""A callback of asyncio sets this in its own context before it wakes a Trio task. That makes the wake-up cheaper."""
 
 _RUN: Final = "trio._core._run"
 _NAMES: Final = (
@@ -76,15 +80,17 @@ class HostRounds:
         self._next_round: asyncio.Handle = loop.call_soon(self._run_round, True)
 
     def _run_round_soon(self) -> bool:
-        """End the wait, because the host has woken a task. Return False unless this thread is running the loop."""
+        """End the wait, because the host has woken a task. Return False unless the loop is known to be awake."""
         try:
             is_in_loop = asyncio.get_running_loop() is self._loop
         except RuntimeError:
             return False
-        if is_in_loop:
+        # A signal handler can run inside the selector's wait, which `call_soon` does not end.
+        is_awake = is_in_loop and (IN_CALLBACK.get() or in_trio_task() or asyncio.current_task() is not None)
+        if is_awake:
             self._next_round.cancel()
             self._next_round = self._loop.call_soon(self._run_round, True, context=self._context)
-        return is_in_loop
+        return is_awake
 
     def _run_round(self, is_due: bool) -> None:
         """Run a round because it `is_due`, or else because the epoll instance was readable."""

@@ -3,12 +3,17 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import os
+import signal
 import socket
 import sys
 import threading
+import time
 import traceback
+import weakref
 from contextlib import suppress
+from unittest.mock import AsyncMock
 
 import pytest
 import trio
@@ -157,6 +162,19 @@ async def test_a_handler_sees_the_deadline_of_an_asker_that_has_not_suspended():
                 assert await timed.ask(Timed.deadline()) == scope.deadline
 
 
+async def test_a_request_is_skipped_if_its_asker_has_computed_past_its_deadline():
+    async def note():
+        handled.append(None)
+
+    handled = []
+    async with open_system() as system:
+        doer = await started(system)
+        with pytest.raises(trio.TooSlowError), trio.fail_after(0.001):
+            time.sleep(0.002)  # noqa: ASYNC251
+            await doer.ask(Doer.do(note))
+    assert handled == []
+
+
 def test_a_deferred_ctrl_c_ends_the_next_ask():
     async def main():
         async with open_system() as system:
@@ -244,6 +262,44 @@ def test_an_idle_guest_run_needs_no_thread_and_still_serves_timers_and_sockets(m
 
     with ours, theirs:
         assert on_asyncio(test) == b"x"
+
+
+def test_a_tell_from_a_signal_handler_wakes_an_idle_loop():
+    async def test(doer):
+        async def reload():
+            reloaded.set_result(None)
+
+        reloaded = asyncio.get_running_loop().create_future()
+        previous = signal.signal(signal.SIGUSR1, lambda *_: doer.tell(Doer.do(reload)))
+        (sender := threading.Timer(0.05, signal.pthread_kill, (threading.get_ident(), signal.SIGUSR1))).start()
+        try:
+            async with asyncio.timeout(10):
+                await reloaded
+        finally:
+            sender.join()
+            signal.signal(signal.SIGUSR1, previous)
+
+    on_asyncio(test)
+
+
+@pytest.mark.parametrize("timeout", [0, 0.001])
+def test_an_ask_that_fails_leaves_its_asyncio_task_in_no_reference_cycle(timeout):
+    async def test(doer):
+        await asyncio.wait([task := asyncio.create_task(aio.ask(doer, Doer.do(trio.sleep_forever), timeout=timeout))])
+        assert isinstance(task.exception(), trio.TooSlowError)
+        task = weakref.ref(task)
+        await asyncio.sleep(0)
+        assert task() is None
+
+    gc.disable()
+    try:
+        on_asyncio(test)
+    finally:
+        gc.enable()
+
+
+def test_an_ask_from_asyncio_accepts_a_mock_of_a_ref():
+    assert asyncio.run(aio.ask(AsyncMock(**{"ask.return_value": 7}), "count")) == 7
 
 
 def test_a_handler_does_not_run_in_the_asyncio_task_of_its_caller():
