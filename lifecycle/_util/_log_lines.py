@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
-import logging
-from typing import Final, final
+from functools import lru_cache
+from typing import TYPE_CHECKING, Final
 
 from ._exception_tree import related
 from ._text import printable_lines
+
+if TYPE_CHECKING:
+    from logging import LogRecord
 
 INDENT: Final = "  "
 
@@ -43,28 +46,37 @@ def safe_traceback(text: str, error: BaseException) -> str:
     return "\n".join(lines)
 
 
-def guard_traceback(record: logging.LogRecord, text: str, error: BaseException) -> None:
+def guard_traceback(record: LogRecord, text: str, error: BaseException) -> None:
     """Make formatters show `error`, the exception of `record`, as a `safe_traceback`. `text` is its usual one."""
-    if (shown := safe_traceback(text, error)) == text:
-        return
-    if type(record) is logging.LogRecord:
-        record.__class__ = _GuardedRecord
-    else:  # The application needs the class of its record factory.
-        record.exc_text = shown
+    if safe_traceback(text, error) != text:
+        record.__class__ = _guarded_class(type(record))  # type: ignore[arg-type]  # A class is hashable.
 
 
-@final
-class _GuardedRecord(logging.LogRecord):
-    """A record that makes the traceback safe when a formatter stores it.
+@lru_cache(maxsize=16)
+def _guarded_class(base: type[LogRecord]) -> type[LogRecord]:
+    """Return a subclass of `base`, the class of the application's records, that guards the traceback.
 
-    Storing a safe text in advance would bypass `Formatter.formatException`, which may redact secrets.
+    The text is made safe when a formatter stores it. Storing it in advance would bypass `Formatter.formatException`,
+    which may redact secrets.
     """
 
-    def __setattr__(self, name: str, value: object) -> None:
-        error = self.exc_info[1] if name == "exc_text" and self.exc_info else None
-        if error is not None and isinstance(value, str):
-            value = safe_traceback(value, error)
-        super().__setattr__(name, value)
+    class GuardedRecord(base):  # type: ignore[misc, valid-type]
+        __slots__ = ()
+
+        def __setattr__(self, name: str, value: object) -> None:
+            error = self.exc_info[1] if name == "exc_text" and self.exc_info else None
+            if error is not None and isinstance(value, str):
+                value = safe_traceback(value, error)
+            super().__setattr__(name, value)
+
+        def __reduce__(self) -> tuple[object, ...]:  # `pickle` cannot find a local class by its name.
+            return _new_guarded_record, (base,), self.__getstate__()
+
+    return GuardedRecord
+
+
+def _new_guarded_record(base: type[LogRecord]) -> LogRecord:
+    return object.__new__(_guarded_class(base))  # type: ignore[arg-type]
 
 
 def _is_at_margin(line: str) -> bool:

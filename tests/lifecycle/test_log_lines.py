@@ -74,7 +74,19 @@ def test_only_the_applications_lines_of_a_traceback_move(caplog):
     assert caplog.records[0].exc_info[1] is error
 
 
-def test_a_formatter_still_redacts_a_traceback_that_is_indented(monkeypatch):
+class Tagged(logging.LogRecord):
+    pass
+
+
+@pytest.fixture(params=[logging.LogRecord, Tagged])
+def record_class(request):
+    original = logging.getLogRecordFactory()
+    logging.setLogRecordFactory(request.param)
+    yield request.param
+    logging.setLogRecordFactory(original)
+
+
+def test_a_formatter_still_redacts_a_traceback_that_is_indented(monkeypatch, record_class):
     class Redacting(logging.Formatter):
         def formatException(self, ei):
             return super().formatException(ei).replace("hunter2", "***")
@@ -88,20 +100,7 @@ def test_a_formatter_still_redacts_a_traceback_that_is_indented(monkeypatch):
     for each in copy.copy(record), pickle.loads(pickle.dumps(record)), record:
         assert_not_forged(text := Redacting().format(each))
         assert text.endswith(" ***")
-
-
-def test_a_record_keeps_the_class_of_its_factory(caplog):
-    class Tagged(logging.LogRecord):
-        pass
-
-    original = logging.getLogRecordFactory()
-    logging.setLogRecordFactory(Tagged)
-    try:
-        PLACES["error"](EventLog("/shop"), f"\n{FORGED}")
-    finally:
-        logging.setLogRecordFactory(original)
-    assert type(caplog.records[0]) is Tagged
-    assert_not_forged(caplog.text)
+        assert isinstance(each, record_class)
 
 
 def test_an_event_for_structlog_is_indented():
