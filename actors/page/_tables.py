@@ -52,7 +52,7 @@ class Table(Struct, frozen=True):
     age: float | None = None
     """Seconds since its rows were read from a store."""
     problem: str | None = None
-    """Why they cannot be read now."""
+    """The reason that they cannot be read now."""
 
 
 def table(

@@ -1,4 +1,4 @@
-"""What an operator sees of incidents in headless Chromium, also on a phone, and on PostgreSQL behind nginx."""
+"""Incidents in headless Chromium, also on a phone, and on PostgreSQL behind nginx."""
 
 from __future__ import annotations
 
