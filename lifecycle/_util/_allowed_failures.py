@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from typing import TYPE_CHECKING, Final, TypeAlias, cast, final
 
-from ._exception_tree import leaves, related_errors, relayed_failure
+from ._exception_tree import members, related_errors, relayed_failure
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -42,18 +42,22 @@ class AllowedFailures:
         """Whether a failed `assert` is allowed. A base class such as `Exception` does not allow it."""
         return self.allows_all or any(issubclass(each, AssertionError) for each in self._classes)
 
-    def allows(self, error: BaseException) -> bool:
-        """Return whether each part of `error` is allowed, as itself or as an error such as `ActorCrashed` around it."""
-        if self.allows_all:
-            return True
-        if assertion_in(error) is not None and not self.allows_assertions:
-            return False
-        return all(self._allows_part(each) for each in leaves(error))
+    def refused_in(self, error: BaseException) -> Iterator[BaseException]:
+        """Yield the errors in `error` that are not allowed, without groups and errors that only pass on a crash.
 
-    def _allows_part(self, error: BaseException) -> bool:
-        if is_instance(error, self._classes) or (self.allows_assertions and assertion_in(error) is not None):
-            return True
-        return (inner := relayed_failure(error)) is not None and self.allows(inner)
+        An error such as `ActorCrashed` can be allowed by its own class, or by that of its cause.
+        """
+        todo, seen = [] if self.allows_all else [error], set[int]()
+        while todo:
+            if id(each := todo.pop()) in seen:
+                continue
+            seen.add(id(each))
+            if inner := members(each):
+                todo += reversed(inner)
+            elif (cause := relayed_failure(each)) is not None and not is_instance(each, self._classes):
+                todo.append(cause)
+            elif not (is_instance(each, self._classes) if assertion_in(each) is None else self.allows_assertions):
+                yield each
 
     def argument(self, errors: Iterable[BaseException] = ()) -> str:
         """Return the code for this option with the classes of `errors` added, or "" if it allows nothing."""
@@ -62,9 +66,8 @@ class AllowedFailures:
         names = [*dict.fromkeys(name for _, name in self._names(errors))]
         return f"unread_failures={names[0] if len(names) == 1 else '(' + ', '.join(names) + ')'}" if names else ""
 
-    def advice(self, errors: Iterable[BaseException], other_arguments: str) -> str:
-        """Return the sentence and the lines of code that allow `errors`."""
-        refused = [each for error in errors for each in origins(error) if not self.allows(each)]
+    def advice(self, refused: list[BaseException], other_arguments: str) -> str:
+        """Return the sentence and the lines of code that allow the `refused` errors."""
         imports = {f"from {module} import {name.partition('.')[0]}" for module, name in self._names(refused) if module}
         lines = (*sorted(imports), self._usage.format(self.argument(refused) + other_arguments))
         return "If the test causes this on purpose, write:" + "".join(f"\n    {line}" for line in lines)
@@ -98,15 +101,6 @@ def _found_by_name(cls: type) -> object:
     for name in cls.__qualname__.split("."):
         found = getattr(found, name, None)
     return found
-
-
-def origins(error: BaseException) -> Iterator[BaseException]:
-    """Yield the errors that `error` consists of, without groups and without errors that only pass on a crash."""
-    for each in leaves(error):
-        if (inner := relayed_failure(each)) is None:
-            yield each
-        else:
-            yield from origins(inner)
 
 
 def assertion_in(error: BaseException) -> BaseException | None:

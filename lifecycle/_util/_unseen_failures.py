@@ -14,8 +14,8 @@ import dis
 from collections import deque
 from typing import TYPE_CHECKING, Final, NamedTuple, final
 
-from ._allowed_failures import assertion_in, is_instance, origins, remote_identity
-from ._exception_tree import leaves, members, related_errors, relayed_failure
+from ._allowed_failures import assertion_in, is_instance, remote_identity
+from ._exception_tree import leaves, members, relayed_failure
 from ._text import MAX_LINE, describe_error, encodable, error_text
 from ._tracebacks import application_line
 
@@ -89,7 +89,7 @@ class UnseenFailures:
             self._received_early.remove(identity)
             return
         for part in _new_parts(raised):
-            for error in () if self.allowed.allows(part) else origins(part):
+            for error in self.allowed.refused_in(part):
                 if len(self._pending) < MAX_PENDING and not self._is_excused(error, excuse):
                     self._pending.setdefault(id(error), Failure(place, error, raised))
                     if job is not None:
@@ -98,8 +98,6 @@ class UnseenFailures:
                             self._failed_lookups[id(error)] = error
 
     def _is_excused(self, error: BaseException, excuse: Excuse | None) -> bool:
-        if self.allowed.allows(error):
-            return True
         if assertion_in(error) is not None:
             return False
         if excuse == "declared":
@@ -165,13 +163,14 @@ class UnseenFailures:
 
 def _new_parts(raised: BaseException) -> Iterator[BaseException]:
     """Yield the parts of `raised`, except the earlier crashes that a supervisor lists when it gives up."""
-    if getattr(type(raised), "lists_earlier_failures_", False):
-        yield from (each for each in leaves(raised) if each.__traceback__ is None)  # The supervisor has made these.
-    elif inner := members(raised):
-        for each in inner:
-            yield from _new_parts(each)
-    else:
-        yield raised
+    todo = [raised]
+    while todo:
+        if getattr(type(each := todo.pop()), "lists_earlier_failures_", False):
+            yield from (one for one in leaves(each) if one.__traceback__ is None)  # The supervisor has made these.
+        elif inner := members(each):
+            todo += reversed(inner)
+        else:
+            yield each
 
 
 def _is_mistake(error: BaseException) -> bool:
@@ -203,11 +202,10 @@ def _all_within(error: BaseException) -> list[BaseException]:
     found: dict[int, BaseException] = {}
     todo = [error]
     while todo:
-        for each in related_errors(todo.pop()):
-            if id(each) not in found:
-                found[id(each)] = each
-                if (inner := relayed_failure(each)) is not None:
-                    todo.append(inner)
+        if id(each := todo.pop()) not in found:
+            found[id(each)] = each
+            earlier = each.__cause__ if each.__suppress_context__ else each.__context__
+            todo += [one for one in (earlier, relayed_failure(each), *members(each)) if one is not None]
     return [*found.values()]
 
 
