@@ -10,7 +10,7 @@ from collections import deque
 from functools import lru_cache
 from typing import Any, Final, NamedTuple
 
-from ._builtins import pack, type_of
+from ._builtins import type_of
 from ._invalid import InvalidValue, Key
 from ._pydantic import ROOT, UNSET, declared_classes, extra_names, is_model, is_root_model
 from ._type_check import Kind, class_of, required, sent_fields
@@ -33,17 +33,6 @@ def has_defaults(kind: Kind) -> bool:
     """Return whether `kind` needs `check_names`. A missing field without a default is an error anyway."""
     classes = filter(class_of, declared_classes(kind))
     return any(is_model(cls) or not required(cls).issuperset(sent_fields(cls)) for cls in classes)
-
-
-def has_same_fields(data: bytes, value: object) -> bool:
-    """Return whether `value` would be sent as `data`, which rules out a rename much faster than `check_names`.
-
-    The type of `value` must be one that msgspec encodes without hooks.
-    """
-    try:
-        return pack(value) == data
-    except Exception:  # An initializer has put a value of another type into a field.
-        return False
 
 
 def check_names(data: bytes, value: object) -> None:

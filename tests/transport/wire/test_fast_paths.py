@@ -15,6 +15,7 @@ import pytest
 
 from transport.wire import _codec
 from transport.wire._collector import LARGE_BYTES, without_collections
+from transport.wire._renames import RenamedField
 from transport.wire._values import ValueCodec, check_size, without_schema
 
 LIMIT = 10**7
@@ -138,6 +139,23 @@ def test_only_a_message_from_other_classes_is_searched_for_renames(monkeypatch):
     assert codec.read(*codec.write([Row(1, "a")])) == [Row(1, "a")]
     assert codec.read(msgspec.msgpack.encode([{"id": 2, "title": "a"}]), b"") == [Row(2)]
     assert searched == [[Row(2)]]
+
+
+@dataclasses.dataclass
+class Upload:
+    content: bytes
+    row: Row | OtherRow
+    name: str = ""
+
+
+def test_that_also_holds_for_a_message_with_a_body_and_a_union(monkeypatch):
+    codec, upload = _codec.build_codec("upload", Upload), Upload(b"content", OtherRow(1, "a"))
+    fields, body = codec.write(upload)
+    for renamed in (fields.replace(b"name", b"text", 1), b"text".join(fields.rsplit(b"name", 1))):
+        with pytest.raises(RenamedField, match="'text'"):
+            codec.read(renamed, body)
+    monkeypatch.setattr(_codec, "check_names", None)
+    assert codec.read(fields, body) == upload
 
 
 @pytest.fixture
