@@ -10,7 +10,7 @@ Invariants:
 - Until a dormant actor is woken, its mailbox has the `waiter` `DORMANT`, and no queues. The fast paths that resume a
   waiter directly need a queue, so only `MessageQueue.wake` has to know the difference.
 - A request to stop never terminates the actor within that call, whose callers may be iterating over its siblings.
-- Trio's cancellation cannot reach a dormant actor. But a runtime whose tasks are cancelled also kills its groups.
+- Trio's cancellation reaches only tasks, so a cancellation around the system gives every dormant actor its task.
 
 No actor is dormant with `inline=False`, or where slices are counted, because stored replays depend on the tasks.
 
@@ -24,11 +24,13 @@ Rejected:
 from __future__ import annotations
 
 from collections import deque
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, final
 
 import trio
 from trio.lowlevel import enable_ki_protection
 
+from actors._core._cell import Cell
 from actors._core._dispatch import dispatch_inline
 from actors._core._ended import break_cycles
 from actors._telemetry._tracing import clear_trace_context
@@ -41,8 +43,7 @@ if TYPE_CHECKING:
     from contextvars import Context
 
     from actors._core._actor import Actor
-    from actors._core._cell import Cell
-    from lifecycle import StopMode
+    from lifecycle import StopMode, TaskGroup
 
 _HOOKS_WITH_TASK: Final = frozenset({"started", "stopping", "__call__"})
 
@@ -103,6 +104,16 @@ class DormantActors:
             while self._ending:
                 _end_or_start(self._ending.popleft())
             await self._idle.park()
+
+    @enable_ki_protection
+    async def wake_when_cancelled(self, top: TaskGroup) -> None:
+        """Wait for a cancellation, and pass it on. The system's block may be shielded, or be waiting for a drain."""
+        with suppress(trio.Cancelled):  # In the system's nursery, it would replace the error of the block.
+            await trio.sleep_forever()
+        self._is_allowed = False
+        for record in [record for group in top.walk() for record in group.scan_tasks()]:
+            if isinstance(record, Cell) and record.runner == "dormant":
+                record.mailbox.wake()
 
 
 def _end_or_start(cell: Cell) -> None:

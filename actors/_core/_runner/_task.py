@@ -33,9 +33,10 @@ async def run(cell: Cell) -> None:
         # A copy would not do, because a handler may reset a variable with a token from an earlier one.
         cell.runner, task.context = "task", cell.vars
         await cancel_shielded_checkpoint()  # The next step runs in that context.
-    cell.runner, cell.vars = "task", task.context
-    CURRENT.set(cell)
-    clear_trace_context()
+    else:
+        cell.runner, cell.vars = "task", task.context
+        CURRENT.set(cell)
+        clear_trace_context()
     exit_ = EXITS["kill"]  # It remains so if the task itself is cancelled.
     is_interrupted = True
     try:

@@ -6,6 +6,9 @@ The test kit has no dormant actors, so these tests open their own systems.
 from __future__ import annotations
 
 import gc
+import itertools
+import signal
+import sys
 import weakref
 from contextlib import asynccontextmanager
 from contextvars import ContextVar
@@ -13,6 +16,7 @@ from contextvars import ContextVar
 import pytest
 import trio
 from hypothesis import given, settings, strategies as st
+from opentelemetry import baggage, context as trace_context
 from trio.testing import MockClock, wait_all_tasks_blocked
 
 from actors import (
@@ -259,6 +263,90 @@ async def test_the_cancellation_of_the_program_kills_them(autojump_clock, start,
     assert scope.cancelled_caught
     assert trio.current_time() == 1
     assert [(await ref.wait_stopped()).kind for ref in (idle, parent)] == ["killed", "killed"]
+
+
+@STARTS
+async def test_a_cancellation_kills_them_while_the_block_is_shielded(autojump_clock, start):
+    with trio.move_on_after(1):
+        async with open_system() as system:
+            ref = await start(system, Doer)
+            with trio.CancelScope(shield=True), trio.fail_after(5):
+                exit_ = await ref.wait_stopped()
+    assert (exit_.kind, trio.current_time()) == ("killed", 1)
+
+
+async def test_a_cancellation_does_not_replace_the_error_of_the_block(autojump_clock):
+    async def fail_in_cleanup():
+        async with open_system() as system:
+            await system.spawn(Doer)
+            try:
+                await trio.sleep_forever()
+            finally:
+                raise Crash
+
+    with pytest.raises(Crash), trio.move_on_after(1):
+        await fail_in_cleanup()
+
+
+@STARTS
+async def test_the_task_keeps_the_trace_context_that_a_handler_has_attached(autojump_clock, start):
+    async with open_system() as system:
+        token = trace_context.attach(baggage.set_baggage("request", "1"))
+        ref = await start(system, Doer)
+        trace_context.detach(token)
+        await ref.ask(Doer.do(lambda _: trace_context.attach(baggage.set_baggage("tenant", "a"))))
+        assert await ref.ask(Doer.wait(lambda _: dict(baggage.get_all()))) == {"tenant": "a"}
+
+
+async def read_all(inbox, *_):
+    async for _ in inbox:
+        pass
+
+
+async def press_ctrl_c_in_a_start(kind, body, position):
+    """Send SIGINT at the call with this number. Return False if the start has suspended or ended before that."""
+    calls, events = itertools.count(), []
+
+    def profile(frame, event, _):
+        if frame.f_code is trio.lowlevel.wait_task_rescheduled.__code__ or frame.f_code.co_name == "checkpoint":
+            sys.setprofile(None)
+        elif event == "call" and next(calls) == position:
+            sys.setprofile(None)
+            events.append("sent")
+            signal.raise_signal(signal.SIGINT)
+
+    try:
+        async with open_system() as system:
+            supervision, keys = await system.supervise(one_for_one()), await system.per_key(body)
+            system.slice.left, system.slice.end = 10, float("inf")  # The start must not yield first.
+            sys.setprofile(profile)
+            try:
+                if kind == "spawn":
+                    await system.spawn(body)
+                elif kind == "child":
+                    await supervision.start(Child(body))
+                elif body is Doer:
+                    await keys.ask("a", Doer.do(add))
+                else:
+                    keys.tell("a", None)
+            finally:
+                sys.setprofile(None)
+            await trio.sleep(1)
+    except* KeyboardInterrupt:
+        events.append("raised")
+    except* ActorError:  # The factory was interrupted, so the start has failed too.
+        pass
+    assert events in ([], ["sent", "raised"])
+    return bool(events)
+
+
+@pytest.mark.parametrize("body", [Doer, read_all])
+@pytest.mark.parametrize("kind", ["spawn", "child", "key"])
+def test_ctrl_c_anywhere_in_a_start_ends_the_system(kind, body):
+    position = 0
+    while trio.run(press_ctrl_c_in_a_start, kind, body, position, clock=MockClock(autojump_threshold=0)):
+        position += 1
+    assert position > 20
 
 
 STEPS = {
