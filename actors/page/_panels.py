@@ -130,8 +130,8 @@ class Panels:
             case "leases":
                 of_locks = [each.lock.manager_ for each in components(self._system, "leases")]
                 managers = dict.fromkeys([*(actor.manager for actor in made), *of_locks, sources.leases])
-                leases = [leases_table(manager.snapshot()) for manager in managers if manager is not None]
-                return [*self._leader_tables(), *leases]
+                snapshots = [manager.snapshot() for manager in managers if manager is not None]
+                return [*self._leader_tables(), leases_table(snapshots)] if snapshots else []
             case "nodes":
                 from actors.node import GetNode
 

@@ -162,8 +162,9 @@ LEASE_COLUMNS: Final[tuple[tuple[str, ColumnFormat], ...]] = (
 )  # fmt: skip
 
 
-def leases_table(manager: LeaseManagerSnapshot) -> Table:
-    """List a manager's leases, earliest deadline first."""
+def leases_table(managers: Sequence[LeaseManagerSnapshot]) -> Table:
+    """List the leases of all managers, earliest deadline first."""
+    leases = sorted((lease for each in managers for lease in each.leases), key=lambda lease: lease.deadline_in)
     rows: list[tuple[object, ...]] = [
         (
             ", ".join(map(str, lease.labels)),
@@ -177,9 +178,10 @@ def leases_table(manager: LeaseManagerSnapshot) -> Table:
             lease.failures,
             lease.contributions,
         )
-        for lease in manager.leases
+        for lease in leases
     ]
-    return table("Leases", "lease", LEASE_COLUMNS, rows, f", {manager.losses} lost so far", manager.left_out)
+    losses, left_out = sum(each.losses for each in managers), sum(each.left_out for each in managers)
+    return table("Leases", "lease", LEASE_COLUMNS, rows, f", {losses} lost so far", left_out)
 
 
 LOCK_COLUMNS: Final[tuple[tuple[str, ColumnFormat], ...]] = (

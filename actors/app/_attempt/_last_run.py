@@ -3,11 +3,14 @@
 The job of a run cannot supply them, because a success expires after an hour, and on etcd is not stored at all. The
 record has its own key: a process that enqueues a tick rewrites the whole `TickRecord`, with only the fields it knows.
 No worker depends on these records, so a write never delays a job.
+
+A long attempt is also recorded while it runs, because a process that is killed or cancelled cannot record its end.
 """
 
 from __future__ import annotations
 
 from contextlib import asynccontextmanager, suppress
+from math import inf
 from typing import TYPE_CHECKING, Final, final
 
 import msgspec
@@ -28,18 +31,27 @@ if TYPE_CHECKING:
 
 FORMAT: Final = 1
 
+START_DELAY: Final = 1.0
+"""Seconds after which a running attempt is recorded. A short one thus costs one write, and a reader that has counted
+the running jobs just before does not take a new attempt for an interrupted one."""
+
 LAST_WRITE_TIMEOUT: Final = 1.0
 """Seconds for which a worker that stops waits for its last record."""
 
 
 class RunRecord(Struct, frozen=True, kw_only=True):
-    """The last attempt that has ended, as JSON. Times are seconds since the epoch."""
+    """The last attempt, as JSON. Times are seconds since the epoch."""
 
     format: int = FORMAT
     started_at: float
-    ended_at: float
+    ended_at: float | None
     outcome: str
-    """succeeded, failed, cancelled, snoozed or interrupted"""
+    """running, succeeded, failed, cancelled, snoozed or interrupted"""
+
+    @property
+    def time(self) -> float:
+        """The time of the event that it records."""
+        return self.started_at if self.ended_at is None else self.ended_at
 
 
 def _prefix(app: str) -> str:
@@ -69,12 +81,19 @@ class RunRecorder:
         self._key = _prefix(stores.cluster) + job
         self._retry = CallRetry(stores, f"record the last run of {job}")
         self._unwritten: RunRecord | None = None
+        self._running: RunRecord | None = None
+        """The attempt whose `START_DELAY` has not passed yet."""
         self._changed = trio.Event()
+
+    def began(self) -> None:
+        """Record an attempt that has just begun, unless it ends within `START_DELAY`."""
+        self._running = RunRecord(started_at=self._stores.clock.now(), ended_at=None, outcome="running")
+        self._changed.set()
 
     def ended(self, outcome: Outcome, duration: float) -> None:
         """Record an attempt that has just ended after `duration` seconds."""
         now, shown = self._stores.clock.now(), "failed" if outcome == "retrying" else outcome
-        self._unwritten = RunRecord(started_at=now - duration, ended_at=now, outcome=shown)
+        self._unwritten, self._running = RunRecord(started_at=now - duration, ended_at=now, outcome=shown), None
         self._changed.set()
 
     @asynccontextmanager
@@ -88,7 +107,10 @@ class RunRecorder:
 
     async def _keep_writing(self) -> None:
         while True:
-            await self._changed.wait()
+            with trio.move_on_after(inf if self._running is None else START_DELAY):
+                await self._changed.wait()
+            if not self._changed.is_set():
+                self._unwritten, self._running = self._running, None
             self._changed = trio.Event()
             await self._retry.call(self._write)
 
@@ -98,7 +120,7 @@ class RunRecorder:
         item = await self._stores.control.get(self._key)
         stored = None if item is None else _decode(item.value)
         # After an outage, another process may have recorded a later run. A time in the future is from a wrong clock.
-        if stored is None or not record.ended_at < stored.ended_at <= self._stores.clock.now():
+        if stored is None or not record.time < stored.time <= self._stores.clock.now():
             await self._stores.control.put(self._key, msgspec.json.encode(record), lease=NO_LEASE)
         if self._unwritten is record:
             self._unwritten = None

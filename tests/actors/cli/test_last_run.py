@@ -60,6 +60,30 @@ async def test_neither_a_pause_nor_a_hang_nor_an_expiry_changes_the_last_run(aut
 
 
 @pytest.mark.system
+async def test_a_run_that_a_shutdown_cancels_replaces_an_older_record(jobs, url, other_app):  # noqa: F811
+    async def is_recorded():
+        return (await store.get(KEY)).value != older
+
+    older = await trio.Path(ROOT / "tests/formats/runs-1/nightly.json").read_bytes()
+    app = App("shop", url, shutdown_within=0.2)
+
+    @other_app.cron(NEVER, name="nightly")
+    def same_schedule() -> None: ...
+
+    @app.cron(NEVER)
+    async def nightly() -> None:
+        await trio.sleep_forever()
+
+    async with open_store(url) as store, app.open():
+        await store.put(KEY, older, lease=NO_LEASE)
+        await jobs("--retry", "nightly", target="other:app")
+        await until(is_recorded)
+    schedule = (await jobs("--json", target="other:app"))[0]["schedule"]
+    assert schedule["last_outcome"] == "interrupted"
+    assert schedule["last_run"] != json.loads(older)["started_at"]
+
+
+@pytest.mark.system
 async def test_a_run_that_ends_during_the_shutdown_is_recorded_on_etcd(jobs, other_app, monkeypatch):  # noqa: F811
     began = trio.Event()
 
@@ -73,6 +97,8 @@ async def test_a_run_that_ends_during_the_shutdown_is_recorded_on_etcd(jobs, oth
         async with other_app.open():
             await jobs("--retry", "nightly", target="other:app")
             await began.wait()
+            while "(running)" not in await jobs(target="other:app"):  # noqa: ASYNC110
+                await trio.sleep(0.2)
         assert "+00:00 (succeeded)  " in await jobs(target="other:app")
 
 

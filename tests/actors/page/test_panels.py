@@ -53,6 +53,14 @@ async def test_schedules_and_leases_are_found_in_the_tree(actor_system: System) 
     assert "lines" in await screen.update(tab="")
 
 
+async def test_the_leases_of_all_managers_share_one_table(actor_system: System) -> None:
+    slow, _, quick = managers = [LeaseManager() for _ in range(3)]
+    await actor_system.supervise(one_for_one(), *(Child(LeaseKeepalive, each) for each in managers))
+    async with await slow.grant(MemoryStore(), 60, label="slow"), await quick.grant(MemoryStore(), 10, label="quick"):
+        part = (await Screen(actor_system).sample(tab="leases"))["part"]
+    assert ([row["Labels"] for row in rows(part)], part[0]["note"]) == (["quick", "slow"], "2 leases, 0 lost so far")
+
+
 async def test_entities_are_found_in_the_tree(actor_system: System) -> None:
     screen = Screen(actor_system)
     async with open_entities(actor_system, Journal, store="embedded:") as entities:
