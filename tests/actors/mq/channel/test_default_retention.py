@@ -43,6 +43,8 @@ async def test_messages_and_dead_letters_outlast_the_members(shared, a, ending, 
     await producer.put(LARGE + b"dead")
     await (await consumer.get()).nack()
     await consumer.flush()
+    assert ["is now a dead letter" in text for text in caplog.messages] == [True]
+    caplog.clear()
     await producer.put_many([LARGE, b"small"])
     await getattr(a, ending)()
     assert ending == "kill" or not caplog.records
