@@ -135,7 +135,7 @@ class Importer(Entity[Fail | FailInline | Count, Counter]):
         return self.state.turns
 
 
-@pytest.mark.actor_system(unread_failures=SystemExit)
+@pytest.mark.actor_system(unread_failures=(Abort, SystemExit))
 @pytest.mark.parametrize("kind", [SystemExit, Abort])
 @pytest.mark.parametrize("loop", LOOPS)
 def test_exit_fails_only_its_job(loop, kind, caplog):

@@ -130,6 +130,7 @@ def test_every_error_class_has_a_test_case() -> None:
     assert classes - {ChannelError} == PROVOKED.keys()
 
 
+@pytest.mark.actor_system(unread_failures=ZeroDivisionError)
 @pytest.mark.row("channels:A107")
 @pytest.mark.parametrize("error", PROVOKED, ids=lambda error: error.__name__)
 async def test_each_misuse_raises_its_own_error_class(a: Process, error: type[ChannelError]) -> None:

@@ -189,7 +189,7 @@ class RaisesInStarted(Echo):
         raise ValueError("no database")
 
 
-@pytest.mark.actor_system(unread_failures=(ContractViolation, ValueError))
+@pytest.mark.actor_system(unread_failures=(ContractViolation, TypeError, ValueError))
 @pytest.mark.parametrize(
     ("connection", "text"),
     [

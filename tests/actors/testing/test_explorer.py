@@ -37,6 +37,7 @@ def failure_of(run: Callable[[], object]) -> tuple[BaseException, dict[str, Any]
 # -- injected bugs
 
 
+@pytest.mark.actor_system(unread_failures=RuntimeError)
 @pytest.mark.parametrize("name", PLANTED)
 def test_planted_bug_is_found_shrunk_and_replayed(name: str) -> None:
     program = PLANTED[name]

@@ -117,6 +117,7 @@ async def test_job_returns_to_its_queue_if_the_shutdown_closes_a_component(simul
         assert (await client.channel("default")).dead_letters.messages == 0
 
 
+@pytest.mark.actor_system(unread_failures=MetadataClosed)
 async def test_closed_component_fails_a_job_outside_a_shutdown(queue):
     async def handle(job):
         raise MetadataClosed("state", text_of(job))

@@ -6,6 +6,7 @@ import asyncio
 import functools
 import sys
 import threading
+from asyncio.exceptions import CancelledError
 from datetime import timedelta
 
 import pytest
@@ -88,6 +89,7 @@ async def test_every_form_of_handler_runs_each_job_once(queue, form):
     assert await queue.outcome() == (0, [])
 
 
+@pytest.mark.actor_system(unread_failures=RuntimeError)
 async def test_a_def_handler_that_uses_trio_fails_instead_of_running_again(queue):
     runs = []
 
@@ -143,6 +145,9 @@ ERRORS = [
 ]
 
 
+@pytest.mark.actor_system(
+    unread_failures=(CancelledError, GeneratorExit, RuntimeError, StopIteration, SystemExit, Unprintable, ValueError)
+)
 @pytest.mark.parametrize("is_async", [True, False], ids=["async", "def"])
 @pytest.mark.parametrize("error", sample(ERRORS, 3), ids=lambda error: type(error).__name__)
 async def test_every_exception_is_a_failure(queue, caplog, error, is_async):

@@ -129,6 +129,7 @@ class Refused(ConnectionError, DoNotRetry):
     pass
 
 
+@pytest.mark.actor_system(unread_failures=(OSError, ValueError))
 @pytest.mark.parametrize(
     ("error", "is_excused"),
     [

@@ -211,7 +211,7 @@ async def test_65_clients_at_once_are_all_answered() -> None:
 # -- handler errors
 
 
-@pytest.mark.actor_system(unread_failures=ValueError)
+@pytest.mark.actor_system(unread_failures=(ValueError, ZeroDivisionError))
 @pytest.mark.parametrize(
     "page",
     [

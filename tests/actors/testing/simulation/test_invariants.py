@@ -101,6 +101,7 @@ def split_the_brain(patch, seconds=6):
     patch(MemoryTables, "renew", renew_alone)
 
 
+@pytest.mark.actor_system(unread_failures=RuntimeError)
 @pytest.mark.system
 def test_the_fence_keeps_entities_safe_in_a_split_brain(monkeypatch):
     split_the_brain(monkeypatch.setattr)

@@ -10,7 +10,16 @@ import pytest
 
 from actors.cli._commands._tubes import parser
 from actors.testing import eventually
-from actors.tubes import TubeClient, TubeDisconnected, TubeDraining, TubeJob, TubeJobTooBig, TubeServer, TubeSettings
+from actors.tubes import (
+    LogFailed,
+    TubeClient,
+    TubeDisconnected,
+    TubeDraining,
+    TubeJob,
+    TubeJobTooBig,
+    TubeServer,
+    TubeSettings,
+)
 from actors.tubes._program._serve import _run
 from actors.tubes._program._startup import _settings
 from tests._scale import scaled
@@ -174,6 +183,7 @@ async def test_an_unknown_user_is_refused() -> None:
         assert await program.ended() == (2, "tenure tubes: cannot run as user 'no-such-user': no such user\n")
 
 
+@pytest.mark.actor_system(unread_failures=LogFailed)
 async def test_a_failed_final_fsync_is_reported(tmp_path, monkeypatch, capsys):
     def broken(_):
         raise OSError("injected")
