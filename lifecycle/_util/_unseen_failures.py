@@ -47,6 +47,11 @@ class Failure(NamedTuple):
     raised: BaseException
     """What was absorbed: `error`, or a group or an `ActorCrashed` around it."""
 
+    @property
+    def cause(self) -> BaseException:
+        """The failed assertion that `error` has replaced, as in a cleanup, or else `error`."""
+        return self.error if (assertion := assertion_in(self.error)) is None else assertion
+
     def describe(self) -> str:
         if (assertion := assertion_in(self.error)) is not None:
             return f"An assertion failed in {self.place}: {assertion!r}"

@@ -21,7 +21,7 @@ from actors.testing._observation import TEST, RunObservation
 from actors.testing._open import unshield
 from actors.testing._scheduler import seeded_scheduler, without_automatic_collection
 from lifecycle import leaves
-from lifecycle._util._allowed_failures import UnreadFailures, allowed_failures, assertion_in
+from lifecycle._util._allowed_failures import UnreadFailures, allowed_failures
 from lifecycle._util._callables import name_of
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._environment import ENVIRONMENT
@@ -234,7 +234,7 @@ def _run_once(
 def _unseen_failure(simulation: Simulation, failures: UnseenFailures) -> BaseException | None:
     """Return the reason why a test that has returned must fail, if there is one."""
     if unseen := failures.pending():
-        error = assertion_in(unseen[0].error) or unseen[0].error
+        error = unseen[0].cause
         error.add_note(failures.verdict(unseen))
         return error
     return simulation.unwinding_failure_()

@@ -102,7 +102,6 @@ DEFECTS = {
 }
 
 
-@pytest.mark.actor_system(unread_failures=SystemExit)
 @pytest.mark.parametrize("rule", sample(DEFECTS, 2), ids=lambda rule: rule.partition(":")[0])
 def test_worker_model_detects_planted_defect(monkeypatch, rule):
     owner, method, defect, changes = DEFECTS[rule]

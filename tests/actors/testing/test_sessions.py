@@ -207,8 +207,10 @@ def test_a_tester_that_does_not_raise_hides_no_mistake(tmp_path):
     (tmp_path / "test_it.py").write_text(PROGRAM + TESTER)
     done = run_pytest(tmp_path, "-rf")
     unread = {f"{how}-{name}" for how in ("ignored", "ended", "reminder") for name in ("AssertionError", "NameError")}
-    assert {*re.findall(r"FAILED \S+\[(\S+)\]", done.stdout)} == {*unread, "read-AssertionError"}, done.stdout
-    assert "7 failed, 11 passed" in done.stdout
+    assert {*re.findall(r"FAILED \S+\[(\S+)\]", done.stdout)} == {*unread, "read-AssertionError", "read-NameError"}, (
+        done.stdout
+    )
+    assert "8 failed, 10 passed" in done.stdout
 
 
 CHILDREN = """

@@ -11,7 +11,7 @@ from actors.testing import SimulationFailed, run_simulation
 from tests._releases import release_with_tests
 
 from ._entities import check_entities
-from ._run import check_app
+from ._run import PLANNED, check_app
 
 parser = argparse.ArgumentParser(description="Check the jobs of an App under simulated faults.")
 parser.add_argument("--count", type=int, default=1, help="the number of seeds")
@@ -25,7 +25,9 @@ if options.release:  # `-m` looks in the working directory first.
 began, failed = time.process_time(), []
 for seed in range(options.first, options.first + options.count):
     try:
-        run_simulation(check_entities if options.entities else check_app, seeds=[seed], check_replay=False)
+        run_simulation(
+            check_entities if options.entities else check_app, seeds=[seed], check_replay=False, unread_failures=PLANNED
+        )
     except SimulationFailed as failure:
         failed.append(seed)
         print(failure, *getattr(failure, "__notes__", ()), failure.__cause__, sep="\n", flush=True)

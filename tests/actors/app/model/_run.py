@@ -240,6 +240,10 @@ class _Run:
             attempt.end = self._now()
 
 
+PLANNED = (ValueError, KeyError, SystemExit)
+"""The errors that the jobs and entities of the models raise on purpose."""
+
+
 def _finish(action):
     if action == "raise":
         raise ValueError("planned")

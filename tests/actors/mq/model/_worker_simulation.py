@@ -128,7 +128,12 @@ class WorkerSimulation:
         logger.addHandler(recorder)
         try:
             run_simulation(
-                self._main, seeds=[self.scenario.seed], faults=[], time_limit=4 * DRAIN_WITHIN, check_replay=False
+                self._main,
+                seeds=[self.scenario.seed],
+                faults=[],
+                time_limit=4 * DRAIN_WITHIN,
+                check_replay=False,
+                unread_failures=(ValueError, SystemExit, Abort),
             )
         finally:
             logger.removeHandler(recorder)

@@ -21,7 +21,7 @@ for name in options.scenarios:
     began = time.process_time()
     try:
         for seed in range(options.first, options.first + options.seeds):
-            (trace,) = run_simulation(SCENARIOS[name], seeds=[seed], check_replay=False)
+            (trace,) = run_simulation(SCENARIOS[name], seeds=[seed], check_replay=False, unread_failures=RuntimeError)
             if options.digests:
                 print(trace.digest)
     except SimulationFailed as failure:

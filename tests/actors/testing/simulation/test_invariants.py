@@ -184,6 +184,7 @@ def test_a_planted_bug_is_caught(plant, scenario, problem, monkeypatch):
         1,
     ),
 )
+@pytest.mark.actor_system(unread_failures=RuntimeError)
 def test_a_planted_entity_bug_is_caught(plant, problem, monkeypatch):
     plant(monkeypatch.setattr)
     with pytest.raises(SimulationFailed, match=problem):
