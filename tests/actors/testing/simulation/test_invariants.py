@@ -26,6 +26,8 @@ from tools.conformance import ROOT
 
 from ._scenarios import SCENARIOS
 
+pytestmark = pytest.mark.actor_system(unread_failures=RuntimeError)  # The handlers of the bank raise it at random.
+
 ON_POSTGRESQL = [name for name in SCENARIOS if name.endswith("-postgresql")]
 OTHERS = [name for name in SCENARIOS if name not in ON_POSTGRESQL]
 
@@ -101,7 +103,6 @@ def split_the_brain(patch, seconds=6):
     patch(MemoryTables, "renew", renew_alone)
 
 
-@pytest.mark.actor_system(unread_failures=RuntimeError)
 @pytest.mark.system
 def test_the_fence_keeps_entities_safe_in_a_split_brain(monkeypatch):
     split_the_brain(monkeypatch.setattr)
@@ -184,7 +185,6 @@ def test_a_planted_bug_is_caught(plant, scenario, problem, monkeypatch):
         1,
     ),
 )
-@pytest.mark.actor_system(unread_failures=RuntimeError)
 def test_a_planted_entity_bug_is_caught(plant, problem, monkeypatch):
     plant(monkeypatch.setattr)
     with pytest.raises(SimulationFailed, match=problem):
