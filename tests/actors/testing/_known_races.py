@@ -354,7 +354,7 @@ PLANTED: dict[str, Program] = {
 
 
 def found_by_explorer(program: Program, schedules: int) -> int:
-    runner = ScheduleRunner(program, 50, 20_000, {"unhealthy": True})
+    runner = ScheduleRunner(program, 50, 20_000, {"unhealthy": True, "unread_failures": RuntimeError})
     step_counts = {way: runner.run(strategy_for(0, 0, {}), 0, way).step_counts for way in (True, False)}
     return sum(
         runner.run(strategy_for(number // 2, number, step_counts[number % 2 == 0]), number, number % 2 == 0).failure
@@ -368,7 +368,9 @@ def found_by_seed(program: Program, schedules: int) -> int:
     for number in range(schedules):
 
         async def main(number: int = number) -> None:
-            async with open_test_system(seed=number, inline=number % 2 == 0, unhealthy=True) as system:
+            async with open_test_system(
+                seed=number, inline=number % 2 == 0, unhealthy=True, unread_failures=RuntimeError
+            ) as system:
                 await program(system)
 
         try:
