@@ -243,6 +243,8 @@ class World:
                 assert checker.problems == []
             case "interrupt" | "protected interrupt" if not self.is_interrupted and step.choice == 0:
                 self.is_interrupted = True
+                # A told message can begin at the same time as a reply arrives, so this races with the latest notes.
+                self.outcome = {key: notes for key, notes in self.outcome.items() if notes[0][2] < trio.current_time()}
                 protected_interrupt() if step.kind == "protected interrupt" else signal.raise_signal(signal.SIGINT)
         return None
 
