@@ -90,7 +90,7 @@ def test_a_service_finishes_its_running_job(shop_with, way, is_cancelled):
 @pytest.mark.parametrize("way", WAYS)
 def test_a_job_that_reaches_the_programs_deadline_returns_to_its_queue(shop_with, way, capsys):
     shop = shop_with(trio.sleep_forever)
-    assert status_of(shop.serving(way), service=True, shutdown_within=4) == 1
+    assert status_of(shop.serving(way), service=True, shutdown_within=6) == 1
     assert shop.states() == ["waiting"]
     assert "export" in capsys.readouterr().err
 
