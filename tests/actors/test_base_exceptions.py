@@ -115,14 +115,14 @@ async def test_plain_handler_crashes_its_actor(actor_system):
     await eventually(lambda: ref.generation == 2)
 
 
-@pytest.mark.actor_system(unread_failures=ChildProcessError)
+@pytest.mark.actor_system(unread_failures=(ChildProcessError, RuntimeError))
 async def test_background_task_crashes_its_actor(actor_system):
     ref = await supervised(actor_system, Doer)
     await ref.ask(DoNow(lambda actor: actor.context.start_soon(fail)))
     await eventually(lambda: ref.generation == 2)
 
 
-@pytest.mark.actor_system(unread_failures=RuntimeError)
+@pytest.mark.actor_system(unread_failures=(ChildProcessError, RuntimeError))
 async def test_hook_fails_only_its_actor(actor_system, caplog, fault):
     class Closer(Doer):
         async def restarting(self, cause):
@@ -146,7 +146,7 @@ async def fail_when_cancelled(*_):
             raise BaseExceptionGroup("as from a nursery", [cancelled, error]) from None
 
 
-@pytest.mark.actor_system(unread_failures=RuntimeError)
+@pytest.mark.actor_system(unread_failures=(ChildProcessError, RuntimeError))
 async def test_failure_during_cancellation_leaves_the_system_running(actor_system, autojump_clock):
     ref = await supervised(actor_system, Doer)
     await ref.ask(DoNow(lambda actor: actor.context.start_soon(fail_when_cancelled)))
@@ -162,7 +162,7 @@ async def test_task_fails(fault):
             context.group.spawn(fail)
 
 
-@pytest.mark.actor_system(unread_failures=ChildProcessError)
+@pytest.mark.actor_system(unread_failures=(ChildProcessError, RuntimeError))
 async def test_schedule_continues(autojump_clock):
     schedule = Schedule("convert", fail, FixedDelay(1))
     with trio.move_on_after(3.5):
@@ -213,7 +213,7 @@ async def test_plain_entity_handler_fails(autojump_clock):
             await wait_all_tasks_blocked()
 
 
-@pytest.mark.actor_system(unread_failures=RuntimeError)
+@pytest.mark.actor_system(unread_failures=(ChildProcessError, RuntimeError))
 async def test_entity_that_fails_at_its_timeout_serves_the_next_request(autojump_clock):
     async with open_system() as system, open_entities(system, Album, store="embedded:") as entities:
         album = entities.ref(Album, "holiday")

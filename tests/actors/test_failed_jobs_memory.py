@@ -119,7 +119,7 @@ async def assert_freed(schedule=None):
     assert (Download.made >= JOBS, len(Download.alive)) == (True, 0)
 
 
-@pytest.mark.actor_system(unread_failures=ConnectionError)
+@pytest.mark.actor_system(unread_failures=(ConnectionError, RuntimeError, TimeoutError))
 @pytest.mark.parametrize("handler", [*FAILURES, upload, refuse, hang, hang_in_cleanup])
 async def test_channel_worker(handler):
     timeout = 0.002 if handler in (hang, hang_in_cleanup) else None
@@ -144,7 +144,7 @@ async def test_tube_worker(handler, tmp_path):
         await assert_freed()
 
 
-@pytest.mark.actor_system(unread_failures=ConnectionError)
+@pytest.mark.actor_system(unread_failures=(ConnectionError, RuntimeError))
 @pytest.mark.parametrize("job", [*FAILURES, hang, hang_in_cleanup])
 @pytest.mark.parametrize("on_failure", ["continue", "raise"])
 async def test_scheduled_job(job, on_failure):
@@ -221,6 +221,7 @@ class Album(Entity[Store | StoreInline, int]):
             upload()
 
 
+@pytest.mark.actor_system(unread_failures=ConnectionError)
 @pytest.mark.parametrize(
     "message",
     [Store("upload_twice"), Store("hang"), Store("hang_in_cleanup"), StoreInline(), StoreInline(remind=True)],

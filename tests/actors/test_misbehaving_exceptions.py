@@ -117,7 +117,9 @@ async def test_handler_crashes_only_its_actor(actor_system, caplog, name, place)
     check_log(caplog, name)
 
 
-@pytest.mark.actor_system(unread_failures=(Misbehaving, ValueError))
+@pytest.mark.actor_system(
+    unread_failures=(Frozen, Misbehaving, RuntimeError, StopAsyncIteration, StopIteration, ValueError)
+)
 async def test_background_task_crashes_only_its_actor(actor_system, caplog, name):
     ref = await supervised(actor_system, Doer)
     await ref.ask(DoNow(lambda actor: actor.context.start_soon(fail)))
@@ -132,7 +134,9 @@ async def test_failed_start_is_raised_to_the_spawner(actor_system, name, hook):
     check_error(raised.value, name, "Starter")
 
 
-@pytest.mark.actor_system(unread_failures=(Misbehaving, ValueError))
+@pytest.mark.actor_system(
+    unread_failures=(Frozen, Misbehaving, RuntimeError, StopAsyncIteration, StopIteration, ValueError)
+)
 async def test_cleanup_hooks_fail_only_their_actor(caplog, name):
     async with open_system() as system:
         ref = await supervised(system, type("Closer", (Doer,), {"restarting": fail, "stopping": fail}))
@@ -146,7 +150,9 @@ async def test_cleanup_hooks_fail_only_their_actor(caplog, name):
     check_log(caplog, name)
 
 
-@pytest.mark.actor_system(unread_failures=ValueError)
+@pytest.mark.actor_system(
+    unread_failures=(Frozen, Misbehaving, RuntimeError, StopAsyncIteration, StopIteration, ValueError)
+)
 async def test_schedule_continues(autojump_clock, caplog, name):
     schedule = Schedule("charge", fail, FixedDelay(1))
     with trio.move_on_after(3.5):

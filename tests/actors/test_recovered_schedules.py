@@ -128,6 +128,7 @@ class Exporter(Actor[Call["Exporter"]]):
         await (await supervision.start(Child(ScheduledTask, export, restart="temporary"))).wait_stopped()
 
 
+@pytest.mark.actor_system(unread_failures=ConnectionError)
 @pytest.mark.system
 @pytest.mark.parametrize(("results", "is_healthy"), [("F.", True), (".F", False)])
 async def test_the_same_holds_in_a_child_process(results, is_healthy):

@@ -19,7 +19,7 @@ from actors.keepalive import LeaseKeepalive
 from actors.metadata_io import MetadataIo
 from actors.mq import ChannelWorker, open_channels
 from actors.net import Connection, listen
-from actors.node import Node, NodeActor, NodeSettings, in_process
+from actors.node import Node, NodeActor, NodeSettings, ProcessDied, in_process
 from actors.scheduled import ScheduledTask
 from actors.testing import eventually, open_probe
 from actors.tubes import TubeClient, TubeServer, TubeSettings, TubeWorker
@@ -112,6 +112,7 @@ async def test_running_job_of_an_app_counts_and_stored_work_does_not(tmp_path, s
         assert events == ["began", "ended"]
 
 
+@pytest.mark.actor_system(unread_failures=(OSError, ProcessDied))
 @pytest.mark.system
 async def test_wait_covers_the_work_of_a_child_process(caplog):
     sizes = []

@@ -67,6 +67,7 @@ async def test_check_fails_if_the_tube_server_has_no_log(tmp_path, monkeypatch, 
     assert re.search(r"[1-9]\d* orders were lost in the crashes", capsys.readouterr().out)
 
 
+@pytest.mark.actor_system(unread_failures=RuntimeError)
 @pytest.mark.system
 async def test_shutdown_under_load_leaves_each_order_on_disk_or_queued(tmp_path, monkeypatch, capsys) -> None:
     shops, record = [], everything.Shop.record

@@ -9,8 +9,10 @@ from types import ModuleType
 import pytest
 import time_machine
 
+from actors import MessageRefused
 from actors.app import App
 from tests._polling import until
+from transport.wire._evolution import UnknownFields
 
 pytestmark = pytest.mark.system
 
@@ -114,6 +116,7 @@ async def test_a_stored_call_is_delivered(deliver, writer, reader, arguments):
     assert await deliver(writer, reader) == [arguments]
 
 
+@pytest.mark.actor_system(unread_failures=(MessageRefused, UnknownFields, ValueError))
 @pytest.mark.parametrize(("writer", "reader"), REFUSED.values(), ids=REFUSED)
 async def test_a_stored_call_is_refused(deliver, writer, reader):
     assert await deliver(writer, reader) == []

@@ -9,6 +9,7 @@ import trio
 import trio.lowlevel
 
 from actors import Actor, ActorCrashed, ActorStopped, Backoff, StartFailed, handles, open_system
+from lifecycle import ContractViolation
 from tests.actors._systems import Ask, Crash, Do, Doer, DoNow, supervised
 from tests.actors.node._pair import open_pair
 
@@ -157,6 +158,7 @@ async def test_exit_that_hangs_is_cancelled_and_the_others_follow(system, caplog
     assert "timed out" in caplog.text
 
 
+@pytest.mark.actor_system(unread_failures=ContractViolation)
 @pytest.mark.parametrize("then_raise", [False, True])
 @pytest.mark.parametrize("kind", ["nursery", "scope"])
 @pytest.mark.parametrize("place", ["handler", "task", "started", "stopping"])

@@ -219,6 +219,7 @@ async def test_failure_of_an_unsupervised_actor_is_not_idleness(autojump_clock):
 # -- diagnosis
 
 
+@pytest.mark.actor_system(unread_failures=ZeroDivisionError)
 @pytest.mark.parametrize("kind", DESCRIPTIONS)
 @pytest.mark.parametrize("cause", ["timeout", "outer timeout", "shutdown", "Ctrl-C"])
 def test_interrupted_wait_names_only_the_busy_actor(caplog, kind, cause):

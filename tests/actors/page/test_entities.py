@@ -101,6 +101,7 @@ async def test_show_names_the_jobs_that_it_cannot_read(url, cli, monkeypatch):
     assert ids[0] in await cli("show", url, "Order", "17")
 
 
+@pytest.mark.actor_system(unread_failures=LookupError)
 @pytest.mark.parametrize("tool", ["dashboard", "command"])
 async def test_failing_deliveries_are_listed_and_run_now_in_order(url, cli, settings, tool):
     orders = Orders(url)
@@ -148,6 +149,7 @@ async def test_the_dead_letters_of_any_key_can_be_opened_and_redriven(url, setti
         await until(lambda: len(orders.notes) == 4)
 
 
+@pytest.mark.actor_system(unread_failures=LookupError)
 async def test_a_redacted_client_learns_no_key_and_changes_nothing(tmp_path, settings):
     orders = Orders(f"sqlite:{tmp_path}/shop.db")
     async with standalone(orders, settings) as page:
@@ -165,6 +167,7 @@ async def test_a_redacted_client_learns_no_key_and_changes_nothing(tmp_path, set
         assert (await page.post("/entities/redrive", name)).status == 200
 
 
+@pytest.mark.actor_system(unread_failures=LookupError)
 async def test_a_mounted_dashboard_follows_the_login(tmp_path):
     staff, name = {"Cookie": "user=staff"}, {"type": "Order", "key": "alice"}
     admin = AdminApp(authorize=lambda scope: (b"cookie", b"user=staff") in scope["headers"])
@@ -193,6 +196,7 @@ async def test_a_store_in_memory_is_reported_as_unreadable():
         assert not (await page.json("/entities/failing.json"))["is_readable"]
 
 
+@pytest.mark.actor_system(unread_failures=LookupError)
 async def test_a_relative_path_survives_a_change_of_directory(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     orders = Orders("sqlite:shop.db")

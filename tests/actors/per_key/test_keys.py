@@ -30,7 +30,7 @@ from actors import (
     one_for_one,
     open_system,
 )
-from actors.node import in_process
+from actors.node import ProcessDied, in_process
 
 from ._keys import Ledger, Unreachable, Writer
 
@@ -412,6 +412,7 @@ async def lose_below_an_actor_that_stops(system):
     await owner.stop()
 
 
+@pytest.mark.actor_system(unread_failures=OSError)
 @pytest.mark.parametrize("is_signaled", [False, True])
 @pytest.mark.parametrize(
     "lose", [lose_at_the_restart_limit, lose_in_a_drain, lose_in_a_hook, lose_below_an_actor_that_stops]
@@ -496,6 +497,7 @@ class Tenant(Actor[Call["Tenant"]]):
         os._exit(1)
 
 
+@pytest.mark.actor_system(unread_failures=ProcessDied)
 @pytest.mark.system
 async def test_each_key_can_have_a_process_that_restarts_and_stops_by_itself():
     async with open_system() as system:

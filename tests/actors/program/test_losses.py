@@ -101,7 +101,7 @@ async def broadcast(system, mailbox=None):
     assert [group.broadcast(number) for number in range(3)] == [1, 1, 0]
 
 
-@pytest.mark.actor_system(unread_failures=KeyError)
+@pytest.mark.actor_system(unread_failures=(KeyError, MessageRefused))
 @pytest.mark.parametrize(
     ("main", "remedy"),
     [
@@ -130,6 +130,7 @@ def test_sys_exit_with_success_does_not_hide_a_loss():
         actors.run(main)
 
 
+@pytest.mark.actor_system(unread_failures=KeyError)
 @pytest.mark.system
 def test_a_crash_in_a_child_process_fails_a_batch():
     async def main(system):

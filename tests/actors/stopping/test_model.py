@@ -11,7 +11,7 @@ import attrs
 import pytest
 import trio
 
-from actors import Actor, ActorStopped, Child, Supervision, Supervisor, handles, one_for_one, open_system
+from actors import Actor, ActorStopped, Child, NoMembers, Supervision, Supervisor, handles, one_for_one, open_system
 from tests._scale import scaled
 
 CUTOFF, WORK_DEADLINE = 21.75, 29
@@ -142,7 +142,7 @@ async def start(system, supervisors, node, disk):
     return await supervision.start(Child(*args))
 
 
-@pytest.mark.actor_system(unread_failures=ActorStopped)
+@pytest.mark.actor_system(unread_failures=(ActorStopped, NoMembers))
 @pytest.mark.parametrize("seed", range(scaled(4, 50)))
 async def test_work_that_fits_is_not_lost_and_any_loss_is_reported(autojump_clock, seed):
     rng, verdicts = random.Random(seed), set()

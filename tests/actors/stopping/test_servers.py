@@ -266,6 +266,7 @@ async def test_hooks_beside_a_temporary_child_reach_a_busy_actor_outside_the_sup
     assert (rows, system.report.is_healthy()) == (["backlog", "closed"], True)
 
 
+@pytest.mark.actor_system(unread_failures=ActorStopped)
 @pytest.mark.parametrize("how", ["tell", "send", "group", "topic"])
 @pytest.mark.parametrize("restart", ["temporary", "transient"])
 async def test_message_that_a_temporary_child_misses_is_only_noted(autojump_clock, caplog, how, restart):

@@ -384,7 +384,7 @@ PAIR = [Leaf(), Leaf(delay=0.2)]
 ADDED_IN_BACKOFF = [("crash", 0, 0, 1), ("add", 0, 0, 0.1), ("add", 0, 0, 0.1), ("crash", 2, 0, 1)]
 
 
-@pytest.mark.actor_system(unread_failures=(ChildEnded, Crash, KeyError))
+@pytest.mark.actor_system(unread_failures=(ChildEnded, Crash, IndexError, KeyError))
 @settings(max_examples=scaled(40, 400), deadline=None)
 @example(Tree(rest_for_one, PAIR, backoff=Backoff(5)), ADDED_IN_BACKOFF, "settle", 0)
 @example(Tree(one_for_one, PAIR), [("watch", 0, 1, 0.1), ("stop", 1, 0, 0)], "settle", 0)

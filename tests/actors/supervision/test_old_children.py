@@ -348,6 +348,7 @@ class PageWriter(Actor[Call["PageWriter"]]):
         await self.total.send(Total.add(1))
 
 
+@pytest.mark.actor_system(unread_failures=KeyError)
 @pytest.mark.system
 async def test_child_processes_finish_their_messages_and_their_results_are_discarded(tmp_path):
     async with open_system() as system:

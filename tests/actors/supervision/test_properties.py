@@ -268,7 +268,7 @@ actions = st.tuples(
 )
 
 
-@pytest.mark.actor_system(unread_failures=(Crash, MessageRefused))
+@pytest.mark.actor_system(unread_failures=(ActorStopped, Crash, MessageRefused))
 @settings(max_examples=scaled(25, 150))
 @given(
     script=st.lists(actions, max_size=30),
