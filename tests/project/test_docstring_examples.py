@@ -53,6 +53,7 @@ def test_every_everyday_name_has_an_example():
     assert [name for name, value in values.items() if name not in errors and not example_of(value)] == []
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 @pytest.mark.parametrize(("example", "name"), EXAMPLES.items(), ids=EXAMPLES.values())
 def test_example_runs(example, name, tmp_path, monkeypatch):
     assert "assert " in example, "an example shows its result with an assertion"

@@ -383,6 +383,7 @@ CASES = [(scenario, fault) for scenario in WITH_ACTORS for fault in OUTAGES + CR
 CASES += [(scenario, fault) for scenario in (background_job, cron_job) for fault in OUTAGES]
 
 
+@pytest.mark.actor_system(unread_failures=RuntimeError)
 @pytest.mark.parametrize(("scenario", "fault"), CASES)
 def test_program_recovers_and_loses_nothing_confirmed(scenario, fault, monkeypatch):
     async def run(simulation):

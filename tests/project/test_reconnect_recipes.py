@@ -74,6 +74,7 @@ async def wait_out_the_outage(system, start, message):
     await trio.sleep(OUTAGE + 40)
 
 
+@pytest.mark.actor_system(unread_failures=ConnectionRefusedError)
 async def test_twenty_feeds_survive_an_outage_of_an_hour(actor_system, capsys):
     supervision, network = await actor_system.supervise(keep_restarting()), Network()
 
@@ -90,6 +91,7 @@ async def test_twenty_feeds_survive_an_outage_of_an_hour(actor_system, capsys):
     assert sorted(capsys.readouterr().out.splitlines()) == sorted(f"queued by {host}" for host in HOSTS)
 
 
+@pytest.mark.actor_system(unread_failures=ConnectionRefusedError)
 async def test_twenty_clients_survive_an_outage_of_an_hour(actor_system):
     recipe, network = definitions("async def start_client("), Network()
     recipe["open_websocket_url"] = network.open_websocket_url

@@ -39,6 +39,7 @@ class ReplyingFromTask(Recorder):
         raise Crash
 
 
+@pytest.mark.actor_system(unread_failures=Crash)
 @pytest.mark.parametrize(
     ("body", "bad"),
     [
@@ -99,6 +100,7 @@ async def test_outage_backs_off_step_by_step_to_30_seconds_even_after_many_crash
     assert all(24 <= delay <= 30.001 for delay in delays[-3:])
 
 
+@pytest.mark.actor_system(unread_failures=Crash)
 @pytest.mark.parametrize("kind", ["long poll", "slow handler"])
 async def test_failing_task_backs_off_although_a_request_is_in_progress(autojump_clock, kind):
     class Busy(Recorder):

@@ -149,6 +149,7 @@ def promtool():
     return program
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 @pytest.mark.parametrize(("jobs", "scenario", "firing"), SCENARIOS, ids=[each[1].__name__ for each in SCENARIOS])
 async def test_only_an_incident_raises_its_alert(
     autojump_clock, promtool, monkeypatch, tmp_path, jobs, scenario, firing

@@ -16,6 +16,7 @@ from actors.app import App
 from actors.app._children import _handler, _pool
 from actors.mq import open_channels
 from tests._subprocess import TIMEOUT
+from tests.actors.app.process_jobs import Unpicklable
 from tests.leases._etcd import EtcdServer
 
 from . import process_jobs as jobs
@@ -70,6 +71,7 @@ async def test_a_child_runs_the_hooks_is_reused_and_enqueues_in_the_workers_stor
     assert not is_alive(pid)
 
 
+@pytest.mark.actor_system(unread_failures=(ChildProcessError, SystemExit, Unpicklable, ValueError))
 @pytest.mark.system
 @pytest.mark.parametrize(
     ("how", "attempts", "text"),
@@ -104,6 +106,7 @@ async def test_retry_keeps_its_meaning(store):
     assert notes() == [["1"], ["1"], ["2"]]
 
 
+@pytest.mark.actor_system(unread_failures=TimeoutError)
 @pytest.mark.parametrize(("how", "text"), [("sleep", "timeout=0.5 s"), ("gil", "was killed 0.2 s later")])
 @pytest.mark.system
 async def test_a_timeout_ends_the_child_and_its_programs(how, text, monkeypatch):
@@ -139,6 +142,7 @@ async def test_a_result_that_is_partly_received_at_the_timeout_is_kept(pause_aft
         assert await jobs.echo.result(await jobs.echo.enqueue(data, pause_after), timeout=TIMEOUT) == data
 
 
+@pytest.mark.actor_system(unread_failures=TimeoutError)
 @pytest.mark.system
 @pytest.mark.parametrize(("resumes", "text"), [(True, "timeout=0.5 s"), (False, "was killed 0.2 s later")])
 async def test_the_timeout_applies_while_the_arguments_are_being_sent(resumes, text, monkeypatch):

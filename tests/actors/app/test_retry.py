@@ -98,6 +98,7 @@ async def test_a_snooze_without_a_delay_neither_spins_nor_holds_up_its_queue(sim
     assert 3 <= runs.count(0) <= 60
 
 
+@pytest.mark.actor_system(unread_failures=Retry)
 @pytest.mark.parametrize(
     ("members", "expected"),
     [

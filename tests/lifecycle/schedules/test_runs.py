@@ -42,7 +42,7 @@ async def fails_while_cancelled() -> None:
         raise ValueError("planted")
 
 
-@pytest.mark.actor_system(unread_failures=TypeError)
+@pytest.mark.actor_system(unread_failures=(TypeError, ValueError))
 @pytest.mark.row("runtime:R66")
 @pytest.mark.parametrize("in_group", [True, False])
 @pytest.mark.parametrize(
