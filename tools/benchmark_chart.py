@@ -38,6 +38,9 @@ _ACTOR_KINDS = ("`def` handlers", "`async def` handlers", "function actors")
 _ACTOR_PEERS = {"asyncio": "asyncio queues", "Trio": "Trio channels", "Pykka": "Pykka"}
 
 ROWS = (
+    Row("Everyday uses", "All, as a geometric mean", "Ratio", "the standard library"),
+    Row("Everyday uses", "Ask an `async def` method", "Ratio", "an asyncio queue"),
+    Row("Everyday uses", "`Job.list` of 100 jobs", "Ratio", "one SELECT"),
     *(Row("Actors", f"Messages to {kind}", *peer) for peer in _ACTOR_PEERS.items() for kind in _ACTOR_KINDS),
     Row("Actors", "Ping-pong, `def` handlers", "Erlang", "Erlang processes"),
     Row("Actors", "Asks to an `async def` handler", "asyncio", "asyncio queues"),

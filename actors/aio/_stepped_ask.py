@@ -44,9 +44,9 @@ class SteppedAsk(Ask):
             timeouts.add(self)
             try:
                 await self._replied
-            except asyncio.CancelledError:
+            except asyncio.CancelledError:  # noqa: ASYNC103 (as in `call`, it does not hide a failure)
                 self.time_out()
-                if self.error is None:  # As in `call`, a cancellation does not hide a failure.
+                if self.error is None:
                     raise
             finally:
                 timeouts.remove(self)
