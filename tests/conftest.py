@@ -19,9 +19,7 @@ from trio.testing import MockClock
 
 from actors.testing._scheduler import seeded_scheduler
 from tests._clocks import SLOW_RATE
-from tests._missing import skip_or_fail
 from tests._scale import scaled
-from tests._temp_dirs import quick_place
 from tools.conformance import COMPLETE, ROOT, MalformedRow, row_of, rows_of
 
 if TYPE_CHECKING:
@@ -71,6 +69,8 @@ def pytest_collection(session: pytest.Session) -> Generator[None, object, object
 def chromium() -> Generator[str]:
     """The DevTools address of the one browser that all tests share."""
     from benchmarks.page._browser import NoBrowser, browser
+    from tests._missing import skip_or_fail
+    from tests._temp_dirs import quick_place
 
     try:
         with browser(quick_place()) as address:

@@ -13,6 +13,8 @@ Invariants:
 - A task that was woken before a turn of the dispatcher runs in that turn, as in a round of Trio. One that is woken
   later runs only within the slice, so timers and I/O get their turn however many messages follow.
 - A step inside an ask is charged to the caller's slice.
+- While `TimeSlice.backlog` has messages, every wake-up takes a round. Otherwise a loop of asks and tells would outrun a
+  receiver whose handler suspends, and overflow its mailbox.
 
 It is off with `inline=False`, where slices are counted, and if Trio lacks a private name. A wake-up is then a call of
 `reschedule`. The test kit counts slices, because stored replays depend on the order of tasks.
@@ -68,7 +70,7 @@ class Dispatcher:
     @enable_ki_protection
     def wake(self, task: Task) -> None:
         """Resume a task that waits for a message."""
-        if self._thread != get_ident():
+        if self._thread != get_ident() or self._slice.backlog:
             reschedule(task, RESUME)
             return
         self._steps.claim(task)
@@ -99,7 +101,8 @@ class Dispatcher:
         # A caller that has run past its slice may have run past a deadline too. Trio then cancels the ask in its next
         # round, before the handler can start.
         is_late = slice_.clock() > end and caller is not None and deadline_of(caller) <= trio.current_time()
-        if is_late or self._thread == _CLOSED or not (steps := self._steps).claim_for_nested_step(task):
+        is_off = self._thread == _CLOSED or slice_.backlog
+        if is_late or is_off or not (steps := self._steps).claim_for_nested_step(task):
             self.wake(task)
             return False
         ask.task, ask.is_caller_running = caller, True

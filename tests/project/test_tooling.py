@@ -199,7 +199,7 @@ def test_ci_script_is_executable_and_parses(name: str) -> None:
 def with_test(place: Path, mark: str, body: str = "pass", complete: str = "") -> Path:
     """Create a minimal project with one marked test. `complete` lists the suites that need full coverage."""
     copy(place, "pyproject.toml", "tests/__init__.py", "tests/conftest.py", "tools/__init__.py", "tools/conformance.py")
-    copy(place, "tools/conformance.toml", "tests/_scale.py", "tests/_clocks.py", "tests/_missing.py")
+    copy(place, "tools/conformance.toml", "tests/_scale.py", "tests/_clocks.py")
     copy(place, "tests/_selection.py", "tests/_repeats.py", "tools/mutations.py")
     (place / "tests/_releases.py").write_text("RELEASES = ('oldest', 'older', 'newest')\n")
     script = place / "tools" / "conformance.py"

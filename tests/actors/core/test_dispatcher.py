@@ -19,7 +19,7 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from actors import Actor, ActorCrashed, ActorStopped, AskCycle, Call, aio, method, open_system
+from actors import Actor, ActorCrashed, ActorStopped, AskCycle, Call, Mailbox, Topic, aio, method, open_system
 from actors.aio import _guest
 from tests._scale import scaled
 
@@ -208,6 +208,25 @@ async def test_timers_and_sockets_get_their_turn_in_a_flood_of_messages(flood):
             nursery.start_soon(theirs.send, b"x")
             assert await ours.recv(1) == b"x"
         is_over.append(True)
+
+
+@pytest.mark.parametrize("way", ["tell", "publish"])
+async def test_a_loop_of_asks_does_not_outrun_a_receiver_whose_handler_suspends(way):
+    async def note():
+        await trio.lowlevel.checkpoint()
+        seen.append(None)
+
+    async def pass_on():
+        send(Doer.do(note))
+
+    seen, topic = [], Topic("lines")
+    async with open_system() as system:
+        reader, hub = await started(system), await system.spawn(Doer, mailbox=Mailbox(20))
+        topic.subscribe(hub)
+        send = hub.tell if way == "tell" else topic.publish
+        for _ in range(500):
+            await reader.ask(Doer.do(pass_on))
+    assert len(seen) == 500
 
 
 async def test_each_round_of_trio_takes_at_most_a_slice_of_messages():
