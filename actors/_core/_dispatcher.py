@@ -13,8 +13,8 @@ Invariants:
 - A task that was woken before a turn of the dispatcher runs in that turn, as in a round of Trio. One that is woken
   later runs only within the slice, so timers and I/O get their turn however many messages follow.
 - A step inside an ask is charged to the caller's slice.
-- While `TimeSlice.backlog` has messages, every wake-up takes a round. Otherwise a loop of asks and tells would outrun a
-  receiver whose handler suspends, and overflow its mailbox.
+- While a message that was sent to a busy actor waits for a round, so does every wake-up. Otherwise a loop of asks and
+  tells would outrun a receiver whose handler suspends, and overflow its mailbox.
 
 It is off with `inline=False`, where slices are counted, and if Trio lacks a private name. A wake-up is then a call of
 `reschedule`. The test kit counts slices, because stored replays depend on the order of tasks.
@@ -35,7 +35,7 @@ import trio
 from trio.lowlevel import Abort, checkpoint, enable_ki_protection, reschedule
 
 from ._deadline import deadline_of
-from ._task_steps import TaskSteps, can_step
+from ._task_steps import TaskSteps, can_step, is_claimed_or_running
 from ._waits import RESUME, prepare_wait, wait_again
 
 if TYPE_CHECKING:
@@ -70,7 +70,7 @@ class Dispatcher:
     @enable_ki_protection
     def wake(self, task: Task) -> None:
         """Resume a task that waits for a message."""
-        if self._thread != get_ident() or self._slice.backlog:
+        if self._thread != get_ident() or (self._slice.backlogs and self._has_backlog()):
             reschedule(task, RESUME)
             return
         self._steps.claim(task)
@@ -78,6 +78,16 @@ class Dispatcher:
         if self._sleeper is not None:
             reschedule(self._sleeper, RESUME)
             self._sleeper = None
+
+    def _has_backlog(self) -> bool:
+        """Return whether one of `TimeSlice.backlogs` waits for a round. Forget the others until their next message."""
+        backlogs = self._slice.backlogs
+        while backlogs:
+            box, _ = backlogs.popitem()
+            if box.data and box.postponed is None and not is_claimed_or_running(box.cell.task):
+                backlogs[box] = None
+                return True
+        return False
 
     def wake_asker(self, task: Task) -> None:
         """Resume a task that waits for a reply."""
@@ -101,7 +111,7 @@ class Dispatcher:
         # A caller that has run past its slice may have run past a deadline too. Trio then cancels the ask in its next
         # round, before the handler can start.
         is_late = slice_.clock() > end and caller is not None and deadline_of(caller) <= trio.current_time()
-        is_off = self._thread == _CLOSED or slice_.backlog
+        is_off = self._thread == _CLOSED or slice_.backlogs  # A nested step would also overtake the queued ones.
         if is_late or is_off or not (steps := self._steps).claim_for_nested_step(task):
             self.wake(task)
             return False

@@ -49,6 +49,11 @@ def can_step() -> bool:
     return has_names and "_all" in _THREAD_STATE.runner.instruments
 
 
+def is_claimed_or_running(task: Any) -> bool:
+    """Return whether `task` exists, and neither waits nor is in Trio's queue of runnable tasks."""
+    return task is not None and task._abort_func is None and task._next_send_fn is None
+
+
 @final
 class TaskSteps:
     """The steps that Tenure takes in the current Trio run."""

@@ -19,7 +19,19 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from actors import Actor, ActorCrashed, ActorStopped, AskCycle, Call, Mailbox, Topic, aio, method, open_system
+from actors import (
+    Actor,
+    ActorCrashed,
+    ActorStopped,
+    AskCycle,
+    Call,
+    Group,
+    Mailbox,
+    Topic,
+    aio,
+    method,
+    open_system,
+)
 from actors.aio import _guest
 from tests._scale import scaled
 
@@ -210,23 +222,52 @@ async def test_timers_and_sockets_get_their_turn_in_a_flood_of_messages(flood):
         is_over.append(True)
 
 
-@pytest.mark.parametrize("way", ["tell", "publish"])
-async def test_a_loop_of_asks_does_not_outrun_a_receiver_whose_handler_suspends(way):
+@pytest.mark.parametrize("others", [0, 1, 30])
+@pytest.mark.parametrize("way", ["tell", "publish", "broadcast", "pool", "send"])
+async def test_a_loop_of_asks_does_not_outrun_a_receiver_whose_handler_suspends(way, others):
     async def note():
         await trio.lowlevel.checkpoint()
         seen.append(None)
 
-    async def pass_on():
-        send(Doer.do(note))
+    async def nothing():
+        pass
 
-    seen, topic = [], Topic("lines")
+    async def pass_on():
+        if way == "send":
+            await hub.send(Doer.do(note))
+        else:
+            send(Doer.do(note))
+        for _ in range(others):  # Another busy receiver must not hide the slow one.
+            quick.tell(Doer.do(nothing))
+
+    seen, topic, group = [], Topic("lines"), Group("hubs")
+    mailbox = Mailbox(32, "drop_oldest") if way == "send" else Mailbox(32)
     async with open_system() as system:
-        reader, hub = await started(system), await system.spawn(Doer, mailbox=Mailbox(20))
-        topic.subscribe(hub)
-        send = hub.tell if way == "tell" else topic.publish
+        reader, quick = await started(system), await started(system)
+        if way == "pool":
+            hub = await system.pool(Doer, size=1, mailbox=mailbox)
+        else:
+            hub = await system.spawn(Doer, mailbox=mailbox)
+            topic.subscribe(hub)
+            group.join(hub)
+        send = {"publish": topic.publish, "broadcast": group.broadcast}.get(way, hub.tell)
         for _ in range(500):
             await reader.ask(Doer.do(pass_on))
+            while quick.depth > 500:
+                await trio.lowlevel.checkpoint()
     assert len(seen) == 500
+
+
+async def test_a_busy_receiver_is_released_when_it_stops():
+    async with open_system() as system:
+        ref = await started(system)
+        for _ in range(3):
+            ref.tell(Doer.do(trio.lowlevel.checkpoint))
+        await ref.drain()
+        stopped, ref = weakref.ref(ref), None
+        await trio.testing.wait_all_tasks_blocked()
+        gc.collect()
+        assert stopped() is None
 
 
 async def test_each_round_of_trio_takes_at_most_a_slice_of_messages():
