@@ -70,7 +70,7 @@ class Dispatcher:
     @enable_ki_protection
     def wake(self, task: Task) -> None:
         """Resume a task that waits for a message."""
-        if self._thread != get_ident() or (self._slice.backlogs and self._has_backlog()):
+        if self._thread != get_ident() or (self._slice.backlogs and self._has_backlog(task)):
             reschedule(task, RESUME)
             return
         self._steps.claim(task)
@@ -79,12 +79,16 @@ class Dispatcher:
             reschedule(self._sleeper, RESUME)
             self._sleeper = None
 
-    def _has_backlog(self) -> bool:
+    def _has_backlog(self, woken: Task) -> bool:
         """Return whether one of `TimeSlice.backlogs` waits for a round. Forget the others until their next message."""
         backlogs = self._slice.backlogs
         while backlogs:
             box, _ = backlogs.popitem()
-            if box.data and box.postponed is None and not is_claimed_or_running(box.cell.task):
+            if not box.data:
+                continue
+            reader = box.cell.task
+            needs_no_round = reader is woken or box.postponed is not None or is_claimed_or_running(reader)
+            if not needs_no_round:
                 backlogs[box] = None
                 return True
         return False
@@ -111,8 +115,9 @@ class Dispatcher:
         # A caller that has run past its slice may have run past a deadline too. Trio then cancels the ask in its next
         # round, before the handler can start.
         is_late = slice_.clock() > end and caller is not None and deadline_of(caller) <= trio.current_time()
-        is_off = self._thread == _CLOSED or slice_.backlogs  # A nested step would also overtake the queued ones.
-        if is_late or is_off or not (steps := self._steps).claim_for_nested_step(task):
+        # A busy receiver may also be in the dispatcher's queue, which a nested step would overtake.
+        would_outrun = slice_.backlogs and (self._queue or self._has_backlog(task))
+        if is_late or would_outrun or self._thread == _CLOSED or not (steps := self._steps).claim_for_nested_step(task):
             self.wake(task)
             return False
         ask.task, ask.is_caller_running = caller, True
