@@ -25,7 +25,7 @@ class Observation:
         self.run = run
         """The token of the Trio run that has opened it, if any."""
         self.system: object = None
-        """The actor system whose errors belong here, even while a later observation is open."""
+        """The core of the actor system whose errors belong here, even while a later observation is open."""
 
     def __enter__(self) -> Observation:
         OBSERVATIONS.append(self)

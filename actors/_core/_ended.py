@@ -17,6 +17,7 @@ from actors._mailbox._queue import NO_HANDLERS
 
 from ._cell import Cell, create_mailbox
 from ._current import CURRENT
+from ._internals import queue_of
 from ._ref import Ref
 
 if TYPE_CHECKING:
@@ -37,13 +38,13 @@ class EndedCell(Cell):
         spec, weak = self.remains
         if weak is None or (ref := weak()) is None:
             ref = Ref[Any](create_mailbox(spec, self))
-            ref.mailbox_.close()
+            queue_of(ref).close()
             self.remains = spec, weakref.ref(ref)
         return ref
 
     @property
     def mailbox(self) -> MessageQueue:  # type: ignore[override]  # pyright: ignore[reportIncompatibleVariableOverride]
-        return self.ref.mailbox_
+        return queue_of(self.ref)
 
     @property
     def context(self) -> ActorContext[Any]:

@@ -101,7 +101,7 @@ def try_ask_inline(ref: Ref[M], msg: Asked[M, R]) -> R | None:
     Call this in the system's thread, for a handler that neither stashes nor defers nor opens a cancel scope. The caller
     is responsible for yielding to the scheduler. Raises `ActorCrashed`.
     """
-    box = ref.mailbox_
+    box = ref._mailbox  # pyright: ignore[reportPrivateUsage]
     handler = None if box.waiter is None else box.inline.get(type(msg))
     if handler is None:
         return None

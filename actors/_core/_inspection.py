@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
     from lifecycle import TaskGroup
 
-    from ._system import System
+    from ._system_core import SystemCore
 
 SAMPLE_BATCH: Final = 100
 """The number of actors sampled between checkpoints."""
@@ -40,7 +40,7 @@ _FRAMEWORK_FRAMES = tuple(
 """Files whose frames appear in every actor's stack and are omitted from dumps."""
 
 
-def dump_system(system: System) -> TreeDump:
+def dump_system(system: SystemCore) -> TreeDump:
     """Take a consistent snapshot, with parents before children and siblings in start order."""
     actors: list[ActorDump] = []
     omitted = 0
@@ -52,7 +52,7 @@ def dump_system(system: System) -> TreeDump:
     return TreeDump(system.name, tuple(actors), omitted)
 
 
-def walk(system: System, *, with_missing: bool = False) -> Iterator[tuple[Cell, int, str, int]]:
+def walk(system: SystemCore, *, with_missing: bool = False) -> Iterator[tuple[Cell, int, str, int]]:
     """Yield `(cell, level, path, child count)` for each actor, depth first and in start order.
 
     A caller that awaits during iteration may miss new actors or see terminated ones. `with_missing` adds the actors
@@ -201,7 +201,7 @@ class _ActorSample:
 class ActorStats:
     """The statistics of one system. Actors that are alive at its creation contribute their full history."""
 
-    def __init__(self, system: System) -> None:
+    def __init__(self, system: SystemCore) -> None:
         self._names = LabelLimiter()
         self._sums: dict[str, ClassCounts] = {}
         self._seen: OrderedDict[Cell, _ActorSample] = OrderedDict()

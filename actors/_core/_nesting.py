@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from lifecycle import ServiceContext, ShutdownDeadline
 
     from ._holder import Holder
-    from ._system import System
+    from ._system_core import SystemCore
 
 
 @final
@@ -37,8 +37,8 @@ class Nesting:
     def __init__(self, context: ServiceContext | None) -> None:
         holder, host = _entered_by()
         self._holder: Holder | None = holder
-        self.host: System | None = host
-        self.stops_intake_with: System | None = None
+        self.host: SystemCore | None = host
+        self.stops_intake_with: SystemCore | None = None
         """The host, if the system was given its context."""
         if self.host is not None and context is self.host.service:
             # In the host's runtime, it would stop at the signal and cancel its block, which kills the host's actors.
@@ -48,12 +48,12 @@ class Nesting:
         if context is not None:
             self._holder = self.host = None
         self._block = enclosing_block()
-        self._system: System
+        self._system: SystemCore
         self._subscriptions = ExitStack()
         self._is_drained_by_block = False
         self._is_ended_by_refusal = False
 
-    def attach(self, system: System) -> None:
+    def attach(self, system: SystemCore) -> None:
         """Take the system, once it exists."""
         self._system = system
         if self._block is not None:
@@ -63,11 +63,11 @@ class Nesting:
             self._holder.on_exit_request.append(self._follow_outer)
 
     @property
-    def _outer(self) -> System | None:
-        owner: System | None = None if self._block is None else self._block.owner  # type: ignore[assignment]
+    def _outer(self) -> SystemCore | None:
+        owner: SystemCore | None = None if self._block is None else self._block.owner  # type: ignore[assignment]
         return self.host or owner
 
-    def is_inside(self, other: System) -> bool:
+    def is_inside(self, other: SystemCore) -> bool:
         """Return whether `other` is around the system, at any depth."""
         outer = self._outer
         return outer is not None and (outer is other or outer.nesting_.is_inside(other))
@@ -96,7 +96,7 @@ class Nesting:
         is_reached_by_shutdown = system.block_.group is self._block.group and system.is_shutting_down_
         if not is_reached_by_shutdown:
             self._is_drained_by_block = True
-            system.drain()
+            system.public.drain()
             self._follow(deadline)
             self._follow_outer()
         await system.group.wait_over()
@@ -173,7 +173,7 @@ def is_refused_call(error: BaseException | None) -> bool:
     return error is not None and all(isinstance(each, ActorStopped | SystemStopped) for each in leaves(error))
 
 
-def _entered_by() -> tuple[Holder, System] | tuple[None, None]:
+def _entered_by() -> tuple[Holder, SystemCore] | tuple[None, None]:
     """Return the holder that is entering a manager in the current task, and the system that it belongs to."""
     if (holder := entering_holder()) is not None:
         return holder, holder.system

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from ._cell import Cell
-    from ._system import System
+    from ._system_core import SystemCore
     from ._timer_queue import TimerEntry
 
 SLOW_START: Final = 30.0
@@ -35,7 +35,7 @@ class SlowStarts:
 
     __slots__ = ("_due", "_is_test", "_system", "_timer")
 
-    def __init__(self, system: System) -> None:
+    def __init__(self, system: SystemCore) -> None:
         self._system = system
         self._is_test = system.slice.seconds == inf or hasattr(current_clock(), "autojump_threshold")
         self._timer: TimerEntry[Callable[[], None]] | None = None

@@ -7,6 +7,8 @@ import sys
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Final
 
+from actors._core._internals import core_of
+
 if TYPE_CHECKING:
     from collections.abc import Generator
 
@@ -52,8 +54,8 @@ def print_awaited_work(system: System) -> None:
     """Tell the person who has pressed Ctrl-C why the program has not ended yet, and how to end it."""
     from actors._core._idle._work import describe_work
 
-    work = describe_work(system)
-    waiting = f"Waiting at most {system.within_:g} s for the accepted work" + (f": {work}" if work else "")
+    work = describe_work(core_of(system))
+    waiting = f"Waiting at most {core_of(system).within_:g} s for the accepted work" + (f": {work}" if work else "")
     with suppress(OSError):  # Ctrl-C also ends the reader of a pipe, such as `tee`.
         new_line = "\n" if sys.stderr.isatty() else ""  # The terminal shows ^C, and perhaps a progress bar.
         print(f"{new_line}Interrupted. {waiting}. Press Ctrl-C again to cancel it.", file=sys.stderr, flush=True)  # noqa: T201

@@ -12,6 +12,7 @@ from itertools import pairwise
 from typing import TYPE_CHECKING, TypeAlias, final
 
 from actors._core._cell import Cell
+from actors._core._internals import cell_of
 
 from ._order import Step, Tie
 from ._references import Indirect, references_of
@@ -144,7 +145,7 @@ class Plan:
         if not isinstance(used, Cell) and used not in self.step_of:
             step = self.step_of[used] = Step(self.root)
             for ref in used.recipients_():
-                if (later := self.step_of.get(ref.mailbox_.cell.stop_target)) is not None:
+                if (later := self.step_of.get(cell_of(ref).stop_target)) is not None:
                     step.precede(later, Tie.REFERENCE)
         return self.step_of.get(used)
 

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
     from actors._core._cell import Cell
-    from actors._core._system import System
+    from actors._core._system_core import SystemCore
 
 MIN_CHECK_INTERVAL: Final = 0.05
 SECONDS_PER_BUSY_ACTOR: Final = 1e-5
@@ -33,7 +33,7 @@ class Source(NamedTuple):
 class Providers:
     """The providers of one shutdown. Each stands for its descendants too."""
 
-    def __init__(self, system: System, busy: Callable[[], list[Cell]]) -> None:
+    def __init__(self, system: SystemCore, busy: Callable[[], list[Cell]]) -> None:
         self._system = system
         self._busy = busy
         self._serving: set[Cell] = set()

@@ -9,6 +9,7 @@ from itertools import islice
 from types import FunctionType, MethodType
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias, cast
 
+from actors._core._internals import cell_of
 from actors._core._ref import Ref
 
 if TYPE_CHECKING:
@@ -56,7 +57,7 @@ def _search(values: list[Any], *, is_in_record: bool = False) -> References:
     for value in values:  # The list grows during the loop.
         kind = cast("type[object]", type(value))  # Unlike `isinstance`, this evaluates no lazy proxy.
         if issubclass(kind, Ref):
-            found.add(value.mailbox_.cell.stop_target)
+            found.add(cell_of(value).stop_target)
         elif hasattr(kind, "recipients_"):
             found.add(value)
         elif kind in (list, tuple, set, frozenset, dict):

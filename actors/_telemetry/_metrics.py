@@ -8,6 +8,7 @@ from math import inf
 from typing import TYPE_CHECKING, Final, final, get_args
 
 from actors._core._inspection import ActorStats
+from actors._core._internals import core_of
 from actors._core._message import DeadReason
 from actors._errors import InvalidSetting
 from lifecycle._metrics._collector import Collector
@@ -78,12 +79,12 @@ class ActorMetrics(Collector):
         if not 0 < every < inf:
             raise InvalidSetting(f"`every` must be a finite number of seconds above 0 (got {every!r})")
         super().__init__(METRICS)
-        self._system = system
-        if system.census is None:
-            group = system.root.group()
-            system.census = ActorStats(system)
-            group.spawn_cancellable(system.census.run, every, name="census")
-        self._census = system.census
+        self._system = core = core_of(system)
+        if core.census is None:
+            group = core.root.group()
+            core.census = ActorStats(core)
+            group.spawn_cancellable(core.census.run, every, name="census")
+        self._census = core.census
         self._workers = LabelLimiter()
 
     def samples_(self) -> Iterator[Sample]:

@@ -41,7 +41,7 @@ class Pause:
     @contextmanager
     def shown(self) -> Generator[None, None, None]:
         """List the worker for the metrics and the actor tree during the block."""
-        workers, cell = self._run.context.system.is_worker_paused_, self._run.context.cell_
+        workers, cell = self._run.context.cell_.system.is_worker_paused_, self._run.context.cell_
         workers[cell] = False
         try:
             yield
@@ -91,6 +91,6 @@ class Pause:
 
     def _announce(self) -> None:
         context = self._run.context
-        context.system.is_worker_paused_[context.cell_] = self.outage.is_paused
+        context.cell_.system.is_worker_paused_[context.cell_] = self.outage.is_paused
         self.changed.set()
         self.changed = trio.Event()

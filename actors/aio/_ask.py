@@ -13,6 +13,7 @@ from trio.lowlevel import in_trio_task
 from actors._core._current import current_cell
 from actors._core._deferred import take_inline_ask
 from actors._core._inline import PENDING, run_inline
+from actors._core._internals import queue_of
 from actors._core._ref import Ref
 from actors._core._reply import check_timeout
 from actors._mailbox._envelopes import INLINE
@@ -90,9 +91,9 @@ async def ask(
     if in_trio_task():
         return await ref.ask(msg, timeout=timeout)
     is_plain = getattr(type(ref), "ask", None) is _PLAIN_ASK  # unlike a pool, an entity or a mock
-    if not (is_plain and isinstance(ref, Ref) and ref.mailbox_.slice.thread == get_ident() and current_cell() is None):
+    if not (is_plain and isinstance(ref, Ref) and queue_of(ref).slice.thread == get_ident() and current_cell() is None):
         return await call(ref.ask(msg, timeout=timeout))
-    box = ref.mailbox_
+    box = ref._mailbox  # pyright: ignore[reportPrivateUsage]
     cell, slice_ = box.cell, box.slice
     seconds = inf if timeout is None else check_timeout(timeout)
     expires_at = inf if timeout is None else cell.system.clock_() + seconds

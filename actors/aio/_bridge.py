@@ -13,6 +13,7 @@ import trio
 from trio.lowlevel import RunVar
 
 from actors import aio
+from actors._core._internals import queue_of
 from actors._core._methods._ref_errors import explain_calls_on, explains_calls
 from actors._core._raises import declared_for, log_unreceived
 from actors._core._ref import Ref
@@ -180,7 +181,7 @@ class BridgedRef(Ref[M_contra]):
     __slots__ = ("_bridge", "_ref")
 
     def __init__(self, ref: Ref[M_contra], bridge: Bridge, /) -> None:
-        super().__init__(ref.mailbox_)
+        super().__init__(queue_of(ref))
         self._ref = ref
         self._bridge = bridge
         if explains_calls(ref):
@@ -207,7 +208,7 @@ class BridgedRef(Ref[M_contra]):
     async def ask(self, msg: Asked[M_contra, T], /, *, timeout: float | timedelta | None = None) -> T:  # noqa: ASYNC109
         def log_if_declared(error: BaseException) -> None:
             if isinstance(error, declared_for(msg)):
-                log_unreceived(self.mailbox_.cell, type(msg), error)
+                log_unreceived(self._mailbox.cell, type(msg), error)
 
         return await self._bridge.call(lambda: self._ref.ask(msg, timeout=timeout), log_if_declared)
 

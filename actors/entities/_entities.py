@@ -263,8 +263,8 @@ class EntityRef(Generic[M_contra]):
     def __hash__(self) -> int:
         return hash(self._entity)
 
-    def actor_class_(self) -> type[object]:
-        """See `Ref.actor_class_`."""
+    def _actor_class(self) -> type[object]:
+        """See `Ref._actor_class`."""
         return self._type.cls
 
     if not TYPE_CHECKING:

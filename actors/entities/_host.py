@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, ClassVar, Final, Never, final
 import trio
 
 from actors._core._actor import Actor
+from actors._core._internals import cell_of
 from actors._errors import ActorStopped
 from actors._stopping._infrastructure import wait_for_other_actors
 from actors._stopping._ranks import StopRank
@@ -141,5 +142,5 @@ class EntityHost(Actor[Never]):
 
 async def _require(child: AnyRef) -> None:
     """Crash the host, so that it is restarted, if someone else stops `child`."""
-    exit_ = await child.mailbox_.cell.wait_ended()
+    exit_ = await cell_of(child).wait_ended()
     raise ActorStopped(child.path, exit_)

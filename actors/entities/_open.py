@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 import attrs
 import trio
 
+from actors._core._internals import core_of
 from actors._errors import InvalidSetting, StartFailed
 from actors._stopping._slow_stop import internal_stop
 from actors._supervision._backoff import Backoff
@@ -124,11 +125,11 @@ async def host_entities(
         context = EntityContext(system, opened, registered, channels, settings, app)
         router = Router(context)
         context.entities = Entities(context, router)
-        host = Child[Any](EntityHost, context, router, cluster, name="host", shutdown=system.within_)
+        host = Child[Any](EntityHost, context, router, cluster, name="host", shutdown=core_of(system).within_)
         shown = ShownStore(admin_url(store), tuple(context.types))
         supervision = await _supervise(system, host)
         try:
-            with observed("entities", context.entities), system.showing_("entities", shown):
+            with observed("entities", context.entities), core_of(system).showing_("entities", shown):
                 yield context.entities
         finally:
             router.is_draining = True
@@ -150,7 +151,7 @@ def _check(types: Sequence[EntityType], channels: Mapping[str, Producer], cluste
 
 async def _supervise(system: System, host: Child[Any]) -> Supervision:
     names = ("entities" if number == 1 else f"entities-{number}" for number in count(1))
-    name = next(name for name in names if system.root.find(name) is None)
+    name = next(name for name in names if core_of(system).root.find(name) is None)
     try:
         return await system.supervise(_STRATEGY, host, name=name)
     except StartFailed as error:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final, final
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from actors._core._system import System
+    from actors._core._system_core import SystemCore
     from actors._core._timer_queue import TimerEntry
 
     from ._limits import Limits
@@ -31,7 +31,7 @@ class Timeouts:
 
     def __init__(
         self,
-        system: System,
+        system: SystemCore,
         limits: Limits,
         on_idle: Callable[[], None],
         on_long_request: Callable[[], None],

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Final, final
 import attrs
 import trio
 
+from actors._core._internals import core_of
 from lifecycle import MetricsUnavailable, Schedule
 
 from ._cached_read import CachedRead
@@ -107,7 +108,7 @@ class Panels:
         """Return the name and title of each available panel."""
         sources = self._sources
         given = {"channels": sources.channels, "schedules": sources.schedules, "leases": sources.leases}
-        available = {*found, *self._system.components_.values()}
+        available = {*found, *core_of(self._system).components_.values()}
         available |= {name for name, source in given.items() if source is not None}
         if self._schedules.get() or ((monitor := self.jobs.monitor) and monitor.has_schedules):
             available.add("schedules")

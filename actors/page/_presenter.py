@@ -17,6 +17,7 @@ import msgspec
 from actors._core._cell import Cell
 from actors._core._ended import EndedCell
 from actors._core._inspection import awaits_replacement, body_name
+from actors._core._internals import core_of
 from lifecycle._util._text import printable
 
 from ._text import MAX_TEXT, REDACTED, PublicText, public_path
@@ -90,7 +91,7 @@ class Presenter:
 
     def find(self, path: str, tree: FlatTree) -> Cell | None:
         """Return the actor that the client knows as `path`, or None. `tree` is a result of `self.tree`."""
-        cell = self._system.root.find(path)  # The tree may not have the newest actors yet.
+        cell = core_of(self._system).root.find(path)  # The tree may not have the newest actors yet.
         if cell is not None and not (self.redacted and _entity_of(cell) is not None):
             return cell
         position = tree.find(path)

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, final
 
 import trio
 
+from actors._core._internals import core_of
 from lifecycle._util._environment import id_random
 
 from ._tree_index import YieldTimer
@@ -63,7 +64,12 @@ class RateMeter:
         return mark, None if before is None else await _rates(before, now)
 
     async def _count(self, tree: FlatTree, listed_at: float) -> _Counts:
-        at, of_ended, handled, timer = trio.current_time(), self._system.handled_by_ended_, array("Q"), YieldTimer()
+        at, of_ended, handled, timer = (
+            trio.current_time(),
+            core_of(self._system).handled_by_ended_,
+            array("Q"),
+            YieldTimer(),
+        )
         for cell in tree.cells:
             if timer.expired:
                 await timer.yield_now()

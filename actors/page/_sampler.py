@@ -12,6 +12,8 @@ from typing import TYPE_CHECKING, Final, final
 import attrs
 import trio
 
+from actors._core._internals import core_of
+
 from ._history import ActorHistory, SampleBuffer
 from ._tree_index import FlatTree, TreeIndex, YieldTimer
 
@@ -179,7 +181,7 @@ class TreeSampler:
 
     def _total_rate(self, now: float, tree: FlatTree, handled: list[int]) -> float:
         """Measure the system's messages per second. Actors such as entities may start and stop between samples."""
-        total = self.system.handled_by_ended_
+        total = core_of(self.system).handled_by_ended_
         if tree is self.index.tree and self.index.is_current:
             total += sum(handled) - sum(handled[position] for position in tree.missing)
         elif tree is self.last.tree:  # Its rebuild was postponed, so the messages of new actors would be missed.

@@ -9,6 +9,7 @@ import attrs
 import trio
 
 from actors._core._inspection import body_name, walk
+from actors._core._internals import core_of
 
 from ._discovery import classify
 from ._text import MAX_NAME, printable_path
@@ -105,12 +106,12 @@ class TreeIndex:
     @property
     def is_current(self) -> bool:
         """Whether no actor has started or stopped since the last rebuild began."""
-        return self._changes == self._system.changes
+        return self._changes == core_of(self._system).changes
 
     async def refresh(self) -> FlatTree:
         """Return the tree, rebuilding it if it changed. Always a checkpoint; yields once per time slice."""
         async with self._lock:
-            began, changes = time.perf_counter(), self._system.changes
+            began, changes = time.perf_counter(), core_of(self._system).changes
             if self._changes != changes and began >= self._next_rebuild_at:
                 self.tree = await read_tree(self._system)
                 self._changes = changes
@@ -143,7 +144,7 @@ async def read_tree(system: System) -> FlatTree:
                 infrastructure.pop()
             infrastructure.append(top)
 
-    for cell, level, path, width in walk(system, with_missing=True):
+    for cell, level, path, width in walk(core_of(system), with_missing=True):
         if timer.expired:
             await timer.yield_now()
         position = len(tree.cells)

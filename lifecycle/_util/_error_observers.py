@@ -52,7 +52,7 @@ def report_caught(
 ) -> None:
     """Report that `error` was absorbed at `place`, such as an actor's path.
 
-    `system` is that of the actor, if any. `job` identifies the job or stored message whose attempt has failed.
+    `system` is the actor's `SystemCore`, if any. `job` identifies the job or stored message whose attempt has failed.
     """
     if OBSERVATIONS and error is not None and (owner := _owner(system)) is not None:
         owner.failures.add(error, place, job, excuse)

@@ -173,7 +173,7 @@ async def busy(ref: Ref[Any]) -> trio.Event:
 
 def cell_of(ref: Ref[Any]) -> Cell:
     """Return the actor's internal state."""
-    return ref.mailbox_.cell
+    return ref._mailbox.cell
 
 
 async def outcome_of(call: Any, *args: Any) -> Any:

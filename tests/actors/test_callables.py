@@ -257,7 +257,7 @@ async def test_async_function_is_refused_when_it_is_passed(kind):
             (TypeError, lifecycle.coalesce),
             (TypeError, Group("group").hash_by),
             (TypeError, system.deadline.subscribe),
-            (TypeError, lambda fn: system.call_soon(fn, None)),
+            (TypeError, lambda fn: system._core.call_soon(fn, None)),
             (TypeError, aio.lifespan),
             (TypeError, lambda fn: Links(Identity("node"), print, admit=fn)),
             (TypeError, lambda fn: system.service.lanes.start_thread(print, name="thread", wake=fn)),
@@ -283,7 +283,7 @@ def test_simulated_accepts_a_decorated_test(kind):
 async def test_partials_keep_the_name_mailbox_and_message_classes():
     async with open_test_system() as system:
         actor = await system.spawn(nested_partial(Doubler))
-        assert (actor.path, actor.mailbox_.cell.mailbox.spec.limit) == ("/Doubler-1", 7)
+        assert (actor.path, actor._mailbox.cell.mailbox.spec.limit) == ("/Doubler-1", 7)
         for wrap in nested_partial, without_wraps:
             with pytest.raises(MessageRefused):
                 await (await system.spawn(wrap(doubler))).ask(Request())

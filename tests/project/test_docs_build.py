@@ -38,7 +38,7 @@ def test_docs_build_without_warnings(tmp_path: Path) -> None:
     entries = {name: entries_of(document) for name, document in site.items()}
     documented = {entry for found in entries.values() for entry in found}
     assert {"actors.System.spawn", "actors.Actor.started", "lifecycle.TaskGroup.spawn"} <= documented
-    assert documented & {*HIDDEN, "actors.System.note_cut", "actors.Supervisor.child_down"} == set()
+    assert documented & {*HIDDEN, "actors.Supervisor.child_down"} == set()
     assert [entry for entry in documented if entry.endswith("_")] == []
     assert [name for name, found in entries.items() if len(found) > MAX_ENTRIES_PER_PAGE] == []
 
@@ -108,7 +108,7 @@ def names(rule):
         ("ask", None),
         ("join()", None),
         ("app.py", None),
-        ("System.note_cut", None),
+        ("Supervisor.child_down", None),
         ("TaskRecord", None),
         ("pykka.Actor", None),
         ("Actor | None", None),

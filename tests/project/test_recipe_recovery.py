@@ -92,7 +92,7 @@ class Harness:
         has_crashed = False
         for system in self.systems:
             for path in started_actors(system, body):
-                system.root.find(path).context.start_soon(fail)
+                system._core.root.find(path).context.start_soon(fail)
                 has_crashed = True
         return has_crashed
 

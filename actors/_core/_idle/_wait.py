@@ -28,7 +28,7 @@ from lifecycle._util._logs import get_logger
 from ._work import describe_work, is_busy, is_caller_work, runners_of
 
 if TYPE_CHECKING:
-    from actors._core._system import System
+    from actors._core._system_core import SystemCore
 
     from ._work import Runner
 
@@ -54,7 +54,7 @@ class ChildProcess(Protocol):
         ...
 
 
-async def wait_idle(system: System) -> None:
+async def wait_idle(system: SystemCore) -> None:
     """Implement `System.wait_idle`."""
     here = current_cell()
     if here is not None and here.system is system and is_caller_work(here):
@@ -68,7 +68,7 @@ async def wait_idle(system: System) -> None:
 class IdleWait(trio.abc.Instrument):
     """One wait until no actor has work or, in a shutdown, until no actor is left. With `logs`, it logs if cut short."""
 
-    def __init__(self, system: System, *, logs: bool) -> None:
+    def __init__(self, system: SystemCore, *, logs: bool) -> None:
         self._system = system
         self._logs = logs
         self._began = system.clock_()
@@ -166,7 +166,7 @@ class IdleWait(trio.abc.Instrument):
             _log.warning(text, system.name, event, waited, work, extra={"system": system.name})
 
 
-def _child_processes(system: System) -> dict[ChildProcess, Cell]:
+def _child_processes(system: SystemCore) -> dict[ChildProcess, Cell]:
     """Return the system's child processes, each with its proxy."""
     found: dict[ChildProcess, Cell] = {}
     for each in runners_of(system):

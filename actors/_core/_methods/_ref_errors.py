@@ -23,7 +23,7 @@ _MAX_SPELLINGS: Final = 3
 
 
 def explain_calls_on(ref: Any) -> None:
-    """Make a missing attribute of `ref`, whose class defines `actor_class_`, raise `missing_attribute`."""
+    """Make a missing attribute of `ref`, whose class defines `_actor_class`, raise `missing_attribute`."""
     if not explains_calls(ref):
         ref.__class__ = _explaining_subclass(ref.__class__)
 
@@ -63,7 +63,7 @@ def missing_attribute(ref: Any, name: str) -> AttributeError:
     """Return the error for `ref.<name>`, with the right spelling if the recipient has a method of that name."""
     problem = f"{type(ref).__name__!r} object has no attribute {name!r}"
     is_public = not (name.startswith("_") or name.endswith("_"))  # Libraries probe objects for the other names.
-    advice = _advice(ref.actor_class_(), name) if is_public else None
+    advice = _advice(ref._actor_class(), name) if is_public else None
     return AttributeError(problem if advice is None else f"{problem}. {advice}", name=name, obj=ref)
 
 

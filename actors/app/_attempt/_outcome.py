@@ -5,7 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, Literal, TypeAlias
 
 from actors._job_table._values import Failure, Settlement
-from actors._workers._failures import is_listed, is_permanent, is_refusal_by_shutdown
+from actors._stopping._refusals import is_refusal_by_shutdown
+from actors._workers._failures import is_listed, is_permanent
 from actors.app._queues import EnqueueFailed
 from actors.app._retry import Retry, is_snooze, retry_delay
 from lifecycle import leaves

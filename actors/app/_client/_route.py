@@ -199,7 +199,7 @@ class Route:
         if not (running := self._running.get()):
             return None
         cell = current_cell()
-        return next((each for each in running if cell is not None and each.system is cell.system), running[-1])
+        return next((each for each in running if cell is not None and each.system is cell.system.public), running[-1])
 
     def started(self) -> RunningApp | None:
         """Like `running`, for a caller that needs the app itself, which an override then starts."""

@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias, final
 import attrs
 import trio
 
+from actors._core._internals import core_of
 from actors._errors import SystemStopped
 from actors.aio._bridge import LOOP_BORROWER
 
@@ -211,7 +212,7 @@ class BlockApps:
                 await self._move_to_newest()
 
     async def _move_to_newest(self) -> None:
-        shutdown_time = 0.0 if (host := self._host) is None else host.system.within_
+        shutdown_time = 0.0 if (host := self._host) is None else core_of(host.system).within_
         with move_on_after_real_time(ENTITY_TIMEOUT + shutdown_time):
             while not self._moving.acquire(blocking=False):  # noqa: ASYNC110 (its holder is on another event loop)
                 await trio.sleep(0.001)

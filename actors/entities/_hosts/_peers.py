@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Final, cast, final
 import trio
 
 from actors._core._actor import Actor
+from actors._core._internals import cell_of, queue_of
 from actors._core._reply import Ask
 from actors._errors import ActorError
 from actors.entities._errors import path_of
@@ -145,7 +146,7 @@ class Peer:
 
     @property
     def is_linked(self) -> bool:
-        return self._gateway is not None and self._gateway.mailbox_.is_running
+        return self._gateway is not None and queue_of(self._gateway).is_running
 
     def is_unreachable(self) -> bool:
         now = trio.current_time()
@@ -167,7 +168,7 @@ class Peer:
                         pass  # One of the nodes is restarting.
                     else:
                         router.flush()
-                        await gateway.mailbox_.cell.wait_ended()
+                        await cell_of(gateway).wait_ended()
                     await trio.sleep(LOOKUP_RETRY_DELAY)
         finally:
             self._gateway = None
@@ -176,7 +177,7 @@ class Peer:
 
     def tell(self, hint: object) -> None:
         if self._gateway is not None and self.is_linked:
-            self._gateway.mailbox_.offer((hint, None, None))
+            queue_of(self._gateway).offer((hint, None, None))
 
     async def notify(self, notice: AtStake) -> bool:
         """Return whether the host has received `notice`."""
@@ -205,7 +206,7 @@ class Peer:
         return None
 
     def submit(self, call: Call, /) -> str | Exception | None:
-        if self._gateway is None or not self._gateway.mailbox_.is_running:
+        if self._gateway is None or not queue_of(self._gateway).is_running:
             return f"its owner, node {self.record.node!r}, is unreachable"
         attempt = self._context.new_id()
         if call.request_id is None:  # With an ID, the call can be retried even if the link breaks before the reply.
@@ -226,7 +227,7 @@ class Peer:
             deadline=self._on_its_clock(call.deadline) if call.has_strict_deadline else None,
             waited=max(0.0, self._context.clock.now() - call.made),
         )
-        box = self._gateway.mailbox_
+        box = queue_of(self._gateway)
         ask = _ForwardedCall(invoke, box.cell, call, self)
         try:
             if not box.offer((invoke, None, ask)):

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final, final
 import attrs
 import trio
 
+from actors._core._internals import core_of
 from actors._errors import InvalidSetting
 from actors.entities._errors import store_problem
 from actors.entities._partition_map import CHANNEL_PREFIX, partitions_of
@@ -89,7 +90,7 @@ class EntityContext:
         self.drain_time: float = 5.0 if app is None else 1.0
         """The seconds before the shutdown deadline at which requests are refused, even if other actors still need
         them. An app serves its jobs nearly to their deadline."""
-        self.system = system
+        self.system = core_of(system)
         self.store = store
         self.settings = settings
         self.types: dict[str, EntityType] = {each.name: each for each in types}

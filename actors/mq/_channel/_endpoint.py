@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Generic, Literal, Self, TypeVar, final
 
 import trio
 
+from actors._core._internals import cell_of
 from actors._stopping._slow_stop import internal_stop
 from actors.mq._errors import ClientClosed, CloseFailed
 
@@ -92,7 +93,7 @@ class ChannelEndpoint(Generic[E]):
             try:
                 await self._prepare_close()
             finally:  # closing continues even if the caller is cancelled
-                self._actor.mailbox_.cell.end("stop")
+                cell_of(self._actor).end("stop")
                 self._engine.shut("it was closed")
             with internal_stop():
                 await self._actor.stop()

@@ -98,7 +98,7 @@ def _flatten_numpy(numpy: Any, value: Any) -> tuple[Layout, memoryview]:
 def _as_numpy(numpy: Any, value: object) -> Any:
     """Convert a tensor to a NumPy array, without copying if it is in CPU memory."""
     name = type(value).__name__
-    if getattr(type(value), "is_reference_", False):
+    if getattr(type(value), "_is_reference", False):
         from transport.wire._custom import NOT_STORABLE
 
         raise UnsupportedValue(NOT_STORABLE)

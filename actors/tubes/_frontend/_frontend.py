@@ -78,7 +78,7 @@ class Frontend(Actor[Connect]):
 
     async def started(self) -> None:
         context, cell = self.context, self.context.cell_
-        report_crash = partial(context.system.count_crash, cell, event="closed a connection after an error")
+        report_crash = partial(context.cell_.system.count_crash, cell, event="closed a connection after an error")
         self._dispatcher = Dispatcher(self._server.owners, cell.mailbox.slice.clock, report_crash)
         for listener in self._listeners:
             listener.setblocking(False)

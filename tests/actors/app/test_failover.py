@@ -229,7 +229,7 @@ async def test_a_restart_of_the_fetcher_or_the_heartbeat_interrupts_no_job(simul
     async with shop.app.open():
         for _ in range(4):
             await trio.sleep(7)
-            cell = shop.app.system.root.find(path)
+            cell = shop.app.system._core.root.find(path)
             cell.supervisor.context.cell_.mailbox.post(RestartWanted(cell))
         await until(lambda: len(shop.ends) == 8, within=60)
     assert sorted(shop.starts) == [*range(8)]

@@ -159,8 +159,8 @@ async def test_scheduling_slice_has_a_time_limit(system: System, body: Any, step
             passes[steps.count] += 1
             now += 20e-6
 
-    system.slice.clock = lambda: now
-    system.slice.seconds = 50e-6
+    system._core.slice.clock = lambda: now
+    system._core.slice.seconds = 50e-6
     target = await system.spawn(body, Slow())
     for n in range(30):
         target.tell(Note(n))

@@ -318,7 +318,7 @@ async def press_ctrl_c_in_a_start(kind, body, position):
     try:
         async with open_system() as system:
             supervision, keys = await system.supervise(one_for_one()), await system.per_key(body)
-            system.slice.left, system.slice.end = 10, float("inf")  # The start must not yield first.
+            system._core.slice.left, system._core.slice.end = 10, float("inf")  # The start must not yield first.
             sys.setprofile(profile)
             try:
                 if kind == "spawn":

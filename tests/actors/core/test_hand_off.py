@@ -201,7 +201,7 @@ def test_messages_end_once_and_keep_their_order(script, inline, seed):
 def explore_hand_offs(monkeypatch):
     """The explorer yields after each message, which covers every order that a hand-off can produce, but makes none."""
     monkeypatch.setattr(
-        "actors.testing._explore._schedule_run._yield_often", lambda system: setattr(system.slice, "messages", 3)
+        "actors.testing._explore._schedule_run._yield_often", lambda system: setattr(system._core.slice, "messages", 3)
     )
 
 

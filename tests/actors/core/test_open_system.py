@@ -306,7 +306,7 @@ class SlowToStart(Member):
 async def test_spawn_during_shutdown_exits_the_block_normally(how: str) -> None:
     journal: list[str] = []
     async with small_system() as system:
-        system.timers.call_after(0.5, system.drain)
+        system._core.timers.call_after(0.5, system.drain)
         if how == "pool":
             await system.pool(SlowToStart, journal, size=2)
         elif how == "supervise":

@@ -83,7 +83,7 @@ async def test_a_failed_start_leaves_no_trace() -> None:
             with pytest.raises(StartFailed):
                 await system.spawn(Slow, True, name="x", needs=[other])
             assert system.dump().actors == system.dump().actors[:1]
-            assert system.group.task_count == 1
+            assert system._core.group.task_count == 1
         await system.spawn(Doer, name="x")
         await other.stop()
     assert system.report.is_healthy()
@@ -108,7 +108,7 @@ async def test_a_cancelled_spawn_leaves_nothing() -> None:
             with trio.move_on_after(0.5) as scope:
                 await system.spawn(body, name="x")
             assert scope.cancelled_caught
-            assert system.group.task_count == 0
+            assert system._core.group.task_count == 0
         with trio.move_on_after(0.5):
             await system.spawn(Slow, False, journal, name="x")
         assert journal == ["started child", "killed child"]
@@ -215,7 +215,7 @@ async def test_a_kill_ends_a_start() -> None:
 
         nursery.start_soon(spawn)
         await settled()
-        (cell,) = system.group.records()
+        (cell,) = system._core.group.records()
         cell.end("kill")
         await settled()
         assert trio.current_time() == 0

@@ -123,7 +123,7 @@ async def test_a_cancelled_timer_sends_nothing(actor_system: System) -> None:
     assert not timer.cancel()
     await settled(10)
     assert times == [1, 2]
-    assert len(actor_system.timers) == 0
+    assert len(actor_system._core.timers) == 0
 
 
 async def test_timers_end_with_their_actor(actor_system: System) -> None:
@@ -134,7 +134,7 @@ async def test_timers_end_with_their_actor(actor_system: System) -> None:
     await settled(2.5)
     await owner.stop()
     await settled(10)
-    assert (times, timer.active, len(actor_system.timers)) == ([1, 2], False, 0)
+    assert (times, timer.active, len(actor_system._core.timers)) == ([1, 2], False, 0)
     context = cell_of(owner).context
     with pytest.raises(ActorStopped):
         context.send_after(1, Tick(), to=clock)
@@ -148,7 +148,7 @@ async def test_restart_cancels_timers(actor_system: System) -> None:
     await settled(1.5)
     await crash(ref)
     await settled(10)
-    assert (ref.generation, times, len(actor_system.timers)) == (2, [1], 0)
+    assert (ref.generation, times, len(actor_system._core.timers)) == (2, [1], 0)
 
 
 async def test_a_tick_that_is_queued_outlives_its_timer(actor_system: System) -> None:

@@ -73,7 +73,7 @@ async def test_crash_during_a_put_is_reported_and_keeps_the_mailbox(actor_classe
         producer.ref.tell(PutMessages(None))
         producer.ref.tell(PutMessages([Outgoing(b"next")]))
         assert await consume(consumer, 1) == [b"next"]
-        assert (producer.ref.generation, producer.ref.mailbox_.cell.system.dead_letters.count) == (3, 1)
+        assert (producer.ref.generation, producer.ref._mailbox.cell.system.dead_letters.count) == (3, 1)
 
 
 async def test_handler_can_be_called_from_another_behavior(a, monkeypatch):
@@ -187,7 +187,7 @@ async def test_direct_calls_count_as_the_actors_traffic(a):
     async with a.kv.producer("jobs") as producer, a.kv.consumer("jobs") as consumer:
         await producer.put_many(numbers(7))
         await consume(consumer, 5)
-        assert (producer.ref.mailbox_.cell.handled, consumer.ref.mailbox_.cell.handled) == (7, 5)
+        assert (producer.ref._mailbox.cell.handled, consumer.ref._mailbox.cell.handled) == (7, 5)
 
 
 @pytest.mark.parametrize("raises", [False, True])

@@ -154,7 +154,7 @@ async def test_restart_preserves_mailbox_and_siblings(tmp_path: Path) -> None:
         ref.tell(Do(lambda _: until.wait()))
         ref.tell(DoNow(lambda _: journal.append("queued")))
         assert (await page.post("/actor/restart", {"path": "/a"})).status == 200
-        await eventually(lambda: ref.mailbox_.cell.halting)  # after the current message
+        await eventually(lambda: ref._mailbox.cell.halting)  # after the current message
         until.set()
         await eventually(lambda: "queued" in journal)
         assert journal == ["started a", "started b", "restarting a", "started a", "queued"]

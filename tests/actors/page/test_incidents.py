@@ -55,7 +55,7 @@ async def test_a_replacement_that_cannot_start_is_listed_until_one_does(actor_sy
 
     starts = []
     await crash_loop(actor_system, 10, Child(Flaky, name="flaky"))
-    actor_system.root.find("/shop/flaky").child_failed([OSError("lost")])
+    actor_system._core.root.find("/shop/flaky").child_failed([OSError("lost")])
     screen = Screen(actor_system)
     for seconds, state, restarts in (15, "restarting", 4), (60, "idle", 7):
         await trio.sleep(seconds)

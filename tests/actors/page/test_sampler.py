@@ -125,7 +125,7 @@ async def test_actor_history_is_backfilled(actor_system: System) -> None:
         for number in range(10):
             ref.tell(Note(number))
         await settled(SNAPSHOT_INTERVAL)
-    cell = ref.mailbox_.cell
+    cell = ref._mailbox.cell
     assert [sample[1:] for sample in sampler.track(cell).since(0)] == [(2, 0)] * 3
     await settled(1)
     await sampler.sample()
@@ -142,18 +142,18 @@ async def test_history_reuses_slots_of_stopped_actors(actor_system: System) -> N
     b = await actor_system.spawn(Doer, name="b")
     await record(0, 1000, 7)
     await record(10, 2000, 17)
-    assert archive.samples(a.mailbox_.cell) == [(10, 100, 0)]
-    old = a.mailbox_.cell
+    assert archive.samples(a._mailbox.cell) == [(10, 100, 0)]
+    old = a._mailbox.cell
     await a.stop()
     c = await actor_system.spawn(Doer, name="c")
     await record(20, 27, 5)
     await record(30, 47, 6)
     assert archive.samples(old) == []
-    assert archive.samples(b.mailbox_.cell) == [(10, 1, 0), (20, 1, 0), (30, 2, 0)]
-    assert archive.samples(c.mailbox_.cell) == [(30, 0.1, 0)]
+    assert archive.samples(b._mailbox.cell) == [(10, 1, 0), (20, 1, 0), (30, 2, 0)]
+    assert archive.samples(c._mailbox.cell) == [(30, 0.1, 0)]
     for number in range(2 * MAX_SNAPSHOTS):
         await record(40 + number, 2**32 * number, number)
-    assert len(archive.samples(b.mailbox_.cell)) == MAX_SNAPSHOTS - 1
+    assert len(archive.samples(b._mailbox.cell)) == MAX_SNAPSHOTS - 1
 
 
 async def test_sampling_yields_whenever_its_time_slice_has_expired(actor_system: System, monkeypatch) -> None:

@@ -69,7 +69,7 @@ async def test_viewer_sees_the_shutdown_and_does_not_delay_it():
             await update(page)
             page.system.stop()
             assert (await updates_until_closed(page))[-1]["head"]["left"] > 0
-            assert slow.mailbox_.cell.exit is not None
+            assert slow._mailbox.cell.exit is not None
     assert page.system.report.is_healthy()
 
 
@@ -85,5 +85,5 @@ async def test_dashboard_with_siblings_stops_in_normal_order():
             await update(other)
             page.system.stop()
             await updates_until_closed(other)
-            assert slow.mailbox_.cell.exit is None
+            assert slow._mailbox.cell.exit is None
             release.set()

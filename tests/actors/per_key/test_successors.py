@@ -190,7 +190,7 @@ async def test_a_refusal_by_the_shutdown_is_not_retried(autojump_clock, action):
     async with open_system() as system:
         keys = await system.per_key(Writer, Ledger(start=2), mailbox=Mailbox(1))
         keys.tell("a", Writer.add(0, 0))
-        system.timers.call_after(1, system.drain)
+        system._core.timers.call_after(1, system.drain)
         for _ in ("blocked", "new"):
             with pytest.raises(ActorStopped):
                 await getattr(keys, action)("a", Writer.add(0, 1))

@@ -85,7 +85,7 @@ async def run_in_lane(system):
 
 async def start_task(system):
     await begin_shutdown(system)
-    system.group.spawn(trio.sleep, 0)
+    system._core.group.spawn(trio.sleep, 0)
 
 
 @pytest.mark.parametrize(

@@ -300,7 +300,7 @@ async def tear_down(script: list[tuple[str, int, float]], end: str, inline: bool
         await settled()
     assert system.report is not None
     assert all(cell.exit is not None for cell in world.cells)
-    assert system.group.over
+    assert system._core.group.over
     totals = system.report.totals()
     body = 1 if end == "raise" and totals.total > len(world.cells) else 0
     assert totals.total == len(world.cells) + body

@@ -226,7 +226,7 @@ async def test_two_failures_at_once_restart_a_group_once(actor_system: System) -
         supervision.child(name, Member).tell(raises())
     await settled()
     assert [ref.alive for ref in supervision.children()] == [True] * 3
-    assert [ref.mailbox_.cell.generation for ref in supervision.children()] == [2, 2, 2]
+    assert [ref._mailbox.cell.generation for ref in supervision.children()] == [2, 2, 2]
 
 
 @pytest.mark.parametrize(

@@ -233,7 +233,7 @@ def test_schedules_alternate_inline_and_queued_dispatch() -> None:
     ways: list[bool] = []
 
     async def test(system: System) -> None:
-        ways.append(system.inline)
+        ways.append(system._core.inline)
 
     explore(test, schedules=3)
     explore(test, schedules=2, inline=False)

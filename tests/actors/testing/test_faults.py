@@ -314,7 +314,7 @@ async def test_framework_messages_get_no_faults(actor_system: System) -> None:
     ended: list[str] = []
     watching = await actor_system.spawn(FaultPlan(1, drop=1.0).wrap(Watching), ended)
     other = await open_probe(actor_system, Note)
-    watching.mailbox_.cell.context.watch(other.ref)
+    watching._mailbox.cell.context.watch(other.ref)
     await other.ref.stop()
     await trio.sleep(1)
     assert ended == ["stopped"]

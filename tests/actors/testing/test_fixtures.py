@@ -48,13 +48,13 @@ async def test_a_test_has_a_system_on_a_virtual_clock(actor_system: System) -> N
     assert trio.current_time() == 0
     assert await (await actor_system.spawn(Three)).ask(Get()) == 3
     await trio.sleep(86_400)
-    assert actor_system.inline
+    assert actor_system._core.inline
 
 
 async def test_a_test_can_run_with_inline_dispatch_and_without(
     actor_system_both: System, inline_dispatch: bool
 ) -> None:
-    assert actor_system_both.inline is inline_dispatch
+    assert actor_system_both._core.inline is inline_dispatch
     assert await (await actor_system_both.spawn(Three)).ask(Get()) == 3
 
 
@@ -66,7 +66,7 @@ def test_both_dispatch_modes_are_collected(request) -> None:
 
 @pytest.mark.actor_system(inline=False, shutdown_within=77)
 async def test_a_mark_sets_options(actor_system: System) -> None:
-    assert not actor_system.inline
+    assert not actor_system._core.inline
     actor_system.drain()
     assert actor_system.deadline.end == 77
 

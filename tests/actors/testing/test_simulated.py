@@ -71,7 +71,7 @@ def test_both_ways_of_dispatch_are_run() -> None:
     @simulated(examples=2, inline="both")
     async def test(system: System) -> None:
         await trio.lowlevel.checkpoint()
-        ways.append(system.inline)
+        ways.append(system._core.inline)
 
     test()
     assert ways == [True, False, True, False]
@@ -124,7 +124,7 @@ def test_failing_example_shows_how_to_reproduce_it() -> None:
     @simulated(seed=100, examples=50, inline="both")
     async def test(system: System) -> None:
         await trio.lowlevel.checkpoint()
-        assert system.inline or system.random.random() < 0.8
+        assert system._core.inline or system.random.random() < 0.8
 
     with pytest.raises(AssertionError) as caught:
         test()
@@ -137,7 +137,7 @@ def test_failing_example_shows_how_to_reproduce_it() -> None:
 def test_each_example_is_checked_at_its_end() -> None:
     @simulated()
     async def test(system: System) -> None:
-        system.group.spawn_service(trio.sleep, 100)
+        system._core.group.spawn_service(trio.sleep, 100)
 
     with pytest.raises(UncleanSystem, match="unhealthy"):
         test()

@@ -211,7 +211,7 @@ def test_block_exception_propagates_unwrapped() -> None:
 @pytest.mark.parametrize("inline", [True, False])
 def test_inline_dispatch_can_be_switched_off(inline: bool) -> None:
     async def body(system: System) -> None:
-        assert system.inline is inline
+        assert system._core.inline is inline
         supervision = await system.supervise(one_for_one(), Child(Counter, name="one"))
         assert await supervision.child("one", Counter).ask(Add(1)) == 1
 

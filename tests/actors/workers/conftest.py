@@ -94,7 +94,7 @@ class Tube(Queue):
 
     async def _connect(self, _address):
         client = await self._served.connect()
-        self._connections[current_cell().system].append(client)
+        self._connections[current_cell().system.public].append(client)
         return client
 
     @asynccontextmanager

@@ -74,7 +74,7 @@ async def test_every_node_sees_the_same_members_live(place: ClusterEnvironment, 
         a, b, c = members
         await hire(*members)
         assert identities(a) == identities(b) == identities(c) == {"//a/worker", "//b/worker", "//c/worker"}
-        await (await seen(b, 3)).members[0].mailbox_.cell.system.spawn(Worker, [], name="idle")  # in no group
+        await (await seen(b, 3)).members[0]._mailbox.cell.system.public.spawn(Worker, [], name="idle")  # in no group
         mine = next(ref for ref in (await seen(b, 3)).members if ref.path == "/worker")
         assert b.node.group("workers", Worker).leave(mine)
         for member in members:
@@ -114,7 +114,7 @@ async def test_reconnect_resynchronizes_group_members(place: ClusterEnvironment,
         b.node.group("workers", Worker).leave(b.system.find("/worker", Worker))
         await a.node.wait_for("b")
         await eventually(lambda: [ref.path for ref in group.members if ref.path[:2] == "//"] == ["//b/other"])
-        assert stays.alive, stays.mailbox_.cell.exit
+        assert stays.alive, stays._mailbox.cell.exit
 
 
 async def test_hash_routing_agrees_across_nodes(place: ClusterEnvironment, autojump_clock: MockClock) -> None:

@@ -35,7 +35,7 @@ async def test_messages_that_arrive_throughout_a_restart_are_handled(caplog):
     async def wake_reader():
         """A message in every step of the scheduler would fill the mailbox, so only wake its reader as one does."""
         while True:
-            mirror.mailbox_.wake()
+            mirror._mailbox.wake()
             await trio.lowlevel.checkpoint()
 
     async with open_test_system(shutdown_within=LONG) as system, trio.open_nursery() as nursery:

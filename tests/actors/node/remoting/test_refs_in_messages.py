@@ -244,7 +244,7 @@ async def test_a_stopped_actor_keeps_its_identity(autojump_clock):
         await room.ask(Join(member))
         await member.stop()
         assert await room.ask(Members()) == [member]
-        cell = weakref.ref(member.mailbox_.cell)
+        cell = weakref.ref(member._mailbox.cell)
         del member
         gc.collect()
         assert cell() is None
@@ -300,7 +300,7 @@ async def test_only_the_peer_that_received_a_ref_may_use_it(autojump_clock):
         listener = await open_probe(third, Line)
         c.export(listener.ref, "listener", takes=[Line])
         remote = await pair.b.find("listener", None, at="c")
-        remote.mailbox_.offer((Line("hello"), member.ref.mailbox_.cell, None))  # With the member as its sender.
+        remote._mailbox.offer((Line("hello"), member.ref._mailbox.cell, None))  # With the member as its sender.
         await listener.expect(Line)
         with pytest.raises(MessageRefused):
             await listener.sender.ask(Line("no"))

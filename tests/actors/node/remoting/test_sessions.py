@@ -195,7 +195,7 @@ async def test_node_survives_keeper_restart(autojump_clock: trio.abc.Clock) -> N
     async with open_pair() as pair:
         ref = await exported(pair, [])
         keeper = pair.there.find("/net/node", NodeActor)
-        keeper.mailbox_.cell.child_failed([Crash()])
+        keeper._mailbox.cell.child_failed([Crash()])
         await trio.sleep(0.5)
         assert keeper.generation == 2
         pair.cable.plug()
