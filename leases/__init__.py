@@ -70,18 +70,13 @@ if TYPE_CHECKING:
         WatchLost as WatchLost,
     )
     from ._ids._allocator import IdAllocator as IdAllocator, IdsSnapshot as IdsSnapshot
-    from ._ids._block import IdRewind as IdRewind, RewindReason as RewindReason
     from ._ids._cache import BlockCache as BlockCache
     from ._keepalive._handle import Holding as Holding, LeaseHandle as LeaseHandle, LossEvent as LossEvent
     from ._keepalive._manager import LeaseManager as LeaseManager
     from ._keepalive._metrics import LeaseMetrics as LeaseMetrics
     from ._keepalive._registry_entry import LossReason as LossReason
     from ._keepalive._settings import KeepaliveSettings as KeepaliveSettings
-    from ._keepalive._snapshot import (
-        KeptBackend as KeptBackend,
-        KeptLease as KeptLease,
-        LeaseManagerSnapshot as LeaseManagerSnapshot,
-    )
+    from ._keepalive._snapshot import LeaseManagerSnapshot as LeaseManagerSnapshot
     from ._leases import Leases as Leases, open_leases as open_leases
     from ._membership._member import Member as Member, MemberInfo as MemberInfo
     from ._membership._members import (
@@ -129,21 +124,16 @@ if TYPE_CHECKING:
     )
     from ._watch._hub import WatchHub as WatchHub
     from ._watch._settings import HubSettings as HubSettings
-    from ._watch._snapshot import HubCounts as HubCounts, HubSnapshot as HubSnapshot, PrefixSnapshot as PrefixSnapshot
+    from ._watch._snapshot import HubSnapshot as HubSnapshot
     from ._watch._view import PrefixView as PrefixView, Resynced as Resynced
     from .etcd._store import EtcdStore as EtcdStore
-    from .memory import MemoryFaults as MemoryFaults, MemoryStore as MemoryStore
+    from .memory import MemoryStore as MemoryStore
     from .memory._client import MemoryClient as MemoryClient
     from .memory._store import MemoryState as MemoryState
     from .payload import MemoryPayloads as MemoryPayloads
-    from .payload._coordinated import CoordinatedPayloads as CoordinatedPayloads
     from .payload._open import open_payloads as open_payloads
     from .payload._redis._store import RedisPayloads as RedisPayloads
-    from .payload._store import (
-        InstantPayloads as InstantPayloads,
-        PayloadStore as PayloadStore,
-        PayloadUsage as PayloadUsage,
-    )
+    from .payload._store import PayloadStore as PayloadStore, PayloadUsage as PayloadUsage
     from .sqlite._store import SqliteStore as SqliteStore
 else:
     from _tenure.shadowing import explain_shadowing

@@ -18,9 +18,7 @@ if TYPE_CHECKING:
         BudgetKeyInUse as BudgetKeyInUse,
         BudgetKeysExhausted as BudgetKeysExhausted,
         BudgetRefusal as BudgetRefusal,
-        BudgetRule as BudgetRule,
         DifferentTree as DifferentTree,
-        Dimension as Dimension,
         PermitSpent as PermitSpent,
         QueueClosed as QueueClosed,
         QueueInvalid as QueueInvalid,
@@ -33,36 +31,11 @@ if TYPE_CHECKING:
     from ._diagnostics._diagnostics import (
         DiagnosticsOptions as DiagnosticsOptions,
         DiagnosticsSnapshot as DiagnosticsSnapshot,
-        diagnose as diagnose,
     )
     from ._diagnostics._metrics import RuntimeMetrics as RuntimeMetrics
     from ._diagnostics._sampler import DiagnosticsSampler as DiagnosticsSampler
-    from ._diagnostics._sections import (
-        BudgetsSection as BudgetsSection,
-        ComponentSection as ComponentSection,
-        ComponentState as ComponentState,
-        DetailsSection as DetailsSection,
-        KindCounts as KindCounts,
-        LanesSection as LanesSection,
-        MemorySection as MemorySection,
-        MetadataSection as MetadataSection,
-        SchedulesSection as SchedulesSection,
-        Scope as Scope,
-        ServiceSection as ServiceSection,
-        ShutdownReason as ShutdownReason,
-        ShutdownSection as ShutdownSection,
-        TargetsSection as TargetsSection,
-        TaskDetail as TaskDetail,
-        TasksSection as TasksSection,
-    )
-    from ._diagnostics._sources import (
-        DiagnosticsSources as DiagnosticsSources,
-        LanesSource as LanesSource,
-        MetadataSource as MetadataSource,
-        SchedulesSource as SchedulesSource,
-    )
+    from ._diagnostics._sources import DiagnosticsSources as DiagnosticsSources
     from ._errors import (
-        MEMORY_VARIABLE as MEMORY_VARIABLE,
         AlreadyInTrio as AlreadyInTrio,
         AlreadyRun as AlreadyRun,
         ConfigInvalid as ConfigInvalid,
@@ -153,20 +126,12 @@ if TYPE_CHECKING:
     from ._lanes._isolated import IsolatedLane as IsolatedLane, LaneShutdown as LaneShutdown
     from ._lanes._lane import Lane as Lane
     from ._lanes._lane_set import Lanes as Lanes, LaneSet as LaneSet
-    from ._lanes._policy import (
-        LaneKind as LaneKind,
-        LaneName as LaneName,
-        LanePolicy as LanePolicy,
-        LaneSettings as LaneSettings,
-    )
+    from ._lanes._policy import LaneKind as LaneKind, LanePolicy as LanePolicy, LaneSettings as LaneSettings
     from ._lanes._process import ProcessLane as ProcessLane
-    from ._lanes._snapshot import LaneSnapshot as LaneSnapshot, LanesSnapshot as LanesSnapshot, LaneTask as LaneTask
+    from ._lanes._snapshot import LaneSnapshot as LaneSnapshot
     from ._lanes._thread import DedicatedThread as DedicatedThread, ThreadStop as ThreadStop
-    from ._machine._detection import detect_memory_limit as detect_memory_limit
-    from ._machine._machine import LocalMachine as LocalMachine, MachineView as MachineView
-    from ._machine._memory import MemoryLimit as MemoryLimit, MemoryPolicy as MemoryPolicy, MemorySource as MemorySource
+    from ._machine._memory import MemoryLimit as MemoryLimit, MemoryPolicy as MemoryPolicy
     from ._metadata._errors import (
-        FenceReason as FenceReason,
         FenceStands as FenceStands,
         GenerationConflict as GenerationConflict,
         GenerationsExhausted as GenerationsExhausted,
@@ -192,13 +157,11 @@ if TYPE_CHECKING:
         Durable as Durable,
         FailedBeforeCommit as FailedBeforeCommit,
         LoadedMetadata as LoadedMetadata,
-        MetadataObservation as MetadataObservation,
         MetadataOutcome as MetadataOutcome,
         MetadataResource as MetadataResource,
         MetadataSettings as MetadataSettings,
         MetadataShutdown as MetadataShutdown,
         MetadataSnapshot as MetadataSnapshot,
-        MetadataTargetsStats as MetadataTargetsStats,
         MetadataWrite as MetadataWrite,
         Retirement as Retirement,
         Settled as Settled,
@@ -225,7 +188,6 @@ if TYPE_CHECKING:
     from ._queues._queue import BudgetedQueue as BudgetedQueue
     from ._report._outcomes import Outcome as Outcome, Outcomes as Outcomes
     from ._report._report import (
-        BlockingState as BlockingState,
         BlockingTask as BlockingTask,
         RemainingTask as RemainingTask,
         ShutdownReport as ShutdownReport,
@@ -240,7 +202,7 @@ if TYPE_CHECKING:
         bounded_catch_up as bounded_catch_up,
     )
     from ._schedules._cron import Cron as Cron
-    from ._schedules._registry import ScheduleObserver as ScheduleObserver, Schedules as Schedules
+    from ._schedules._registry import Schedules as Schedules
     from ._schedules._run import ScheduleControl as ScheduleControl
     from ._schedules._schedule import Schedule as Schedule
     from ._schedules._settings import ScheduleSettings as ScheduleSettings, Trigger as Trigger
@@ -249,7 +211,6 @@ if TYPE_CHECKING:
     from ._service._critical import (
         CriticalFailure as CriticalFailure,
         CriticalFailures as CriticalFailures,
-        CriticalKind as CriticalKind,
         spawn_critical as spawn_critical,
         spawn_critical_service as spawn_critical_service,
         spawn_monitor as spawn_monitor,
@@ -260,16 +221,11 @@ if TYPE_CHECKING:
         ShutdownRequest as ShutdownRequest,
     )
     from ._service._settings import ServiceSettings as ServiceSettings
-    from ._service._state import ServiceState as ServiceState, ServiceTransition as ServiceTransition
+    from ._service._state import ServiceState as ServiceState
     from ._service._tasks import ServiceServer as ServiceServer
     from ._tasks._deadline import ShutdownDeadline as ShutdownDeadline
     from ._tasks._group import TaskGroup as TaskGroup
-    from ._tasks._operation import (
-        Operation as Operation,
-        OperationEnd as OperationEnd,
-        OperationOutcome as OperationOutcome,
-        OperationOutcomes as OperationOutcomes,
-    )
+    from ._tasks._operation import Operation as Operation, OperationEnd as OperationEnd
     from ._tasks._spawner import SpawnedTask as SpawnedTask, StopToken as StopToken, TaskSpawner as TaskSpawner
     from ._tasks._task import StopMode as StopMode, TaskHandle as TaskHandle, TaskKind as TaskKind
     from ._util._exceptions import leaves as leaves

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from ._metrics import EntityMetrics as EntityMetrics
     from ._open import open_entities as open_entities
     from ._settings import EntitySettings as EntitySettings
-    from ._snapshot import EntitiesSnapshot as EntitiesSnapshot, EntityTypeSnapshot as EntityTypeSnapshot
+    from ._snapshot import EntitiesSnapshot as EntitiesSnapshot
     from ._stores._memory import MemoryEntityStore as MemoryEntityStore
 else:
     from lifecycle._util._lazy import export_lazily

@@ -10,7 +10,7 @@ import attrs
 import trio
 
 from actors import ActorMetrics
-from lifecycle import DiagnosticsSources, GroupClosed, GroupPoisoned, RuntimeMetrics, diagnose
+from lifecycle import DiagnosticsSources, GroupClosed, GroupPoisoned, RuntimeMetrics
 from lifecycle._metrics._collector import MetricsHandler
 from lifecycle._metrics._discovery import observer_variable
 from lifecycle._metrics._merged import MergedMetrics
@@ -122,4 +122,4 @@ class _Components:
         sources = DiagnosticsSources.of(
             self._context, schedules=(self,), metadata=tuple(self._writers), service=self._service
         )
-        return diagnose(self._context, sources=sources)
+        return self._context.diagnostics(sources=sources)

@@ -7,13 +7,12 @@ calls or a watch wakes.
 
 from __future__ import annotations
 
-from ._faults import FaultKind, InjectedFault, MemoryFaults, Operation
+from ._faults import FaultKind, MemoryFaults, Operation
 from ._keyspace import Retention
 from ._store import MemoryStore
 
 __all__ = [
     "FaultKind",
-    "InjectedFault",
     "MemoryFaults",
     "MemoryStore",
     "Operation",

@@ -143,12 +143,7 @@ def diagnose(
     options: DiagnosticsOptions = DEFAULT_OPTIONS,
     sources: DiagnosticsSources | None = None,
 ) -> DiagnosticsSnapshot:
-    """Return a snapshot of `context`, its descendants and `sources`.
-
-    `sources` defaults to the runtime's memory limit, lanes, budgets and metadata targets. Call this in the Trio thread.
-    It does not yield, so the counts are consistent, and its cost is linear in the number of tasks, groups, budgets and
-    schedules.
-    """
+    """Return a snapshot of `context`, its descendants and `sources`. See `ServiceContext.diagnostics`."""
     sources = DiagnosticsSources.of(context) if sources is None else sources
     group = context.group
     now = trio.current_time()

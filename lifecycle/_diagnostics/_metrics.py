@@ -97,7 +97,7 @@ METRICS: dict[str, Metric] = {metric.name: metric for metric in _ALL}
 class RuntimeMetrics(Collector):
     """A Prometheus collector that exports diagnostics snapshots with fixed label values.
 
-    `source` returns a snapshot: pass `DiagnosticsSampler.sample` or a function that calls `diagnose`. Create the
+    `source` returns a snapshot: pass `DiagnosticsSampler.sample` or `ServiceContext.diagnostics`. Create the
     collector in the Trio thread. Other threads can collect from it; they block until the snapshot is taken, and get no
     metrics after Trio exits. Counters never decrease, even when their sources are removed.
 

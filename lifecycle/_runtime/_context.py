@@ -124,7 +124,12 @@ class ServiceContext:
     def diagnostics(
         self, options: DiagnosticsOptions | None = None, sources: DiagnosticsSources | None = None
     ) -> DiagnosticsSnapshot:
-        """Return a diagnostics snapshot of this component and its descendants. See `diagnose`."""
+        """Return a diagnostics snapshot of this component and its descendants.
+
+        `sources` defaults to the runtime's memory limit, lanes, budgets and metadata targets. Call this in the Trio
+        thread. It does not yield, so the counts are consistent, and its cost is linear in the number of tasks, groups,
+        budgets and schedules.
+        """
         from lifecycle._diagnostics._diagnostics import DEFAULT_OPTIONS, diagnose
 
         return diagnose(self, DEFAULT_OPTIONS if options is None else options, sources)

@@ -20,14 +20,8 @@ from actors.node import Node, NodeActor, NodeSettings, NotSerializable
 from actors.testing import eventually
 from actors.tubes import GetAddresses, TubeClient, TubeRefused, TubeServer, TubeSettings
 from leases import MemberInfo, open_leases
-from lifecycle import (
-    DiagnosticsOptions,
-    RuntimeConfig,
-    ShutdownReport,
-    diagnose,
-    metrics_page,
-    open_runtime,
-)
+from lifecycle import DiagnosticsOptions, RuntimeConfig, ShutdownReport, metrics_page, open_runtime
+from lifecycle._diagnostics._diagnostics import diagnose
 from tests._prometheus import numbers_of
 
 from ._systems import Doer, supervised

@@ -33,7 +33,8 @@ from actors.cli._commands._entry_point import load_entry_point
 from actors.entities import Entity, open_entities
 from actors.testing import FaultPlan, eventually, open_probe, open_test_system, simulated
 from tests.actors.node._pair import open_pair
-from transport.link import Identity, Links
+from transport.link._links import Links
+from transport.link._settings import Identity
 
 
 @attrs.frozen

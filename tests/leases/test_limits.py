@@ -5,7 +5,8 @@ from __future__ import annotations
 import pytest
 import trio
 
-from leases import CoordinatedPayloads, MemberInfo, MemoryStore, StoreLimits, open_leases
+from leases import MemberInfo, MemoryStore, StoreLimits, open_leases
+from leases.payload._coordinated import CoordinatedPayloads
 
 
 @pytest.mark.parametrize("limits", [StoreLimits(min_ttl=60), StoreLimits(max_ttl=10)])

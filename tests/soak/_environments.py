@@ -11,9 +11,9 @@ from typing import Any, ClassVar
 import attrs
 import trio
 
-from leases import Leases, MemoryFaults, MemoryStore, StoreLimits, StoreUnavailable, open_leases
+from leases import Leases, MemoryStore, StoreLimits, StoreUnavailable, open_leases
 from leases.memory import Operation
-from leases.memory._faults import StoreFault
+from leases.memory._faults import MemoryFaults, StoreFault
 from tests.leases import _claimants
 from tests.leases._etcd import EtcdServer
 from tests.leases._etcd_queries import EtcdFailed

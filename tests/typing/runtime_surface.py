@@ -16,7 +16,6 @@ from lifecycle import (
     MetadataWriter,
     Operation,
     OperationEnd,
-    OperationOutcome,
     Outcome,
     Permit,
     Rejected,
@@ -31,6 +30,7 @@ from lifecycle import (
     TaskKind,
     bounded_catch_up,
 )
+from lifecycle._tasks._operation import OperationOutcome
 
 
 async def count(first: int, second: str) -> float:

@@ -8,7 +8,6 @@ payloads do not block small messages. `Links` keeps one link per peer, a `Dialer
 from __future__ import annotations
 
 from ._address import Address, TcpAddress, UnixAddress
-from ._dialer import Dialer, Redial
 from ._errors import (
     AlreadyLinked,
     ConnectFailed,
@@ -25,47 +24,34 @@ from ._errors import (
     PeerGarbled,
     StaleIncarnation,
     TlsFailed,
-    Why,
     WrongCertificate,
     WrongCluster,
     WrongFingerprint,
     WrongToken,
     WrongVersion,
 )
-from ._link import Link, LinkStats
-from ._links import Links
-from ._outbox import Lane
-from ._settings import Identity, LinkSettings, Peer
+from ._settings import LinkSettings
 
 __all__ = [
     "Address",
     "AlreadyLinked",
     "ConnectFailed",
-    "Dialer",
     "FrameTooLarge",
     "HandshakeFailed",
     "HandshakeTimedOut",
-    "Identity",
     "InsecureRefused",
-    "Lane",
-    "Link",
     "LinkError",
     "LinkLost",
     "LinkSettings",
     "LinkSettingsInvalid",
-    "LinkStats",
-    "Links",
     "NotAMember",
     "OutboxFull",
     "OwnNode",
-    "Peer",
     "PeerGarbled",
-    "Redial",
     "StaleIncarnation",
     "TcpAddress",
     "TlsFailed",
     "UnixAddress",
-    "Why",
     "WrongCertificate",
     "WrongCluster",
     "WrongFingerprint",

@@ -13,7 +13,10 @@ from lifecycle._util._logs import get_logger
 from lifecycle._util._struct import Struct
 from transport._framing._errors import OperationUnknown
 from transport._framing._frame import Frame, Operation, read_frame
-from transport.link import Identity, Lane, Links, Why
+from transport.link._errors import Why
+from transport.link._links import Links
+from transport.link._outbox import Lane
+from transport.link._settings import Identity
 from transport.wire import Refused
 
 from ._error_codec import pack
@@ -21,7 +24,8 @@ from ._session import PeerSession, close_reason
 
 if TYPE_CHECKING:
     from actors.node._settings import NodeSettings
-    from transport.link import Link, Peer
+    from transport.link._link import Link
+    from transport.link._settings import Peer
 
     from ._local_node import LocalNode
 

@@ -16,7 +16,8 @@ import yaml
 
 from actors.app import App
 from actors.app._monitor import ChannelJobs
-from lifecycle import DiagnosticsSources, FixedRate, RuntimeMetrics, Schedule, diagnose, open_runtime
+from lifecycle import DiagnosticsSources, FixedRate, RuntimeMetrics, Schedule, open_runtime
+from lifecycle._diagnostics._diagnostics import diagnose
 from tests._prometheus import numbers_of
 from tests._subprocess import ROOT
 from tests.actors.aio.test_admin_access import client_of

@@ -16,7 +16,8 @@ from actors.app import App, JobEnded, current_job
 from actors.entities import Entity
 from actors.mq import open_channels
 from actors.testing import eventually, open_test_system, run_virtual
-from leases import MemberInfo, MemoryFaults, MemoryStore, open_leases
+from leases import MemberInfo, MemoryStore, open_leases
+from leases.memory._faults import MemoryFaults
 
 
 @dataclass

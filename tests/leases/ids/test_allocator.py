@@ -19,7 +19,6 @@ from leases import (
     IdAllocator,
     IdCounterBound,
     IdCounterDamaged,
-    IdRewind,
     IdsClosed,
     IdsContended,
     IdsSnapshot,
@@ -30,6 +29,7 @@ from leases import (
     StoreUnavailable,
 )
 from leases._ids._allocator import MAX_ATTEMPTS, MAX_IDS, MAX_READ_BACKS
+from leases._ids._block import IdRewind
 from leases.memory import MemoryFaults, MemoryStore
 from tests._scale import scaled
 from tests.leases._backends import MEMORY, Backend

@@ -10,8 +10,8 @@ import attrs
 import pytest
 from hypothesis import HealthCheck, event, given, settings, strategies as st
 
-from leases import ArgumentRefused, IdCounterBound, IdCounterDamaged, IdRewind, IdsExhausted, KeyValue, NewerFormat
-from leases._ids._block import AllocatorState, CachedIds, IdBlock
+from leases import ArgumentRefused, IdCounterBound, IdCounterDamaged, IdsExhausted, KeyValue, NewerFormat
+from leases._ids._block import AllocatorState, CachedIds, IdBlock, IdRewind
 from leases._ids._counter import COUNTER_FORMAT, MAX_ID, MAX_NONCES, CounterLocation, IdCounter, counter_key
 from tests._scale import scaled
 from tools.conformance import ROOT

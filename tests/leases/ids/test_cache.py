@@ -15,8 +15,8 @@ import pytest
 import trio
 
 from actors.testing import FailingFiles, PowerCut, eventually
-from leases import BlockCache, IdAllocator, IdRewind
-from leases._ids._block import CachedIds, IdBlock
+from leases import BlockCache, IdAllocator
+from leases._ids._block import CachedIds, IdBlock, IdRewind
 from leases._ids._cache_file import CACHE_FORMAT, MAX_BLOCKS, cache_path, read_cache, write_cache
 from leases._ids._counter import CounterLocation
 from leases.memory import MemoryStore

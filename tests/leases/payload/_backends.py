@@ -8,8 +8,9 @@ from typing import TYPE_CHECKING
 
 import attrs
 
-from leases import CoordinatedPayloads, EtcdStore, MemoryPayloads, MemoryStore, RedisPayloads, open_payloads
+from leases import EtcdStore, MemoryPayloads, MemoryStore, RedisPayloads, open_payloads
 from leases.etcd import ETCD_LIMITS
+from leases.payload._coordinated import CoordinatedPayloads
 from leases.payload._memory import MEMORY_PAYLOAD_LIMITS
 from leases.payload._redis._store import REDIS_LIMITS
 

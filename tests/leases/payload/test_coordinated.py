@@ -5,15 +5,8 @@ from __future__ import annotations
 import attrs
 import pytest
 
-from leases import (
-    CoordinatedPayloads,
-    MemoryStore,
-    NewerFormat,
-    RecordDamaged,
-    StoreLimits,
-    StoreUnavailable,
-    ValueTooLarge,
-)
+from leases import MemoryStore, NewerFormat, RecordDamaged, StoreLimits, StoreUnavailable, ValueTooLarge
+from leases.payload._coordinated import CoordinatedPayloads
 from tests.leases._key_tables import LEASE_KEYS, PAYLOAD_KEYS
 
 pytestmark = pytest.mark.usefixtures("virtual_time")

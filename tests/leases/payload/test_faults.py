@@ -7,7 +7,8 @@ from math import inf
 import pytest
 import trio
 
-from leases import InstantPayloads, MemoryPayloads, PayloadStore, StoreFull, StoreUnavailable
+from leases import MemoryPayloads, PayloadStore, StoreFull, StoreUnavailable
+from leases.payload._store import InstantPayloads
 
 from ._faults import FaultyPayloads, PayloadCall
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 import pytest
 import trio
 
-from leases import InstantPayloads, LeaseNotFound, MemoryPayloads, StoreClosed, StoreFull
+from leases import LeaseNotFound, MemoryPayloads, StoreClosed, StoreFull
+from leases.payload._store import InstantPayloads
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 

@@ -8,8 +8,9 @@ import trio
 import trio.testing
 from hypothesis import HealthCheck, given, settings, strategies as st
 
-from leases import CoordinatedPayloads, LeaseNotFound, MemoryStore, PayloadUsage, RedisPayloads
+from leases import LeaseNotFound, MemoryStore, PayloadUsage, RedisPayloads
 from leases.payload import MemoryPayloads
+from leases.payload._coordinated import CoordinatedPayloads
 from tests._scale import scaled
 
 if TYPE_CHECKING:

@@ -16,7 +16,8 @@ from tests.leases._simulated_processes import SimulatedProcess, running_hub, sim
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
 
-    from leases import Change, HubCounts, PrefixView, WatchStream
+    from leases import Change, PrefixView, WatchStream
+    from leases._watch._snapshot import HubCounts
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 

@@ -31,7 +31,7 @@ from lifecycle import (
 from tests.lifecycle._budgets import Clock, held, state
 
 if TYPE_CHECKING:
-    from lifecycle import BudgetRule, Dimension
+    from lifecycle._budgets._errors import BudgetRule, Dimension
 
 
 # -- atomic reservation

@@ -24,7 +24,6 @@ from lifecycle import (
     FixedRate,
     LanePolicy,
     LaneSettings,
-    LanesSnapshot,
     MetadataWriter,
     Operation,
     RuntimeConfig,
@@ -33,10 +32,11 @@ from lifecycle import (
     ServiceContext,
     ServiceLifecycle,
     ThreadStop,
-    diagnose,
     open_runtime,
 )
+from lifecycle._diagnostics._diagnostics import diagnose
 from lifecycle._diagnostics._metrics import METRICS
+from lifecycle._lanes._snapshot import LanesSnapshot
 from lifecycle._tasks._task import TASK_KINDS
 from tests._scale import scaled
 from tests.lifecycle._metadata import Store

@@ -30,9 +30,9 @@ from lifecycle import (
     Schedule,
     ServiceContext,
     ServiceLifecycle,
-    diagnose,
     open_runtime,
 )
+from lifecycle._diagnostics._diagnostics import diagnose
 from lifecycle._diagnostics._metrics import METRICS
 from tests._scale import scaled
 from tests.lifecycle._metadata import Store

@@ -29,9 +29,9 @@ from lifecycle import (
     Schedules,
     ServiceContext,
     ServiceLifecycle,
-    diagnose,
     open_runtime,
 )
+from lifecycle._diagnostics._diagnostics import diagnose
 from tests.lifecycle._task_functions import forever
 
 NAMED = DiagnosticsOptions(names=True)

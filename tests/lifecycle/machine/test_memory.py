@@ -12,19 +12,19 @@ import pytest
 from hypothesis import given, strategies as st
 
 from lifecycle import (
-    MEMORY_VARIABLE,
     ContractViolation,
-    LocalMachine,
     MemoryInvalid,
     MemoryLimit,
     MemoryPolicy,
-    MemorySource,
     MemoryTooSmall,
     MemoryUndetected,
     MemoryVariableInvalid,
     OperationalError,
-    detect_memory_limit,
 )
+from lifecycle._errors import MEMORY_VARIABLE
+from lifecycle._machine._detection import detect_memory_limit
+from lifecycle._machine._machine import LocalMachine
+from lifecycle._machine._memory import MemorySource
 from tests.lifecycle._machine import FakeMachine, machine_with_cgroups, mount
 
 if TYPE_CHECKING:

@@ -27,11 +27,11 @@ from lifecycle import (
     ServiceSettings,
     ServiceStarted,
     ServiceState,
-    ServiceTransition,
     ShutdownRequest,
     TransitionRefused,
     open_runtime,
 )
+from lifecycle._service._state import ServiceTransition
 from tests.lifecycle._task_functions import until_stopping
 
 QUIET = RuntimeConfig(signals=False, shutdown_within=10)

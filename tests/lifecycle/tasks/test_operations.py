@@ -23,7 +23,6 @@ from lifecycle import (
     OperationBound,
     OperationClosed,
     OperationEnd,
-    OperationOutcomes,
     Outcomes,
     ServiceContext,
     TaskDidNotComplete,
@@ -32,6 +31,7 @@ from lifecycle import (
     TaskKind,
     open_runtime,
 )
+from lifecycle._tasks._operation import OperationOutcomes
 from tests._scale import scaled
 from tests.lifecycle._task_functions import fail, forever, ignore_cancel, open_component
 

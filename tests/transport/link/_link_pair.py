@@ -10,8 +10,11 @@ import trio.testing
 from wsproto import ConnectionType, WSConnection
 from wsproto.events import AcceptConnection, Request
 
-from transport.link import HandshakeFailed, Identity, Lane, Link, LinkSettings
+from transport.link import HandshakeFailed, LinkSettings
 from transport.link._handshake import Handshake
+from transport.link._link import Link
+from transport.link._outbox import Lane
+from transport.link._settings import Identity
 from transport.link._websocket import PATH, SUBPROTOCOL
 
 TOKEN = b"a token for tests"

@@ -14,9 +14,6 @@ from tests.transport.link._link_pair import TOKEN, identity
 from tools.conformance import ROOT
 from transport.link import (
     HandshakeFailed,
-    Identity,
-    Lane,
-    Link,
     OwnNode,
     PeerGarbled,
     WrongCluster,
@@ -25,6 +22,9 @@ from transport.link import (
     WrongVersion,
 )
 from transport.link._handshake import Handshake
+from transport.link._link import Link
+from transport.link._outbox import Lane
+from transport.link._settings import Identity
 
 
 async def run_handshake(one: Identity, other: Identity) -> list[HandshakeFailed | None]:

@@ -7,7 +7,8 @@ import trio
 from trio.testing import MockClock
 
 from tests._interrupts import interrupt_before_next_wait
-from transport.link import Lane, LinkSettings
+from transport.link import LinkSettings
+from transport.link._outbox import Lane
 
 from ._link_pair import linked
 

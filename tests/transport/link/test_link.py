@@ -9,7 +9,10 @@ import trio.testing
 from actors.testing import eventually
 from tests.transport.link._link_pair import LinkEnd, RawPeer, identity, linked
 from transport._framing._frame import Frame, Operation, read_frame
-from transport.link import ConnectFailed, FrameTooLarge, Lane, Link, LinkLost, LinkSettings, OutboxFull, Why
+from transport.link import ConnectFailed, FrameTooLarge, LinkLost, LinkSettings, OutboxFull
+from transport.link._errors import Why
+from transport.link._link import Link
+from transport.link._outbox import Lane
 
 
 async def test_frames_come_whole_and_in_the_order_of_their_lane(autojump_clock: trio.testing.MockClock) -> None:

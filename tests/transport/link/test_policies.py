@@ -11,11 +11,13 @@ from hypothesis import given, strategies as st
 from transport._framing._bundle import LAST, PIECE, read_bundle
 from transport._framing._errors import BundleRefused, FrameUnfit
 from transport._framing._frame import Frame, Operation, read_frame
-from transport.link import AlreadyLinked, Identity, LinkSettings, LinkSettingsInvalid, Peer, Redial, StaleIncarnation
+from transport.link import AlreadyLinked, LinkSettings, LinkSettingsInvalid, StaleIncarnation
+from transport.link._dialer import Redial
 from transport.link._heartbeat import FailureDetector, RoundTrip
 from transport.link._inbound import ReceiveWindow
 from transport.link._links import PeerTable
 from transport.link._outbox import FRAME_OVERHEAD, Outbox, item_of
+from transport.link._settings import Identity, Peer
 
 # -- silence
 

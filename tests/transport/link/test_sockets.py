@@ -10,7 +10,10 @@ import trio
 
 from tests.transport.link._link_pair import identity
 from transport._framing._frame import Frame, Operation
-from transport.link import Lane, Link, LinkSettings, Why
+from transport.link import LinkSettings
+from transport.link._errors import Why
+from transport.link._link import Link
+from transport.link._outbox import Lane
 
 # No heartbeat may wake the writer, because that would hide a missed wake-up.
 SETTINGS = LinkSettings(beat=600, suspect=1200, dead=2400, handshake=600, close=600)

@@ -10,7 +10,7 @@ from actors.testing import eventually
 from tests.transport.link._link_pair import identity
 from tests.transport.link.test_nodes import Node, accepting
 from transport._framing._bundle import BEGIN, length_of, read_bundle
-from transport.link import Why
+from transport.link._errors import Why
 from transport.link._handshake import Handshake
 
 

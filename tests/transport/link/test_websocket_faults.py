@@ -24,19 +24,19 @@ from transport.link import (
     ConnectFailed,
     HandshakeFailed,
     HandshakeTimedOut,
-    Lane,
-    Link,
     LinkLost,
-    Links,
     LinkSettings,
     PeerGarbled,
     TcpAddress,
     TlsFailed,
     UnixAddress,
-    Why,
 )
 from transport.link._acceptor import Acceptor
 from transport.link._address import connect
+from transport.link._errors import Why
+from transport.link._link import Link
+from transport.link._links import Links
+from transport.link._outbox import Lane
 from transport.link._websocket import MAX_MESSAGE_BYTES, PATH, REPLACED, SUBPROTOCOL
 
 CLOSE = LinkSettings().close

@@ -10,7 +10,8 @@ import pytest
 import trio
 
 from actors.mq import open_channels
-from leases import CoordinatedPayloads, MemoryStore
+from leases import MemoryStore
+from leases.payload._coordinated import CoordinatedPayloads
 from tests.leases.payload._redis import RedisServer
 
 if TYPE_CHECKING:

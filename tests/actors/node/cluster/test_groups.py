@@ -15,7 +15,7 @@ from actors import Actor, ActorTypeMismatch, Group, InvalidSetting, Request, han
 from actors.testing import eventually
 from tests.actors.node.cluster._actors import Echo, Speaker
 from tests.actors.node.cluster._virtual import ClusterEnvironment, Member
-from transport.link import Why
+from transport.link._errors import Why
 
 if TYPE_CHECKING:
     pass

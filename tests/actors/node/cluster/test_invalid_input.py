@@ -25,14 +25,8 @@ from tests.actors.node.cluster._tls import secured, tls
 from tests.transport.link._link_pair import RawPeer
 from transport._framing._frame import Frame, Operation, read_frame
 from transport.link import (
-    Dialer,
-    Identity,
-    Lane,
-    Link,
-    Links,
     LinkSettings,
     PeerGarbled,
-    Redial,
     TcpAddress,
     TlsFailed,
     WrongCertificate,
@@ -41,7 +35,12 @@ from transport.link import (
     WrongToken,
     WrongVersion,
 )
+from transport.link._dialer import Dialer, Redial
 from transport.link._handshake import Handshake
+from transport.link._link import Link
+from transport.link._links import Links
+from transport.link._outbox import Lane
+from transport.link._settings import Identity
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Awaitable, Callable

@@ -43,7 +43,7 @@ from actors.node._process._boot import end_with
 from actors.testing import open_test_system
 from tests.actors.node._pair import Ask, Note, Recorder, Slowly, open_pair
 from transport._framing._frame import Frame, Operation
-from transport.link import Identity
+from transport.link._settings import Identity
 from transport.wire import ClassUnfit
 
 MAY_SPAWN = {"a": ["spawn"]}
