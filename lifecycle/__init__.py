@@ -11,17 +11,10 @@ TYPE_CHECKING = False  # importing typing would delay `tenure tubes`
 if TYPE_CHECKING:
     from ._budgets._budget import Budget as Budget
     from ._budgets._errors import (
-        AmountInvalid as AmountInvalid,
         BudgetClosed as BudgetClosed,
         BudgetExhausted as BudgetExhausted,
-        BudgetInvalid as BudgetInvalid,
-        BudgetKeyInUse as BudgetKeyInUse,
-        BudgetKeysExhausted as BudgetKeysExhausted,
         BudgetRefusal as BudgetRefusal,
-        DifferentTree as DifferentTree,
-        PermitSpent as PermitSpent,
         QueueClosed as QueueClosed,
-        QueueInvalid as QueueInvalid,
         WaitExpired as WaitExpired,
     )
     from ._budgets._key import BudgetKey as BudgetKey, KeyRetirement as KeyRetirement
@@ -37,38 +30,20 @@ if TYPE_CHECKING:
     from ._diagnostics._sources import DiagnosticsSources as DiagnosticsSources
     from ._errors import (
         AlreadyInTrio as AlreadyInTrio,
-        AlreadyRun as AlreadyRun,
         ConfigInvalid as ConfigInvalid,
         ContractViolation as ContractViolation,
-        CronUnavailable as CronUnavailable,
-        DependenciesExhausted as DependenciesExhausted,
-        DiagnosticsInvalid as DiagnosticsInvalid,
         FormatTooNew as FormatTooNew,
         GroupClosed as GroupClosed,
         GroupPoisoned as GroupPoisoned,
+        InvalidArgument as InvalidArgument,
         InvalidSchedule as InvalidSchedule,
         LifecycleError as LifecycleError,
-        MemoryInvalid as MemoryInvalid,
-        MemoryTooSmall as MemoryTooSmall,
-        MemoryUndetected as MemoryUndetected,
         MemoryVariableInvalid as MemoryVariableInvalid,
         MetricsUnavailable as MetricsUnavailable,
-        MonitorMisplaced as MonitorMisplaced,
-        NameBlank as NameBlank,
-        ObserverRefused as ObserverRefused,
         OperationalError as OperationalError,
-        OperationBound as OperationBound,
-        OperationClosed as OperationClosed,
         ReportMalformed as ReportMalformed,
-        ScheduleInUse as ScheduleInUse,
         ScheduleNotRunning as ScheduleNotRunning,
-        SchedulesActive as SchedulesActive,
-        ServiceObserverRefused as ServiceObserverRefused,
-        ServiceStarted as ServiceStarted,
-        SignalsUnavailable as SignalsUnavailable,
-        SubscribersExhausted as SubscribersExhausted,
         TaskDidNotComplete as TaskDidNotComplete,
-        TooManySchedules as TooManySchedules,
         TransitionRefused as TransitionRefused,
     )
     from ._files._envelope import (
@@ -103,25 +78,15 @@ if TYPE_CHECKING:
     )
     from ._lanes._drain_lease import DrainLease as DrainLease
     from ._lanes._errors import (
-        AnswerTooLarge as AnswerTooLarge,
-        DedicatedThreadsExhausted as DedicatedThreadsExhausted,
-        LaneCallCancelled as LaneCallCancelled,
         LaneClosed as LaneClosed,
         LaneFull as LaneFull,
-        LaneManaged as LaneManaged,
-        LaneMisused as LaneMisused,
         LaneQueueTimedOut as LaneQueueTimedOut,
         LaneRefusal as LaneRefusal,
-        LaneSettingsInvalid as LaneSettingsInvalid,
-        LanesGone as LanesGone,
         LaneTaskTimedOut as LaneTaskTimedOut,
         LaneTimedOut as LaneTimedOut,
-        LeaseExhausted as LeaseExhausted,
         LeaseExpired as LeaseExpired,
-        LongRunningRefused as LongRunningRefused,
         WorkerDied as WorkerDied,
         WorkFailed as WorkFailed,
-        WorkNotPortable as WorkNotPortable,
     )
     from ._lanes._isolated import IsolatedLane as IsolatedLane, LaneShutdown as LaneShutdown
     from ._lanes._lane import Lane as Lane
@@ -132,20 +97,11 @@ if TYPE_CHECKING:
     from ._lanes._thread import DedicatedThread as DedicatedThread, ThreadStop as ThreadStop
     from ._machine._memory import MemoryLimit as MemoryLimit, MemoryPolicy as MemoryPolicy
     from ._metadata._errors import (
-        FenceStands as FenceStands,
-        GenerationConflict as GenerationConflict,
-        GenerationsExhausted as GenerationsExhausted,
         MetadataAlreadyRunning as MetadataAlreadyRunning,
-        MetadataBytesExceeded as MetadataBytesExceeded,
         MetadataClosed as MetadataClosed,
         MetadataCommitUnknown as MetadataCommitUnknown,
-        MetadataDeadlineExceeded as MetadataDeadlineExceeded,
         MetadataFenced as MetadataFenced,
         MetadataQueueFull as MetadataQueueFull,
-        MetadataRequestInvalid as MetadataRequestInvalid,
-        MetadataTargetsFull as MetadataTargetsFull,
-        MetadataTargetTaken as MetadataTargetTaken,
-        MetadataUnreadable as MetadataUnreadable,
         MetadataWaitersFull as MetadataWaitersFull,
         MetadataWriteFailed as MetadataWriteFailed,
     )

@@ -6,7 +6,7 @@ No class is both. Validation messages name fields and rules but omit string valu
 
 from __future__ import annotations
 
-from lifecycle._util._error_classes import error_fields, export_errors
+from lifecycle._util._error_classes import export_errors
 
 MEMORY_VARIABLE = "TENURE_PROCESS_MEMORY_LIMIT_BYTES"
 """The environment variable that overrides the memory limit, in bytes."""
@@ -24,17 +24,23 @@ class OperationalError(LifecycleError):
     """A run-time condition, such as overload or shutdown, prevented the call from succeeding."""
 
 
+class InvalidArgument(ContractViolation, ValueError):
+    """An argument is invalid, and nothing was changed."""
+
+
 # The runtime and task groups
 
 
-@error_fields
-class ConfigInvalid(ContractViolation, ValueError):
-    """A configuration is invalid. `mistakes` lists every problem, each naming its field."""
+class ConfigInvalid(InvalidArgument):
+    """Settings are invalid. `mistakes` lists every problem, each naming its field, and `what` names the settings."""
 
-    mistakes: tuple[str, ...]
+    def __init__(self, mistakes: tuple[str, ...], what: str = "configuration") -> None:
+        super().__init__(mistakes, what)
+        self.mistakes = mistakes
+        self.what = what
 
     def __str__(self) -> str:
-        return "Invalid configuration: " + "; ".join(self.mistakes)
+        return f"Invalid {self.what}: " + "; ".join(self.mistakes)
 
 
 class AlreadyInTrio(ContractViolation):
@@ -44,56 +50,32 @@ class AlreadyInTrio(ContractViolation):
         return "Cannot call Runtime.run() while Trio is running in this thread. Use open_runtime() instead."
 
 
-@error_fields
-class AlreadyRun(ContractViolation):
-    """A runtime was run a second time. `runtime` is its name."""
-
-    runtime: str
-
-    def __str__(self) -> str:
-        return f"Runtime {self.runtime!r} has already been run. Build a new one from the same plan."
+def signals_unavailable(runtime: str) -> ContractViolation:
+    return ContractViolation(
+        f"Runtime {runtime!r} cannot handle signals outside the main thread. Run it in the main thread, or use "
+        "RuntimeConfig(signals=False) and call request_shutdown()."
+    )
 
 
-@error_fields
-class SignalsUnavailable(ContractViolation):
-    """The runtime named `runtime` tried to handle signals outside the main thread."""
-
-    runtime: str
-
-    def __str__(self) -> str:
-        return (
-            f"Runtime {self.runtime!r} cannot handle signals outside the main thread. Run it in the main thread, or "
-            "use RuntimeConfig(signals=False) and call request_shutdown()."
-        )
-
-
-@error_fields
-class NameBlank(ContractViolation, ValueError):
-    """A component name is blank. `parent` is the path of the parent component."""
-
-    parent: str
-
-    def __str__(self) -> str:
-        return f"Cannot create a component under {self.parent!r}: the name must not be blank"
-
-
-@error_fields
 class GroupClosed(OperationalError):
     """A task group no longer accepts tasks. `group` is its path and `state` its state."""
 
-    group: str
-    state: str
+    def __init__(self, group: str, state: str) -> None:
+        super().__init__(group, state)
+        self.group = group
+        self.state = state
 
     def __str__(self) -> str:
         return f"Task group {self.group!r} is {self.state} and accepts no new tasks: its owner is shutting down"
 
 
-@error_fields
 class GroupPoisoned(OperationalError):
     """A task group no longer accepts tasks because one of its tasks raised the exception `cause`."""
 
-    group: str
-    cause: BaseException | None
+    def __init__(self, group: str, cause: BaseException | None) -> None:
+        super().__init__(group, cause)
+        self.group = group
+        self.cause = cause
 
     def __str__(self) -> str:
         kind = "an unhandled failure" if self.cause is None else f"an unhandled {type(self.cause).__name__}"
@@ -103,65 +85,30 @@ class GroupPoisoned(OperationalError):
         )
 
 
-@error_fields
 class TaskDidNotComplete(OperationalError):
     """A joined task was cancelled before it returned. `task` is its path and `outcome` its outcome."""
 
-    task: str
-    outcome: str
+    def __init__(self, task: str, outcome: str) -> None:
+        super().__init__(task, outcome)
+        self.task = task
+        self.outcome = outcome
 
     def __str__(self) -> str:
         return f"Task {self.task!r} was {self.outcome} before it returned a result. Its work may be incomplete."
 
 
-@error_fields
-class OperationClosed(OperationalError):
-    """An operation no longer accepts tasks.
-
-    `kind` is its label; `why` is "closed", "cancelled" or "past its deadline".
-    """
-
-    kind: str
-    why: str
-
-    def __str__(self) -> str:
-        return f"The operation ({self.kind}) is {self.why} and accepts no new tasks. Create a new Operation."
+def operation_closed(kind: str, why: str) -> OperationalError:
+    return OperationalError(f"The operation ({kind}) is {why} and accepts no new tasks. Create a new Operation.")
 
 
-@error_fields
-class OperationBound(ContractViolation):
-    """An operation that belongs to group `owner` was used with `group`. `kind` is its label."""
-
-    kind: str
-    owner: str
-    group: str
-
-    def __str__(self) -> str:
-        return (
-            f"The operation ({self.kind}) belongs to group {self.owner!r} and cannot be used with {self.group!r}. "
-            "Create one Operation per group."
-        )
-
-
-@error_fields
-class ObserverRefused(ContractViolation):
-    """An operation was given a second observer, or one after its first task. `kind` is its label."""
-
-    kind: str
-    taken: bool
-
-    def __str__(self) -> str:
-        why = "already has an observer" if self.taken else "already has tasks"
-        return f"The operation ({self.kind}) {why}. Call observe() once, before the first task."
-
-
-@error_fields
 class FormatTooNew(OperationalError):
     """Stored data was written by a newer version; nothing was changed. `found` and `supported` are format numbers."""
 
-    what: str
-    found: int
-    supported: int
+    def __init__(self, what: str, found: int, supported: int) -> None:
+        super().__init__(what, found, supported)
+        self.what = what
+        self.found = found
+        self.supported = supported
 
     def __str__(self) -> str:
         return (
@@ -170,11 +117,12 @@ class FormatTooNew(OperationalError):
         )
 
 
-@error_fields
 class ReportMalformed(OperationalError, ValueError):
     """The input to `ShutdownReport.from_json` is not a valid report. `problem` gives the details."""
 
-    problem: str
+    def __init__(self, problem: str) -> None:
+        super().__init__(problem)
+        self.problem = problem
 
     def __str__(self) -> str:
         return f"Invalid shutdown report: {self.problem}"
@@ -183,15 +131,16 @@ class ReportMalformed(OperationalError, ValueError):
 # Services and critical tasks
 
 
-@error_fields
 class TransitionRefused(OperationalError):
     """The method `call` is not allowed in the service's current `state`, and changed nothing.
 
     A correct program can get this error when it races with a shutdown.
     """
 
-    state: str
-    call: str
+    def __init__(self, state: str, call: str) -> None:
+        super().__init__(state, call)
+        self.state = state
+        self.call = call
 
     def __str__(self) -> str:
         what = f"{self.call}() was refused: the service is {self.state}"
@@ -200,94 +149,42 @@ class TransitionRefused(OperationalError):
         return f"{what}, which is irreversible"
 
 
-@error_fields
-class ServiceStarted(ContractViolation):
-    """`ServiceLifecycle.start` was called twice. `component` is the path used by the first call."""
-
-    component: str
-
-    def __str__(self) -> str:
-        return f"The service lifecycle was already started at {self.component!r}. Pass all servers to one start() call."
-
-
-@error_fields
-class ServiceObserverRefused(ContractViolation):
-    """A service was given a second observer, or one after it had left `starting`. `state` is the state it is in."""
-
-    state: str
-    taken: bool
-
-    def __str__(self) -> str:
-        why = "already has an observer" if self.taken else f"is already {self.state}"
-        return f"The service {why}. Call observe() once, before mark_ready()."
-
-
-@error_fields
-class DependenciesExhausted(OperationalError):
-    """A service already tracks the maximum of `limit` degraded dependencies."""
-
-    limit: int
-
-    def __str__(self) -> str:
-        return f"Too many degraded dependencies (limit {self.limit}). Use fewer names, such as one per store."
-
-
-@error_fields
-class MonitorMisplaced(ContractViolation):
-    """A monitor and its critical tasks were placed in the same task group, `group`."""
-
-    group: str
-
-    def __str__(self) -> str:
-        return (
-            f"A monitor cannot share group {self.group!r} with its critical tasks, because their failure poisons the "
-            "group. Use another group, such as context.component('monitor').group."
-        )
-
-
-@error_fields
-class SubscribersExhausted(OperationalError):
-    """A `CriticalFailures` already has the maximum of `limit` subscribers."""
-
-    limit: int
-
-    def __str__(self) -> str:
-        return f"Too many subscribers to critical failures (limit {self.limit}). Close unused channels."
+def monitor_misplaced(group: str) -> ContractViolation:
+    return ContractViolation(
+        f"A monitor cannot share group {group!r} with its critical tasks, because their failure poisons the group. Use "
+        "another group, such as context.component('monitor').group."
+    )
 
 
 # Schedules
 
 
-@error_fields
-class InvalidSchedule(ContractViolation, ValueError):
+class InvalidSchedule(InvalidArgument):
     """A schedule setting is invalid, and nothing was changed.
 
     `what` is the object, such as `FixedRate`, and `mistake` names the field and rule.
     """
 
-    what: str
-    mistake: str
+    def __init__(self, what: str, mistake: str) -> None:
+        super().__init__(what, mistake)
+        self.what = what
+        self.mistake = mistake
 
     def __str__(self) -> str:
         return f"Invalid {self.what}: {self.mistake}"
 
 
-@error_fields
-class ScheduleInUse(ContractViolation):
-    """The schedule named `schedule` is already running."""
-
-    schedule: str
-
-    def __str__(self) -> str:
-        return f"Schedule {self.schedule!r} is already running. Create another Schedule to run the job twice."
+def schedule_in_use(schedule: str) -> ContractViolation:
+    return ContractViolation(f"Schedule {schedule!r} is already running. Create another Schedule to run the job twice.")
 
 
-@error_fields
 class ScheduleNotRunning(OperationalError):
     """`run_now` was called on a schedule that is idle or stopping. `schedule` is its name."""
 
-    schedule: str
-    state: str
+    def __init__(self, schedule: str, state: str) -> None:
+        super().__init__(schedule, state)
+        self.schedule = schedule
+        self.state = state
 
     def __str__(self) -> str:
         return (
@@ -296,54 +193,7 @@ class ScheduleNotRunning(OperationalError):
         )
 
 
-@error_fields
-class SchedulesActive(OperationalError):
-    """`clear_completed` was called while `count` schedules of `group` were active. `active` has the first few names."""
-
-    group: str
-    active: tuple[str, ...]
-    count: int
-
-    def __str__(self) -> str:
-        names = ", ".join(map(repr, self.active)) + (", ..." if self.count > len(self.active) else "")
-        return (
-            f"Cannot clear the schedules of {self.group!r}: {self.count} still active ({names}). Call remove() for "
-            "each, or wait until they stop."
-        )
-
-
-@error_fields
-class TooManySchedules(OperationalError):
-    """The schedule registry of `group` already has `capacity` schedules."""
-
-    group: str
-    capacity: int
-
-    def __str__(self) -> str:
-        return (
-            f"The registry of {self.group!r} is full at {self.capacity} schedules. Call remove() or "
-            "clear_completed(), or increase its capacity."
-        )
-
-
-class CronUnavailable(OperationalError):
-    """`Cron` requires `cronsim`, which is not installed."""
-
-    def __str__(self) -> str:
-        return "Cron requires cronsim. Install it with: pip install cronsim tzdata"
-
-
 # Memory limits
-
-
-@error_fields
-class MemoryInvalid(ContractViolation, ValueError):
-    """A memory limit or policy is invalid. `mistakes` lists every problem."""
-
-    mistakes: tuple[str, ...]
-
-    def __str__(self) -> str:
-        return "Invalid memory settings: " + "; ".join(self.mistakes)
 
 
 class MemoryVariableInvalid(OperationalError, ValueError):
@@ -361,49 +211,14 @@ class MemoryVariableInvalid(OperationalError, ValueError):
         )
 
 
-@error_fields
-class MemoryUndetected(OperationalError):
-    """The memory limit could not be detected.
-
-    `path` is the unusable file, or None if no source was found. Any `OSError` is the `__cause__`.
-    """
-
-    path: str | None
-    problem: str
-
-    def __str__(self) -> str:
-        return (
-            f"Cannot detect the memory limit: {self.path or 'the machine'} {self.problem}. Set {MEMORY_VARIABLE} or "
-            "RuntimeConfig(memory_limit=...)."
-        )
+def memory_undetected(path: str | None, problem: str) -> OperationalError:
+    return OperationalError(
+        f"Cannot detect the memory limit: {path or 'the machine'} {problem}. Set {MEMORY_VARIABLE} or "
+        "RuntimeConfig(memory_limit=...)."
+    )
 
 
-@error_fields
-class MemoryTooSmall(OperationalError):
-    """A policy leaves no memory for budgets. `limit` and `headroom` are in bytes; `source` is the limit's origin."""
-
-    limit: int
-    source: str
-    headroom: int
-
-    def __str__(self) -> str:
-        return (
-            f"The memory limit of {self.limit} bytes ({self.source}) leaves nothing for budgets with a headroom of "
-            f"{self.headroom} bytes. Raise the limit, or use a MemoryPolicy with less headroom or a larger fraction."
-        )
-
-
-# Diagnostics and metrics
-
-
-@error_fields
-class DiagnosticsInvalid(ContractViolation, ValueError):
-    """Diagnostics options are invalid. `mistakes` has one message per invalid field."""
-
-    mistakes: tuple[str, ...]
-
-    def __str__(self) -> str:
-        return "Invalid diagnostics options: " + "; ".join(self.mistakes)
+# Metrics
 
 
 class MetricsUnavailable(OperationalError):

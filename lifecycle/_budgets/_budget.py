@@ -9,9 +9,10 @@ from typing import TYPE_CHECKING, final
 import trio
 from trio.lowlevel import checkpoint_if_cancelled
 
+from lifecycle._errors import OperationalError
 from lifecycle._util._durations import to_optional_seconds
 
-from ._errors import AmountInvalid, BudgetClosed, BudgetInvalid, BudgetKeyInUse, BudgetKeysExhausted
+from ._errors import BudgetClosed, invalid_amount, invalid_budget
 from ._key import BudgetKey
 from ._limits import BudgetLimits, Rate, Reserve, check_limits, check_name
 from ._node import (
@@ -102,13 +103,13 @@ class Budget:
         each aside for control work. `max_age`, in seconds, applies to queues with an age-based policy. A limit of None
         is inherited, and no limit may exceed an ancestor's.
 
-        Raises `BudgetInvalid`, or `BudgetClosed` under a closed key.
+        Raises `InvalidArgument`, or `BudgetClosed` under a closed key.
         """
         max_age = to_optional_seconds(max_age)
         limits = BudgetLimits(count, bytes, rate, control_reserve, max_age)
         node = self._new_node(name, limits, 0)
         if node.name in self._node.children:
-            raise BudgetInvalid(node.path, "name_in_use")
+            raise invalid_budget(node.path, "name_in_use")
         self._node.children[node.name] = node
         return Budget(node)
 
@@ -124,7 +125,8 @@ class Budget:
     ) -> BudgetKey:
         """Register a removable child budget, for example for a tenant or connection.
 
-        Arguments and errors are those of `child`. Also raises `BudgetKeyInUse` and `BudgetKeysExhausted`.
+        Arguments and errors are those of `child`. Also raises `OperationalError` if the key exists or the tree has no
+        room for more keys.
         """
         max_age = to_optional_seconds(max_age)
         limits = BudgetLimits(count, bytes, rate, control_reserve, max_age)
@@ -132,9 +134,14 @@ class Budget:
         node = self._new_node(name, limits, tree.generation + 1)
         other = self._node.children.get(node.name)
         if other is not None:
-            raise BudgetKeyInUse(node.path, other.generation)
+            raise OperationalError(
+                f"Budget key {node.path!r} is already registered (generation {other.generation}). Retire it first."
+            )
         if tree.keys >= tree.key_capacity:
-            raise BudgetKeysExhausted(node.path, tree.key_capacity)
+            raise OperationalError(
+                f"Cannot register budget key {node.path!r}: the limit is {tree.key_capacity} keys. Retire idle keys "
+                "first."
+            )
         tree.generation += 1
         tree.keys += 1
         self._node.children[node.name] = node
@@ -226,7 +233,7 @@ class Budget:
         With `control`, the request may use the control reserve. Free capacity is granted even if larger requests are
         waiting.
 
-        Raises `BudgetExhausted`, `BudgetClosed`, or `AmountInvalid` if `count` is below 1 or `bytes` is negative. A
+        Raises `BudgetExhausted`, `BudgetClosed`, or `InvalidArgument` if `count` is below 1 or `bytes` is negative. A
         failed call reserves nothing.
         """
         if count > 0 <= bytes and not control:
@@ -345,4 +352,4 @@ class Budget:
 
     def _check(self, nbytes: int, count: int) -> None:
         if count < 1 or nbytes < 0:
-            raise AmountInvalid(self._node.path)
+            raise invalid_amount(self._node.path)

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Literal
 
-from lifecycle._errors import ContractViolation, OperationalError
-from lifecycle._util._error_classes import error_fields, export_errors
+from lifecycle._errors import ContractViolation, InvalidArgument, OperationalError
+from lifecycle._util._error_classes import export_errors
 
 Dimension = Literal["count", "bytes", "rate"]
 """The kind of limit: concurrent count, concurrent bytes, or admissions per second."""
@@ -23,7 +23,7 @@ BudgetRule = Literal[
     "child_exceeds_parent",
     "child_max_age_exceeds_parent",
 ]
-"""The validation rule that a `BudgetInvalid` error reports."""
+"""The validation rule that `invalid_budget` reports."""
 
 _RULES: dict[BudgetRule, str] = {
     "name_blank": "the name must not be blank",
@@ -40,61 +40,27 @@ _RULES: dict[BudgetRule, str] = {
 }
 
 
-@error_fields
-class BudgetInvalid(ContractViolation, ValueError):
-    """The name or limits of budget `path` are invalid.
-
-    `rule` is the violated rule. `dimension` is the affected limit, or None.
-    """
-
-    path: str
-    rule: BudgetRule
-    dimension: Dimension | None = None
-
-    def __str__(self) -> str:
-        return f"Invalid budget {self.path!r}: " + _RULES[self.rule].format(what=self.dimension or "max_age")
+def invalid_budget(path: str, rule: BudgetRule, dimension: Dimension | None = None) -> InvalidArgument:
+    return InvalidArgument(f"Invalid budget {path!r}: " + _RULES[rule].format(what=dimension or "max_age"))
 
 
-@error_fields
-class AmountInvalid(ContractViolation, ValueError):
-    """A request to budget `path` had a count below 1 or a negative number of bytes."""
-
-    path: str
-
-    def __str__(self) -> str:
-        return f"Invalid amount for budget {self.path!r}: count must be at least 1 and bytes at least 0"
+def invalid_amount(path: str) -> InvalidArgument:
+    return InvalidArgument(f"Invalid amount for budget {path!r}: count must be at least 1 and bytes at least 0")
 
 
-@error_fields
-class DifferentTree(ContractViolation, ValueError):
-    """A permit cannot move to `target`, which is in another budget tree. It remains charged to `path`."""
-
-    path: str
-    target: str
-
-    def __str__(self) -> str:
-        return (
-            f"Cannot move a permit from budget {self.path!r} to {self.target!r}, which is in another tree. Reserve "
-            "from the target, then release this permit."
-        )
+def different_tree(path: str, target: str) -> InvalidArgument:
+    return InvalidArgument(
+        f"Cannot move a permit from budget {path!r} to {target!r}, which is in another tree. Reserve from the target, "
+        "then release this permit."
+    )
 
 
-class PermitSpent(ContractViolation):
-    """A permit was used after being released or moved into a queue, or is too small to split."""
-
-    def __str__(self) -> str:
-        return "The permit was already released or moved, or is too small to split. Reserve a new one."
+def permit_spent() -> ContractViolation:
+    return ContractViolation("The permit was already released or moved, or is too small to split. Reserve a new one.")
 
 
-@error_fields
-class QueueInvalid(ContractViolation, ValueError):
-    """The queue on budget `path` was configured or used incorrectly. `problem` gives the details."""
-
-    path: str
-    problem: str
-
-    def __str__(self) -> str:
-        return f"Invalid use of the queue on budget {self.path!r}: {self.problem}"
+def queue_misused(path: str, problem: str) -> InvalidArgument:
+    return InvalidArgument(f"Invalid use of the queue on budget {path!r}: {problem}")
 
 
 class BudgetRefusal(OperationalError):
@@ -110,7 +76,6 @@ class BudgetRefusal(OperationalError):
         self.path = path
 
 
-@error_fields
 class BudgetExhausted(BudgetRefusal):
     """A budget has reached a limit.
 
@@ -118,11 +83,14 @@ class BudgetExhausted(BudgetRefusal):
     `never_fits` is true if the request would fail even on an empty budget. `policy` is the queue's overflow policy.
     """
 
-    path: str
-    exhausted: str
-    dimension: Dimension
-    never_fits: bool = False
-    policy: str = "reject"
+    def __init__(
+        self, path: str, exhausted: str, dimension: Dimension, never_fits: bool = False, policy: str = "reject"
+    ) -> None:
+        super().__init__(path, exhausted, dimension, never_fits, policy)
+        self.exhausted = exhausted
+        self.dimension = dimension
+        self.never_fits = never_fits
+        self.policy = policy
 
     def __str__(self) -> str:
         who = f"Budget {self.exhausted!r}" + ("" if self.exhausted == self.path else f" (ancestor of {self.path!r})")
@@ -131,45 +99,23 @@ class BudgetExhausted(BudgetRefusal):
         return f"{who} has reached its {self.dimension} limit (policy {self.policy}). Shed load or retry later."
 
 
-@error_fields
 class BudgetClosed(BudgetRefusal):
     """A budget accepts no new reservations. `closed` is the closed key: `path` or one of its ancestors."""
 
-    path: str
-    closed: str
+    def __init__(self, path: str, closed: str) -> None:
+        super().__init__(path, closed)
+        self.closed = closed
 
     def __str__(self) -> str:
         return f"Cannot reserve from budget {self.path!r}: key {self.closed!r} is closed. Existing permits stay valid."
 
 
-@error_fields
-class BudgetKeyInUse(BudgetRefusal):
-    """A budget key with this name already exists. `generation` identifies the existing key."""
-
-    path: str
-    generation: int
-
-    def __str__(self) -> str:
-        return f"Budget key {self.path!r} is already registered (generation {self.generation}). Retire it first."
-
-
-@error_fields
-class BudgetKeysExhausted(BudgetRefusal):
-    """Key `path` was rejected because the tree already has `capacity` keys."""
-
-    path: str
-    capacity: int
-
-    def __str__(self) -> str:
-        return f"Cannot register budget key {self.path!r}: the limit is {self.capacity} keys. Retire idle keys first."
-
-
-@error_fields
 class QueueClosed(BudgetRefusal):
     """A queue is closed. `slow_consumer` is true if its `close_slow_consumer` policy closed it."""
 
-    path: str
-    slow_consumer: bool = False
+    def __init__(self, path: str, slow_consumer: bool = False) -> None:
+        super().__init__(path, slow_consumer)
+        self.slow_consumer = slow_consumer
 
     def __str__(self) -> str:
         why = "its consumer was too slow" if self.slow_consumer else "close() was called"

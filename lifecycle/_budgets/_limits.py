@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import attrs
 
+from lifecycle._errors import InvalidArgument
 from lifecycle._util._durations import to_optional_seconds
 from lifecycle._util._validation import is_integer, is_number
 
-from ._errors import BudgetInvalid, BudgetRule, Dimension
+from ._errors import BudgetRule, Dimension, invalid_budget
 
 
 @attrs.frozen
@@ -54,15 +55,15 @@ class BudgetLimits:
 
 
 def check_name(path: str, name: str) -> None:
-    """Raise `BudgetInvalid` if `name` is blank or contains a slash."""
+    """Raise `InvalidArgument` if `name` is blank or contains a slash."""
     if not name:
-        raise BudgetInvalid(path, "name_blank")
+        raise invalid_budget(path, "name_blank")
     if "/" in name:
-        raise BudgetInvalid(path, "name_has_slash")
+        raise invalid_budget(path, "name_has_slash")
 
 
 def check_limits(path: str, own: BudgetLimits, parent: BudgetLimits | None) -> None:
-    """Raise `BudgetInvalid` if `own` is invalid or exceeds the effective limits of `parent`."""
+    """Raise `InvalidArgument` if `own` is invalid or exceeds the effective limits of `parent`."""
     reserve = own.control_reserve
     _check_amount(path, "count", own.count, reserve.count, None if parent is None else parent.count)
     _check_amount(path, "bytes", own.bytes, reserve.bytes, None if parent is None else parent.bytes)
@@ -70,16 +71,16 @@ def check_limits(path: str, own: BudgetLimits, parent: BudgetLimits | None) -> N
     age = own.max_age
     if age is not None:
         if not is_number(age):
-            raise BudgetInvalid(path, "not_a_number")
+            raise invalid_budget(path, "not_a_number")
         if age <= 0:
-            raise BudgetInvalid(path, "max_age_zero")
+            raise invalid_budget(path, "max_age_zero")
         if parent is not None and parent.max_age is not None and age > parent.max_age:
-            raise BudgetInvalid(path, "child_max_age_exceeds_parent")
+            raise invalid_budget(path, "child_max_age_exceeds_parent")
 
 
 def _check_amount(path: str, what: Dimension, own: int | None, reserve: int, above: int | None) -> None:
-    def refuse(rule: BudgetRule) -> BudgetInvalid:
-        return BudgetInvalid(path, rule, what)
+    def refuse(rule: BudgetRule) -> InvalidArgument:
+        return invalid_budget(path, rule, what)
 
     if not is_integer(reserve) or reserve < 0 or (own is not None and not is_integer(own)):
         raise refuse("not_a_number")
@@ -100,17 +101,17 @@ def _check_rate(path: str, own: Rate | None, reserve: Rate | None, above: Rate |
         if rate is None:
             continue
         if not is_number(rate.per_second) or not is_integer(rate.burst):
-            raise BudgetInvalid(path, "not_a_number", "rate")
+            raise invalid_budget(path, "not_a_number", "rate")
         if rate.per_second <= 0 or rate.burst <= 0:
-            raise BudgetInvalid(path, "rate_zero", "rate")
+            raise invalid_budget(path, "rate_zero", "rate")
     if own is None:
         if reserve is not None:
-            raise BudgetInvalid(path, "reserve_without_capacity", "rate")
+            raise invalid_budget(path, "reserve_without_capacity", "rate")
         return
     if reserve is not None and _exceeds(reserve, own):
-        raise BudgetInvalid(path, "reserve_exceeds_capacity", "rate")
+        raise invalid_budget(path, "reserve_exceeds_capacity", "rate")
     if above is not None and _exceeds(own, above):
-        raise BudgetInvalid(path, "child_exceeds_parent", "rate")
+        raise invalid_budget(path, "child_exceeds_parent", "rate")
 
 
 def _exceeds(rate: Rate, other: Rate) -> bool:

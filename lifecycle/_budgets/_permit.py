@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Self, final
 
 import trio
 
-from ._errors import AmountInvalid, DifferentTree, PermitSpent
+from ._errors import different_tree, invalid_amount, permit_spent
 from ._node import commit, count_rejection, find_obstacle, free, rejection_error
 
 if TYPE_CHECKING:
@@ -49,7 +49,7 @@ class Permit:
 
     @property
     def path(self) -> str:
-        """The path of the charged budget. Raises `PermitSpent` if the permit is no longer held."""
+        """The path of the charged budget. Raises `ContractViolation` if the permit is no longer held."""
         return self._held_chain()[-1].path
 
     @property
@@ -103,7 +103,7 @@ class Permit:
     def promote(self) -> None:
         """Reclassify the permit as control work, which frees data capacity without changing the totals.
 
-        Idempotent. Raises `PermitSpent`.
+        Idempotent. Raises `ContractViolation` if the permit is spent.
         """
         chain = self._held_chain()
         if self.control_:
@@ -122,13 +122,13 @@ class Permit:
     def rebind(self, target: Budget) -> None:
         """Move the permit to another budget in the same tree. Common ancestors are not charged again.
 
-        Raises `DifferentTree`, `BudgetExhausted`, `PermitSpent`, or `BudgetClosed` if the move would enter a closed
-        key. On failure the permit is unchanged.
+        Raises `ContractViolation` for a spent permit or another tree, `BudgetExhausted`, or `BudgetClosed` if the move
+        would enter a closed key. On failure the permit is unchanged.
         """
         chain = self._held_chain()
         goal = target.chain_
         if goal[0] is not chain[0]:
-            raise DifferentTree(chain[-1].path, goal[-1].path)
+            raise different_tree(chain[-1].path, goal[-1].path)
         added = added_nodes(chain, goal)
         found = find_obstacle(added, self.count_, self.bytes_, self.control_)
         if found is not None:
@@ -144,12 +144,12 @@ class Permit:
     def resize(self, bytes: int) -> None:
         """Atomically change the reserved size to `bytes`, without using more count or rate tokens.
 
-        Raises `BudgetExhausted`, `BudgetClosed`, `PermitSpent`, or `AmountInvalid` for a negative size. On failure the
-        permit is unchanged.
+        Raises `BudgetExhausted`, `BudgetClosed`, or `ContractViolation` for a spent permit or a negative size. On
+        failure the permit is unchanged.
         """
         chain = self._held_chain()
         if bytes < 0:
-            raise AmountInvalid(chain[-1].path)
+            raise invalid_amount(chain[-1].path)
         more = bytes - self.bytes_
         if more > 0:
             found = find_obstacle(chain, 0, more, self.control_)
@@ -164,11 +164,11 @@ class Permit:
     def split(self, count: int, bytes: int = 0) -> Permit:
         """Move `count` units and `bytes` into a new, independent permit. The totals do not change.
 
-        Raises `PermitSpent` unless both permits would have a count of at least 1 and a non-negative size.
+        Raises `ContractViolation` unless both permits would have a count of at least 1 and a non-negative size.
         """
         chain = self._held_chain()
         if not 0 < count < self.count_ or not 0 <= bytes <= self.bytes_:
-            raise PermitSpent
+            raise permit_spent()
         self.count_ -= count
         self.bytes_ -= bytes
         return Permit(chain, count, bytes, self.control_)
@@ -180,7 +180,7 @@ class Permit:
 
     def _held_chain(self) -> Chain:
         if not self.chain_:
-            raise PermitSpent
+            raise permit_spent()
         return self.chain_
 
 

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 import attrs
 import trio
 
-from lifecycle._errors import DiagnosticsInvalid
+from lifecycle._errors import ConfigInvalid
 from lifecycle._metrics._histogram import BOUNDS, Histogram
 from lifecycle._report._outcomes import OutcomeCounts
 from lifecycle._tasks._task import TASK_KINDS
@@ -60,7 +60,7 @@ NO_PATH = Path()
 
 @attrs.frozen(kw_only=True)
 class DiagnosticsOptions:
-    """Limits on the detail in a snapshot. Totals are always complete. Raises `DiagnosticsInvalid`."""
+    """Limits on the detail in a snapshot. Totals are always complete. Raises `ConfigInvalid`."""
 
     names: bool = False
     """Include the names of components, tasks, budgets, schedules, metadata resources and files."""
@@ -86,7 +86,7 @@ class DiagnosticsOptions:
     def __attrs_post_init__(self) -> None:
         mistakes = tuple(self._validation_errors())
         if mistakes:
-            raise DiagnosticsInvalid(mistakes)
+            raise ConfigInvalid(mistakes, "diagnostics options")
 
     def _validation_errors(self) -> Iterator[str]:
         # Check types too, because options often come from a request.

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, final
 
 import trio
 
-from lifecycle._errors import DiagnosticsInvalid
+from lifecycle._errors import ConfigInvalid
 from lifecycle._util._durations import to_seconds
 
 from ._diagnostics import DEFAULT_OPTIONS, diagnose
@@ -25,7 +25,7 @@ class DiagnosticsSampler:
     """A cache that takes at most one snapshot every `max_age` seconds, however often it is read.
 
     Use `run` to refresh it in the background, so readers never wait. Use it only in the Trio thread. Raises
-    `DiagnosticsInvalid` if `max_age` is negative.
+    `ConfigInvalid` if `max_age` is negative.
     """
 
     __slots__ = ("_context", "_last", "_max_age", "_options", "_runs", "_sources")
@@ -40,7 +40,7 @@ class DiagnosticsSampler:
     ) -> None:
         max_age = to_seconds(max_age)
         if not max_age >= 0:
-            raise DiagnosticsInvalid(("max_age must be a number of seconds, at least 0",))
+            raise ConfigInvalid(("max_age must be a number of seconds, at least 0",), "diagnostics options")
         self._context = context
         self._options = options
         self._sources = sources
@@ -58,11 +58,11 @@ class DiagnosticsSampler:
     async def run(self, every: float | timedelta = 5.0) -> None:
         """Refresh the snapshot at intervals of `every` seconds until cancelled.
 
-        This keeps scrapes fast in programs with many tasks. Raises `DiagnosticsInvalid` for an invalid interval.
+        This keeps scrapes fast in programs with many tasks. Raises `ConfigInvalid` for an invalid interval.
         """
         every = to_seconds(every)
         if not 0 < every < inf:
-            raise DiagnosticsInvalid(("every must be a number of seconds, above 0",))
+            raise ConfigInvalid(("every must be a number of seconds, above 0",), "diagnostics options")
         self._runs = True
         try:
             while True:

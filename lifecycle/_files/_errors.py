@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Final, Literal
 
 from lifecycle._errors import OperationalError
-from lifecycle._util._error_classes import error_fields, export_errors
+from lifecycle._util._error_classes import export_errors
 
 PersistStep = Literal[
     "resolve",
@@ -28,7 +28,6 @@ NO_CONTENT: Final = "it is empty"
 """The problems of an `EnvelopeCorrupt` that suggest that Tenure has never written the file."""
 
 
-@error_fields
 class PersistFailed(OperationalError):
     """Replacing `target` failed at `step`. The underlying `OSError` is the `__cause__`.
 
@@ -36,9 +35,11 @@ class PersistFailed(OperationalError):
     complete new content, and a power loss may still change which.
     """
 
-    target: Path
-    step: PersistStep
-    committed: Committed
+    def __init__(self, target: Path, step: PersistStep, committed: Committed) -> None:
+        super().__init__(target, step, committed)
+        self.target = target
+        self.step = step
+        self.committed = committed
 
     @property
     def disk_full(self) -> bool:
@@ -65,21 +66,23 @@ class PersistFailed(OperationalError):
         )
 
 
-@error_fields
 class EnvelopeMissing(OperationalError):
     """The file `target` does not exist. The `FileNotFoundError` is the `__cause__`."""
 
-    target: Path
+    def __init__(self, target: Path) -> None:
+        super().__init__(target)
+        self.target = target
 
     def __str__(self) -> str:
         return f"File {str(self.target)!r} does not exist. It was never written, or the path is wrong."
 
 
-@error_fields
 class EnvelopeUnreadable(OperationalError):
     """The file `target` could not be read; its content may be intact. The `OSError` is the `__cause__`."""
 
-    target: Path
+    def __init__(self, target: Path) -> None:
+        super().__init__(target)
+        self.target = target
 
     def __str__(self) -> str:
         cause = self.__cause__
@@ -87,12 +90,13 @@ class EnvelopeUnreadable(OperationalError):
         return f"File {str(self.target)!r} could not be read{why}"
 
 
-@error_fields
 class EnvelopeCorrupt(OperationalError):
     """The file `target` is corrupt or is not an envelope. `problem` gives the details."""
 
-    target: Path
-    problem: str
+    def __init__(self, target: Path, problem: str) -> None:
+        super().__init__(target, problem)
+        self.target = target
+        self.problem = problem
 
     def __str__(self) -> str:
         if self.problem == NO_HEADER:
@@ -111,12 +115,13 @@ class EnvelopeCorrupt(OperationalError):
         )
 
 
-@error_fields
 class DirectoryInUse(OperationalError):
     """Another owner has locked `directory`. `holder` is the process ID in the lock file, or None."""
 
-    directory: Path
-    holder: int | None
+    def __init__(self, directory: Path, holder: int | None) -> None:
+        super().__init__(directory, holder)
+        self.directory = directory
+        self.holder = holder
 
     def __str__(self) -> str:
         who = "another owner" if self.holder is None else f"process {self.holder}"

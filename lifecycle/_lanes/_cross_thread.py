@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING, Generic, TypeVar, final
 
 import trio
 
-from lifecycle._errors import GroupClosed, GroupPoisoned
+from lifecycle._errors import GroupClosed, GroupPoisoned, OperationalError
 from lifecycle._tasks._task import WatchedTask
 from lifecycle._util._exceptions import with_ordinary_errors
 
-from ._errors import LaneCallCancelled, LaneClosed, LanesGone
+from ._errors import LaneClosed, loop_not_running
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -99,11 +99,11 @@ class CrossThreadCall(Generic[T]):
 
     def _submit(self, owner: trio.lowlevel.TrioToken | None) -> None:
         if owner is None:
-            raise LanesGone(self._lane, self._call)
+            raise loop_not_running(self._lane, self._call)
         try:
             owner.run_sync_soon(self._launch)
         except trio.RunFinishedError:
-            raise LanesGone(self._lane, self._call) from None
+            raise loop_not_running(self._lane, self._call) from None
 
     def _withdraw(self, owner: trio.lowlevel.TrioToken | None) -> None:
         try:
@@ -151,8 +151,13 @@ class CrossThreadCall(Generic[T]):
 
     def _settled(self, task: TaskHandle[None], outcome: Outcome) -> Outcome:
         if self._done is None and self._error is None:
-            error = LaneCallCancelled if self._start is None else LaneClosed
-            self._error = error(self._lane, self._call, self._scope.path)
+            if self._start is None:
+                self._error = OperationalError(
+                    f"Call {self._call!r} in lane {self._lane!r} was in flight when task group {self._scope.path!r} "
+                    "was cancelled. Its outcome is unknown."
+                )
+            else:
+                self._error = LaneClosed(self._lane, self._call, self._scope.path)
         self._start = None
         self._deliver()
         return outcome

@@ -8,11 +8,12 @@ from typing import TYPE_CHECKING, TypeVar, TypeVarTuple, final
 
 import trio
 
+from lifecycle._errors import OperationalError
 from lifecycle._util._callables import name_of
 
 from ._call import CallOptions, make_call
 from ._cross_thread import CrossThreadCall
-from ._errors import LaneMisused, LeaseExhausted, LeaseExpired
+from ._errors import LeaseExpired, lane_misused
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -40,7 +41,7 @@ class DrainLease:
         self, pool: LanePool, counters: LaneCounters, scope: TaskGroup, deadline: float, allowance: int, /
     ) -> None:
         if allowance < 1 or isnan(deadline):
-            raise LaneMisused(counters.name, "a drain lease needs an allowance of at least 1 and a non-NaN deadline")
+            raise lane_misused(counters.name, "a drain lease needs an allowance of at least 1 and a non-NaN deadline")
         self._pool = pool
         self._counters = counters
         self._scope = scope
@@ -85,7 +86,7 @@ class DrainLease:
         """Run `fn(*args)` like `Lane.run`, even if the scope has stopped. It waits even if the queue is full.
 
         `deadline` cannot extend the lease's deadline. A call that never starts does not use the allowance. Raises
-        `LeaseExhausted` or `LeaseExpired`. This is a checkpoint.
+        `LeaseExpired`, or `OperationalError` once the allowance is used up. This is a checkpoint.
         """
         plan = CallOptions(self._counters, name or name_of(fn), kind, queue_timeout, task_timeout, deadline)
         pool = self._pool
@@ -111,7 +112,10 @@ class DrainLease:
         if call.called_at >= self.deadline:
             raise LeaseExpired(self._counters.name, call.name)
         if not self._left:
-            raise LeaseExhausted(self._counters.name, call.name, self._allowance)
+            raise OperationalError(
+                f"Lane {self._counters.name!r} did not run {call.name!r}: the drain lease is used up "
+                f"(allowance={self._allowance}). Request a larger allowance."
+            )
         self._left -= 1
         try:
             return await self._perform(call, plan.until(self._deadline))

@@ -39,7 +39,7 @@ class IsolatedLane(Lane):
     def __init__(self, policy: LanePolicy, scope: TaskGroup, name: str = "isolated") -> None:
         """Create a lane.
 
-        Prefer `LaneSet.isolated`, which adds it to the shutdown report. Raises `LaneSettingsInvalid`.
+        Prefer `LaneSet.isolated`, which adds it to the shutdown report. Raises `ConfigInvalid`.
         """
         refuse(policy.mistakes(name))
         own = attrs.evolve(policy, reserved=policy.max_concurrency)

@@ -9,13 +9,14 @@ from typing import TYPE_CHECKING, Self, TypeVar, TypeVarTuple
 
 import trio
 
+from lifecycle._errors import ContractViolation
 from lifecycle._util._callables import name_of
 from lifecycle._util._durations import to_seconds
 
 from ._call import CallOptions, make_call
 from ._cross_thread import CrossThreadCall
 from ._drain_lease import DrainLease
-from ._errors import LaneClosed, LaneManaged, LaneMisused
+from ._errors import LaneClosed, lane_misused
 from ._snapshot import snapshot
 
 if TYPE_CHECKING:
@@ -92,8 +93,9 @@ class Lane:
         seconds and default to the lane's policy. `deadline`, on Trio's clock, bounds both. `name` and `kind` label the
         call in diagnostics.
 
-        `LaneFull`, `LaneClosed`, `LaneQueueTimedOut` and `LongRunningRefused` mean that the function never runs. After
-        `LaneTaskTimedOut` its outcome is unknown, and it holds its slot until it returns.
+        `LaneFull`, `LaneClosed` and `LaneQueueTimedOut` mean that the function never runs, as does the
+        `ContractViolation` for `kind="long_running"`. After `LaneTaskTimedOut` its outcome is unknown, and it holds its
+        slot until it returns.
 
         This is a checkpoint. Cancellation removes a queued call but does not stop a running one.
 
@@ -105,7 +107,7 @@ class Lane:
         Trio did not start the thread, so a function that calls `trio.from_thread.run` must pass it a `trio_token`.
 
         A call from another Trio run is forwarded to a task of this scope, with the deadline converted to time
-        remaining. It raises `LanesGone` if the runtime's event loop is not running.
+        remaining. It raises `OperationalError` if the runtime's event loop is not running.
         """
         plan = CallOptions(self._counters, name or name_of(fn), kind, queue_timeout, task_timeout, deadline)
         pool = self._pool
@@ -132,13 +134,13 @@ class Lane:
     ) -> T:
         """Run `fn(*args)` like `run`, blocking the calling non-Trio thread. `within` is the total timeout in seconds.
 
-        A task of this scope makes the call. In addition to the errors of `run`, raises `LanesGone` if the runtime's
-        event loop is not running and `LaneCallCancelled` if the scope is cancelled. Raises `LaneMisused` in a Trio
-        thread, or for a nested lane call that would deadlock.
+        A task of this scope makes the call. In addition to the errors of `run`, raises `OperationalError` if the
+        runtime's event loop is not running, or if the scope is cancelled, which leaves the outcome unknown. Raises
+        `ContractViolation` in a Trio thread, or for a nested lane call that would deadlock.
         """
         within = to_seconds(within)
         if trio.lowlevel.in_trio_run():
-            raise LaneMisused(self.name, "call_from_thread() would block the Trio event loop; use await run() instead")
+            raise lane_misused(self.name, "call_from_thread() would block the Trio event loop; use await run() instead")
         plan = CallOptions(self._counters, name or name_of(fn), kind, queue_timeout, task_timeout, within)
         forwarded = self._cross_thread_call(plan, 0.0, fn, args)
         del fn, args
@@ -148,16 +150,19 @@ class Lane:
         """Reserve `allowance` calls that are accepted even after this scope stops.
 
         The lease expires at `deadline` (on Trio's clock) or the shutdown deadline, whichever is first. Raises
-        `LaneClosed` if the scope has already stopped, `LeaseExpired` if the deadline has passed, and `LaneMisused` if
-        `allowance` is below 1.
+        `LaneClosed` if the scope has already stopped, `LeaseExpired` if the deadline has passed, and
+        `ContractViolation` if `allowance` is below 1.
         """
         if self._scope.stop_requested or self._pool.stopped:
             raise LaneClosed(self.name, "drain_lease", self._scope.path)
         return DrainLease(self._pool, self._counters, self._scope, deadline, allowance)
 
     def stop_admission(self) -> None:
-        """Raise `LaneManaged`, because a shared lane cannot be closed. Isolated lanes override this."""
-        raise LaneManaged(self.name)
+        """Raise `ContractViolation`, because a shared lane cannot be closed. Isolated lanes override this."""
+        raise ContractViolation(
+            f"Cannot close lane {self.name!r}: it is shared by the whole runtime. Close your own task group, or use an "
+            "isolated lane."
+        )
 
     def _cross_thread_call(
         self, plan: CallOptions, now: float, fn: Callable[[*Ts], T], args: tuple[*Ts]

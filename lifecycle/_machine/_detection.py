@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 import attrs
 
-from lifecycle._errors import MEMORY_VARIABLE, MemoryUndetected, MemoryVariableInvalid
+from lifecycle._errors import MEMORY_VARIABLE, MemoryVariableInvalid, memory_undetected
 from lifecycle._util._parse import parse_size, unquoted
 
 from ._machine import LocalMachine
@@ -45,7 +45,7 @@ def detect_memory_limit(*, machine: MachineView | None = None) -> MemoryLimit:
     Uses `TENURE_PROCESS_MEMORY_LIMIT_BYTES` if set. Otherwise takes the minimum of physical memory and the limits of
     the process's cgroups and their ancestors. Missing files are ignored, as is `memory.high`, which only throttles.
 
-    Raises `MemoryVariableInvalid` for an invalid variable, and `MemoryUndetected` if a file is unreadable or malformed
+    Raises `MemoryVariableInvalid` for an invalid variable, and `OperationalError` if a file is unreadable or malformed
     or no limit is found.
     """
     machine = LocalMachine() if machine is None else machine
@@ -56,7 +56,7 @@ def detect_memory_limit(*, machine: MachineView | None = None) -> MemoryLimit:
     if physical is not None:
         found.append((physical, "physical"))
     if not found:
-        raise MemoryUndetected(None, "does not report its physical memory")
+        raise memory_undetected(None, "does not report its physical memory")
     size, source = min(found, key=lambda limit: limit[0])  # on a tie, report the cgroup
     return MemoryLimit(size, source)
 
@@ -75,7 +75,7 @@ def _cgroup_limits(machine: MachineView) -> Iterator[tuple[int, MemorySource]]:
     try:
         places = cgroup_directories(machine, "memory")
     except OSError as exc:
-        raise MemoryUndetected(str(exc.filename or MEMBERSHIP), "exists but cannot be read") from exc
+        raise memory_undetected(str(exc.filename or MEMBERSHIP), "exists but cannot be read") from exc
     for directory in places.v2:
         limit = _limit(machine, f"{directory}/memory.max", unlimited="max")
         if limit is not None:
@@ -90,11 +90,11 @@ def _limit(machine: MachineView, path: str, unlimited: str) -> int | None:
     try:
         text = machine.read_file(path)
     except OSError as exc:
-        raise MemoryUndetected(path, "exists but cannot be read") from exc
+        raise memory_undetected(path, "exists but cannot be read") from exc
     if text is None or text.strip() == unlimited:
         return None
     if not _is_number(text.strip()) or int(text) < 1:
-        raise MemoryUndetected(path, "does not contain a positive integer")
+        raise memory_undetected(path, "does not contain a positive integer")
     return int(text)
 
 

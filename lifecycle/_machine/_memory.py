@@ -7,7 +7,7 @@ from typing import Literal, get_args
 
 import attrs
 
-from lifecycle._errors import MemoryInvalid, MemoryTooSmall
+from lifecycle._errors import ConfigInvalid, OperationalError
 from lifecycle._util._validation import is_integer
 
 MemorySource = Literal["configured", "environment", "cgroup_v2", "cgroup_v1", "physical"]
@@ -18,7 +18,7 @@ MEMORY_SOURCES: tuple[MemorySource, ...] = get_args(MemorySource)
 
 @attrs.frozen
 class MemoryLimit:
-    """The memory limit of the process. Raises `MemoryInvalid` unless `bytes` is a positive integer."""
+    """The memory limit of the process. Raises `ConfigInvalid` unless `bytes` is a positive integer."""
 
     bytes: int
     source: MemorySource = "configured"
@@ -28,13 +28,13 @@ class MemoryLimit:
         if self.source not in MEMORY_SOURCES:
             mistakes += (f"source must be one of {', '.join(MEMORY_SOURCES)}",)
         if mistakes:
-            raise MemoryInvalid(mistakes)
+            raise ConfigInvalid(mistakes, "memory settings")
 
     def fraction(self, numerator: int, denominator: int) -> int:
-        """Return a fraction of the limit in bytes, rounded down. Raises `MemoryInvalid` unless 0 < fraction <= 1."""
+        """Return a fraction of the limit in bytes, rounded down. Raises `ConfigInvalid` unless 0 < fraction <= 1."""
         mistakes = tuple(_fraction_errors(numerator, denominator))
         if mistakes:
-            raise MemoryInvalid(mistakes)
+            raise ConfigInvalid(mistakes, "memory settings")
         return self.bytes * numerator // denominator
 
 
@@ -82,15 +82,19 @@ class MemoryPolicy:
     def managed(self, limit: MemoryLimit) -> int:
         """Return the size of the root budget in bytes.
 
-        Raises `MemoryTooSmall` if it would be below 1, or `MemoryInvalid` if the policy is invalid.
+        Raises `OperationalError` if it would be below 1, or `ConfigInvalid` if the policy is invalid.
         """
         mistakes = self.mistakes()
         if mistakes:
-            raise MemoryInvalid(mistakes)
+            raise ConfigInvalid(mistakes, "memory settings")
         requested = limit.fraction(self.numerator, self.denominator) if self.bytes is None else self.bytes
         managed = min(requested, limit.bytes - self.headroom)
         if managed < 1:
-            raise MemoryTooSmall(limit.bytes, limit.source, self.headroom)
+            raise OperationalError(
+                f"The memory limit of {limit.bytes} bytes ({limit.source}) leaves nothing for budgets with a headroom "
+                f"of {self.headroom} bytes. Raise the limit, or use a MemoryPolicy with less headroom or a larger "
+                "fraction."
+            )
         return managed
 
 

@@ -14,15 +14,15 @@ from typing import TYPE_CHECKING, final
 
 import attrs
 
+from lifecycle._errors import InvalidArgument, OperationalError
+
 from ._errors import (
-    GenerationConflict,
-    GenerationsExhausted,
-    MetadataBytesExceeded,
     MetadataClosed,
     MetadataFenced,
     MetadataQueueFull,
-    MetadataRequestInvalid,
-    MetadataUnreadable,
+    generation_conflict,
+    overwrite_refused,
+    too_many_bytes,
 )
 from ._pending_write import PendingWrite, WaiterCount
 from ._receipt import MetadataReceipt
@@ -101,7 +101,7 @@ class MetadataQueue:
                 return found
             entry = found
         if entry.unreadable:
-            raise MetadataUnreadable(resource, entry.unreadable)
+            raise overwrite_refused(resource, entry.unreadable)
         size = len(data)
         write = entry.queued
         if write is not None and generation > write.generation and not entry.fence:
@@ -109,7 +109,7 @@ class MetadataQueue:
             self._check(request)
             total = self.bytes - len(write.data) + size
             if total > self._max_bytes:
-                raise MetadataBytesExceeded(self.name, total, self._max_bytes)
+                raise too_many_bytes(self.name, total, self._max_bytes)
             if write.charge is not None:
                 write.charge.resize(size)
             self.bytes = total
@@ -131,15 +131,23 @@ class MetadataQueue:
         entry = self.known.get(resource) or self.targets.get_(resource)
         last = max(self.targets.last_generation, 0 if entry is None else entry.highest)
         if last >= LAST_GENERATION:
-            raise GenerationsExhausted(resource, LAST_GENERATION)
+            raise OperationalError(
+                f"Resource {resource!r} has reached the maximum generation, {LAST_GENERATION}. Retire it and create a "
+                "new resource."
+            )
         self.targets.last_generation = last + 1
         return self.submit(MetadataWrite(resource, last + 1, target, data))
 
     def _check(self, request: MetadataWrite) -> None:
         if type(request.data) is not bytes:
-            raise MetadataRequestInvalid(request.resource, "data must be bytes, because it is retained without copying")
+            raise InvalidArgument(
+                f"Invalid metadata write for {request.resource!r}: data must be bytes, because it is retained without "
+                "copying"
+            )
         if not 0 < request.generation <= LAST_GENERATION:
-            raise MetadataRequestInvalid(request.resource, f"generation must be from 1 to {LAST_GENERATION}")
+            raise InvalidArgument(
+                f"Invalid metadata write for {request.resource!r}: generation must be from 1 to {LAST_GENERATION}"
+            )
 
     def find(self, request: MetadataWrite) -> ResourceState | TargetConflict:
         """Return the state of the request's resource, binding it to its target if needed."""
@@ -164,7 +172,7 @@ class MetadataQueue:
         durable = entry.durable
         if durable is not None and generation <= durable:
             if generation == durable and digest_of(request.data) != entry.digest:
-                raise GenerationConflict(entry.resource, generation)
+                raise generation_conflict(entry.resource, generation)
             assert entry.last is not None
             return MetadataReceipt(generation, entry.last)
         if entry.fence:
@@ -174,17 +182,20 @@ class MetadataQueue:
             write = entry.queued
         assert write is not None, "every generation up to the highest is durable or pending"
         if generation == write.generation and request.data != write.data:
-            raise GenerationConflict(entry.resource, generation)
+            raise generation_conflict(entry.resource, generation)
         return MetadataReceipt(generation, write)
 
     def _enqueue(self, entry: ResourceState, generation: int, data: bytes) -> MetadataReceipt:
         if entry.fence:
             raise MetadataFenced(entry.resource, max(entry.fence))
         if self.operations >= self.settings.max_operations:
-            raise MetadataQueueFull(self.name, self.settings.max_operations)
+            raise MetadataQueueFull(
+                f"Metadata writer {self.name!r} has reached its limit of {self.settings.max_operations} pending "
+                "writes. Wait for a receipt or increase max_operations."
+            )
         total = self.bytes + len(data)
         if total > self._max_bytes:
-            raise MetadataBytesExceeded(self.name, total, self._max_bytes)
+            raise too_many_bytes(self.name, total, self._max_bytes)
         write = PendingWrite(entry.resource, generation, data, self.waiter_count)
         if self._budget is not None:
             write.charge = self._budget.reserve(len(data))

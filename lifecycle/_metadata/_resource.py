@@ -8,7 +8,7 @@ from __future__ import annotations
 from hashlib import blake2b
 from typing import TYPE_CHECKING, Protocol, final
 
-from ._errors import FenceStands, MetadataTargetTaken
+from ._errors import fence_stands, target_taken
 from ._pending_write import PendingWrite
 from ._types import LAST_GENERATION, Durable, MetadataWrite, TargetConflict
 
@@ -102,10 +102,10 @@ class ResourceState:
 
 
 def begin_load(queue: MetadataQueue, resource: str, target: Path) -> ResourceState:
-    """Bind a resource for reading, until `end_read`. Raises `MetadataTargetTaken` or the errors of `submit`."""
+    """Bind a resource for reading, until `end_read`. Raises `OperationalError` if that is not possible."""
     found = queue.find(MetadataWrite(resource, LAST_GENERATION, target, b""))
     if isinstance(found, TargetConflict):
-        raise MetadataTargetTaken(resource, found.why)
+        raise target_taken(resource, found.why)
     found.reads += 1
     return found
 
@@ -118,10 +118,10 @@ def begin_clearing(queue: MetadataQueue, resource: str) -> ResourceState | None:
     if entry.owner is not queue:
         bound = queue.targets.bind_(resource, entry.target, queue)
         if isinstance(bound, str):
-            raise MetadataTargetTaken(resource, bound)
+            raise target_taken(resource, bound)
         entry = queue.known[resource] = bound
     if entry.in_flight or entry.queued:
-        raise FenceStands(resource, max(entry.fence), "work in progress")
+        raise fence_stands(resource, max(entry.fence), "work in progress")
     entry.reads += 1
     return entry
 

@@ -11,9 +11,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, final
 
-from lifecycle._errors import ConfigInvalid
+from lifecycle._errors import ConfigInvalid, OperationalError
 
-from ._errors import MetadataTargetsFull
 from ._resource import ResourceState
 from ._types import MetadataTargetsStats
 
@@ -76,7 +75,7 @@ class MetadataTargets:
     def bind_(self, resource: str, target: Path, owner: ResourceOwner) -> ResourceState | ConflictWhy:
         """Bind `resource` to `target` for `owner`, and return its state or the reason for a conflict.
 
-        Symbolic links are resolved to detect aliases. Raises `MetadataTargetsFull`.
+        Symbolic links are resolved to detect aliases. Raises `OperationalError` if the registry is full.
         """
         path = self._resolve(target)
         entry = self._resources.get(resource)
@@ -84,7 +83,10 @@ class MetadataTargets:
             if path in self._paths:
                 return "the target belongs to another resource"
             if len(self._resources) >= self.capacity:
-                raise MetadataTargetsFull(resource, self.capacity)
+                raise OperationalError(
+                    f"Cannot register metadata resource {resource!r}: the limit is {self.capacity} resources. Retire "
+                    "unused ones or increase the registry's capacity."
+                )
             entry = ResourceState(resource, target, path, owner)
             self._resources[resource] = self._paths[path] = entry
         elif entry.path != path:

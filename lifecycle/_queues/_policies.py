@@ -9,7 +9,7 @@ from typing import Any, Literal
 
 import attrs
 
-from lifecycle._budgets._errors import QueueInvalid
+from lifecycle._budgets._errors import queue_misused
 from lifecycle._util._callables import check_synchronous
 from lifecycle._util._durations import to_optional_seconds
 from lifecycle._util._queue_policies import Coalesce as Coalesce, DropStale as DropStale
@@ -96,10 +96,10 @@ def effective_age(policy: DropStale | CloseSlowConsumer, path: str, maximum: flo
     age = policy.age
     if age is None:
         if maximum is None and isinstance(policy, DropStale):
-            raise QueueInvalid(path, "drop_stale needs an age argument or a budget with max_age")
+            raise queue_misused(path, "drop_stale needs an age argument or a budget with max_age")
         return inf if maximum is None else maximum
     if not 0 < age < inf:
-        raise QueueInvalid(path, "age must be a finite number of seconds above 0")
+        raise queue_misused(path, "age must be a finite number of seconds above 0")
     if maximum is not None and age > maximum:
-        raise QueueInvalid(path, "age exceeds the max_age of the budget; lower it or omit it")
+        raise queue_misused(path, "age exceeds the max_age of the budget; lower it or omit it")
     return age

@@ -18,10 +18,10 @@ from trio.lowlevel import (
 from lifecycle._budgets._errors import (
     BudgetExhausted,
     BudgetRefusal,
-    DifferentTree,
-    PermitSpent,
     QueueClosed,
     WaitExpired,
+    different_tree,
+    permit_spent,
 )
 from lifecycle._budgets._node import closed_node, find_permanent_obstacle, free
 from lifecycle._util._callables import synchronous
@@ -125,12 +125,13 @@ class BudgetedQueue(QueueState[T]):
     def try_push_budgeted(self, item: T, permit: Permit) -> Pushed | Rejected[T]:
         """Push an item with an existing permit, without calling `size` or charging common ancestors again.
 
-        The permit is spent if the item is accepted, and unchanged otherwise. Raises `DifferentTree` or `PermitSpent`.
+        The permit is spent if the item is accepted, and unchanged otherwise. Raises `ContractViolation` for a permit
+        that is spent or from another tree.
         """
         if not permit.held:
-            raise PermitSpent
+            raise permit_spent()
         if permit.chain_[0] is not self._chain[0]:
-            raise DifferentTree(permit.path, self._leaf.path)
+            raise different_tree(permit.path, self._leaf.path)
         self._check(item, permit.bytes_)
         return self._offer(item, permit.bytes_, permit.count_, permit.control_, permit)
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Generic, TypeAlias, TypeVar, final
 from outcome import Value
 from trio.lowlevel import reschedule
 
-from lifecycle._budgets._errors import AmountInvalid, QueueClosed, QueueInvalid
+from lifecycle._budgets._errors import QueueClosed, invalid_amount, queue_misused
 from lifecycle._budgets._node import commit, count_rejection, find_obstacle, free, recharge, rejection_error, uncharge
 from lifecycle._budgets._permit import Permit, added_nodes
 from lifecycle._budgets._waiters import TaskWaiter
@@ -111,9 +111,9 @@ class QueueState(Generic[T]):
 
     def _check(self, item: T, nbytes: int) -> None:
         if item is None:
-            raise QueueInvalid(self._leaf.path, "None cannot be queued, because recv() returns it for a closed queue")
+            raise queue_misused(self._leaf.path, "None cannot be queued, because recv() returns it for a closed queue")
         if nbytes < 0:
-            raise AmountInvalid(self._leaf.path)
+            raise invalid_amount(self._leaf.path)
 
     def _offer(
         self, item: T, nbytes: int, count: int, control: bool, permit: Permit | None = None

@@ -131,8 +131,8 @@ class RuntimePlan:
     def build(self, *, clock: trio.abc.Clock | None = None) -> Runtime:
         """Detect resource limits and create a single-use runtime.
 
-        A plan can build any number of runtimes. Tests can pass a virtual `clock`. Raises `MemoryVariableInvalid`,
-        `MemoryUndetected` or `MemoryTooSmall`.
+        A plan can build any number of runtimes. Tests can pass a virtual `clock`. Raises `OperationalError` if the
+        memory limit is invalid, undetectable or too small.
         """
         from ._runtime import Runtime
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import timedelta
 from typing import TYPE_CHECKING, NoReturn, final
 
-from lifecycle._errors import GroupClosed, GroupPoisoned, NameBlank
+from lifecycle._errors import GroupClosed, GroupPoisoned, InvalidArgument
 from lifecycle._tasks._group import TaskGroup
 from lifecycle._tasks._spawner import TaskSpawner
 from lifecycle._util._durations import to_optional_seconds
@@ -110,7 +110,7 @@ class ServiceContext:
     def schedules(self, name: str, *, capacity: int | None = None) -> Schedules:
         """Create a schedule registry in a new child component.
 
-        Raises `NameBlank`. If this component is closed, the registry rejects all schedules.
+        Raises `InvalidArgument` for a blank name. If this component is closed, the registry rejects all schedules.
         """
         from lifecycle._schedules._registry import CAPACITY, Schedules
 
@@ -145,10 +145,8 @@ class ServiceContext:
         return self._group.deadline
 
     def component(self, name: str) -> ServiceContext:
-        """Create a child component. Raises `NameBlank`.
-
-        If this component is closed, so is the child: spawning in it raises `GroupClosed`, and the shutdown report
-        counts the request.
+        """Create a child component. Raises `InvalidArgument` for a blank name. If this component is closed, so is the
+        child: spawning in it raises `GroupClosed`, and the shutdown report counts the request.
         """
         try:
             return self.try_component(name)
@@ -160,9 +158,9 @@ class ServiceContext:
             return ServiceContext(group, self._runtime)
 
     def try_component(self, name: str) -> ServiceContext:
-        """Create a child component. Raises `NameBlank`, or `GroupClosed` or `GroupPoisoned` if this one is closed."""
+        """Create a child component. Raises `InvalidArgument`, `GroupClosed` or `GroupPoisoned`."""
         if not name.strip():
-            raise NameBlank(self.path)
+            raise InvalidArgument(f"Cannot create a component under {self.path!r}: the name must not be blank")
         return ServiceContext(self._group.child(name), self._runtime)
 
     def cleanup(self, within: float | timedelta | None = None) -> AbstractContextManager[trio.CancelScope]:

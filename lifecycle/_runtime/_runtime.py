@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, TypeVarTuple, final
 
 import trio
 
-from lifecycle._errors import AlreadyInTrio, AlreadyRun
+from lifecycle._errors import AlreadyInTrio, ContractViolation
 from lifecycle._report._publish import publish
 from lifecycle._report._report import ShutdownReport
 from lifecycle._util._event_loop import require_trio
@@ -66,12 +66,14 @@ class Runtime:
         exceptions are raised in one flat exception group. Both carry a `report` attribute.
 
         If tasks outlast the deadline, they are reported and the process exits with `overrun_status`, unless
-        `on_overrun` is "wait". Raises `AlreadyInTrio` inside Trio and `AlreadyRun` on a second call.
+        `on_overrun` is "wait". Raises `AlreadyInTrio` inside Trio and `ContractViolation` on a second call.
         """
         if trio.lowlevel.in_trio_run():
             raise AlreadyInTrio
         if self._ran:
-            raise AlreadyRun(self._config.name)
+            raise ContractViolation(
+                f"Runtime {self._config.name!r} has already been run. Build a new one from the same plan."
+            )
         self._ran = True
         coordinator = RuntimeCoordinator(self._config, self._config.on_overrun or "exit", self._resources)
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Literal
 
 import trio
 
-from lifecycle._errors import SignalsUnavailable
+from lifecycle._errors import signals_unavailable
 from lifecycle._util._environment import simulated_environment
 from lifecycle._util._fork import save_signal_handlers
 
@@ -36,7 +36,7 @@ class SignalPolicy:
 def take_signals(stack: ExitStack, runtime: str, watchdog: DeadlineWatchdog | None, *others: int) -> AsyncIterator[int]:
     """Handle SIGINT, SIGTERM and `others`, and run `watchdog`, until `stack` closes.
 
-    The result omits a SIGTERM that only repeats the first signal. Raises `SignalsUnavailable` outside the main thread.
+    The result omits a SIGTERM that only repeats the first signal. Raises `ContractViolation` outside the main thread.
     """
     if (environment := simulated_environment()) is not None:  # The watchdog would exit the real process.
         return stack.enter_context(environment.open_signal_receiver(*STOP_SIGNALS, *others))
@@ -46,7 +46,7 @@ def take_signals(stack: ExitStack, runtime: str, watchdog: DeadlineWatchdog | No
     try:
         signals = stack.enter_context(trio.open_signal_receiver(*STOP_SIGNALS, *others))
     except RuntimeError as exc:
-        raise SignalsUnavailable(runtime) from exc
+        raise signals_unavailable(runtime) from exc
     stack.enter_context(watchdog or repeats)
     return signals
 
@@ -61,7 +61,7 @@ async def watch_signals(
 ) -> None:
     """Call `drain` with the first signal and `now` on each later one, until cancelled.
 
-    Calls `task_status.started` once the handlers are installed. Raises `SignalsUnavailable`.
+    Calls `task_status.started` once the handlers are installed. Raises `ContractViolation` outside the main thread.
     """
     policy = SignalPolicy()
     with ExitStack() as stack:

@@ -18,7 +18,7 @@ from zoneinfo import ZoneInfo, ZoneInfoNotFoundError, available_timezones
 
 import attrs
 
-from lifecycle._errors import CronUnavailable, InvalidSchedule
+from lifecycle._errors import InvalidSchedule, OperationalError
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._validation import is_number
 
@@ -69,7 +69,7 @@ class Cron:
 
     `jitter` delays each run by up to that many seconds, and must not exceed the shortest interval between ticks. The
     delay depends only on the schedule's name and the tick, so a schedule that starts during it still makes that run.
-    Raises `InvalidSchedule`, or `CronUnavailable` without the `cron` extra.
+    Raises `InvalidSchedule`, or `OperationalError` without the `cron` extra.
 
     Example::
 
@@ -215,7 +215,7 @@ def _matches(expression: object, since: datetime) -> Iterator[datetime]:
     try:
         from cronsim import CronSim, CronSimError
     except ImportError as exc:
-        raise CronUnavailable from exc
+        raise OperationalError("Cron requires cronsim. Install it with: pip install cronsim tzdata") from exc
     if not isinstance(expression, str):
         raise InvalidSchedule("Cron", "expression must be a string")
     try:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Literal, final
 
 import attrs
 
-from lifecycle._errors import ContractViolation, InvalidSchedule, ScheduleInUse, SchedulesActive, TooManySchedules
+from lifecycle._errors import ContractViolation, InvalidSchedule, OperationalError, schedule_in_use
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -71,16 +71,20 @@ class Schedules:
         With `operation`, runs are children of the driver instead of tasks of the group. They are cancelled with the
         driver when the operation is cancelled or expires, or the group stops.
 
-        Raises `GroupClosed`, `GroupPoisoned`, `OperationClosed`, `OperationBound`, `TooManySchedules` or
-        `ScheduleInUse`, registering nothing.
+        Raises `GroupClosed`, `GroupPoisoned`, `OperationalError` if the registry is full or the operation is closed, or
+        `ContractViolation` if the schedule is running or the operation belongs to another group. Nothing is registered
+        then.
         """
         name = schedule.name
         if name in self._entries:
             return "already_present"
         if schedule.state != "idle" or (schedule.driver_ is not None and not schedule.driver_.ended):
-            raise ScheduleInUse(name)
+            raise schedule_in_use(name)
         if len(self._entries) >= self._capacity:
-            raise TooManySchedules(self._group.path, self._capacity)
+            raise OperationalError(
+                f"The registry of {self._group.path!r} is full at {self._capacity} schedules. Call remove() or "
+                "clear_completed(), or increase its capacity."
+            )
         label = f"scheduled-driver:{name}"
         if operation is None:
             driver = self._group.spawn(schedule.run, self._group, name=label, kind="scheduled_driver")
@@ -120,11 +124,16 @@ class Schedules:
     def clear_completed(self) -> int:
         """Unregister all schedules and return their number.
 
-        Raises `SchedulesActive`, changing nothing, if any driver or run is still active.
+        Raises `OperationalError`, changing nothing, if any driver or run is still active.
         """
         active = [name for name, entry in self._entries.items() if not entry.is_over()]
         if active:
-            raise SchedulesActive(self._group.path, tuple(active[:MAX_NAMES_IN_ERROR]), len(active))
+            names = ", ".join(map(repr, active[:MAX_NAMES_IN_ERROR]))
+            more = ", ..." if len(active) > MAX_NAMES_IN_ERROR else ""
+            raise OperationalError(
+                f"Cannot clear the schedules of {self._group.path!r}: {len(active)} still active ({names}{more}). "
+                "Call remove() for each, or wait until they stop."
+            )
         cleared = len(self._entries)
         self._entries.clear()
         return cleared

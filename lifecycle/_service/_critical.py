@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Literal, TypeVar, TypeVarTuple, final
 import attrs
 import trio
 
-from lifecycle._errors import ContractViolation, MonitorMisplaced, SubscribersExhausted
+from lifecycle._errors import ContractViolation, OperationalError, monitor_misplaced
 from lifecycle._tasks._task import TaskHandle, WatchedTask
 from lifecycle._util._callables import name_of, resolved
 from lifecycle._util._error_observers import report_caught
@@ -124,7 +124,7 @@ class CriticalFailures:
         """Return a channel that receives each failure. Close it to unsubscribe.
 
         Notifications are dropped while `capacity` are buffered; `pending` is authoritative. Raises `ContractViolation`
-        if `capacity` is below 1, and `SubscribersExhausted` beyond 64 subscribers.
+        if `capacity` is below 1, and `OperationalError` beyond 64 subscribers.
         """
         if capacity < 1:
             raise ContractViolation(f"Subscription capacity must be at least 1 (got {capacity})")
@@ -133,7 +133,9 @@ class CriticalFailures:
                 del self._subscribers[subscriber]
                 subscriber.close()
         if len(self._subscribers) >= MAX_SUBSCRIBERS:
-            raise SubscribersExhausted(MAX_SUBSCRIBERS)
+            raise OperationalError(
+                f"Too many subscribers to critical failures (limit {MAX_SUBSCRIBERS}). Close unused channels."
+            )
         send, receive = trio.open_memory_channel[CriticalFailure](capacity)
         self._subscribers[send] = None
         return receive
@@ -161,7 +163,7 @@ class CriticalFailures:
             return outcome
 
         if group in self._monitors:
-            raise MonitorMisplaced(group.path)
+            raise monitor_misplaced(group.path)
         handle = group.launch(WatchedTask(name, group, kind, settle), fn, *args)
         self._watched[group] = self._watched.get(group, 0) + 1
         return handle
@@ -183,7 +185,7 @@ class CriticalFailures:
             return outcome
 
         if group in self._watched:
-            raise MonitorMisplaced(group.path)
+            raise monitor_misplaced(group.path)
         handle = group.launch(_Monitor(name, group, settle), run)
         self._monitors[group] = self._monitors.get(group, 0) + 1
         return handle
@@ -228,7 +230,7 @@ def spawn_critical(
 ) -> TaskHandle[T]:
     """Start a task whose unhandled exception is recorded in `failures`. Returning or being cancelled is not a failure.
 
-    Raises `MonitorMisplaced` if `group` has a monitor, and `GroupClosed` or `GroupPoisoned` if it is closed.
+    Raises `ContractViolation` if `group` has a monitor, and `GroupClosed` or `GroupPoisoned` if it is closed.
     """
     return failures.watch(group, name or name_of(fn), kind, fn, args, service=False)
 
@@ -263,8 +265,8 @@ def spawn_monitor(
     "revoke_readiness", "fail" or "fail_and_shutdown". Also set `on_poison="degrade"` in the `RuntimeConfig`, or the
     failure shuts down the runtime before the monitor runs.
 
-    Raises `MonitorMisplaced` if `group` contains the critical tasks, because their failure would poison it. The monitor
-    exits when its group stops, leaving any failure pending. `callback` may be async. An exception from it poisons the
-    monitor's group.
+    Raises `ContractViolation` if `group` contains the critical tasks, because their failure would poison it. The
+    monitor exits when its group stops, leaving any failure pending. `callback` may be async. An exception from it
+    poisons the monitor's group.
     """
     return failures.monitor(group, name, callback)

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Literal, final
 import attrs
 import trio
 
-from lifecycle._errors import ServiceObserverRefused, ServiceStarted
+from lifecycle._errors import ContractViolation
 from lifecycle._runtime._config import RuntimeConfig
 from lifecycle._runtime._signals import take_signals
 from lifecycle._runtime._watchdog import DeadlineWatchdog
@@ -133,10 +133,11 @@ class ServiceLifecycle:
         """Call `observer(transition)` after each transition, in order.
 
         The observer may cause further transitions, which are delivered after it returns. Its exceptions are logged.
-        Raises `ServiceObserverRefused` if there is already an observer or the state is not `starting`.
+        Raises `ContractViolation` if there is already an observer or the state is not `starting`.
         """
         if self._observer is not None or self.state != "starting":
-            raise ServiceObserverRefused(self.state, self._observer is not None)
+            why = f"is already {self.state}" if self._observer is None else "already has an observer"
+            raise ContractViolation(f"The service {why}. Call observe() once, before mark_ready().")
         self._observer = synchronous(observer, "observer")
 
     # -- startup
@@ -145,14 +146,17 @@ class ServiceLifecycle:
         """Start the heartbeat and `servers` in a child of `context`, and follow the runtime's shutdown.
 
         Servers are bound first. On failure or cancellation, all tasks and ports are released and the call can be
-        retried. Raises `ServiceStarted` on a second start, `TransitionRefused` after a shutdown request, and
+        retried. Raises `ContractViolation` on a second start, `TransitionRefused` after a shutdown request, and
         `GroupClosed` or `GroupPoisoned` if `context` is closed.
 
         During shutdown, the servers run until the work deadline, or until all other tasks under `context` finish and
         the state becomes `stopped`. A server failure marks the service failed and poisons the child component.
         """
         if self._component is not None:
-            raise ServiceStarted(self._component)
+            raise ContractViolation(
+                f"The service lifecycle was already started at {self._component!r}. Pass all servers to one start() "
+                "call."
+            )
         self._states.check_startable()
         tasks = ServiceTasks(context, servers, self.record_progress, self.mark_stopped, self.mark_failed)
         self._component = tasks.context.path
@@ -208,7 +212,7 @@ class ServiceLifecycle:
     def degrade(self, dependency: str) -> bool:
         """Mark `dependency` as unavailable, which fails readiness. Return False if it already was.
 
-        Raises `DependenciesExhausted` beyond 64 names.
+        Raises `OperationalError` beyond 64 names.
         """
         return self._states.degrade(dependency)
 
@@ -295,7 +299,7 @@ class ServiceLifecycle:
 
         If the runtime handles signals, it continues to, and a second signal forces shutdown. Otherwise handlers are
         installed for the duration of this call, and the first signal requests a shutdown with reason "signal". Raises
-        `SignalsUnavailable` outside the main thread. This is a checkpoint; cancellation affects only the wait.
+        `ContractViolation` outside the main thread. This is a checkpoint; cancellation affects only the wait.
         """
         taken = self._runtime is not None and self._runtime.config.signals
         if taken or self._request is not None:

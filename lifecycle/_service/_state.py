@@ -11,7 +11,7 @@ from typing import Literal, final
 
 import attrs
 
-from lifecycle._errors import DependenciesExhausted, TransitionRefused
+from lifecycle._errors import OperationalError, TransitionRefused
 
 ServiceState = Literal["starting", "ready", "maintenance", "draining", "stopped", "failed"]
 """The state of a service. `stopped` and `failed` are terminal."""
@@ -117,12 +117,14 @@ class ServiceStates:
     def degrade(self, dependency: str) -> bool:
         """Mark `dependency` as unavailable, which fails readiness. Return False if it already was.
 
-        Raises `DependenciesExhausted` beyond 64 names.
+        Raises `OperationalError` beyond 64 names.
         """
         if dependency in self._degraded:
             return False
         if len(self._degraded) >= MAX_DEGRADED:
-            raise DependenciesExhausted(MAX_DEGRADED)
+            raise OperationalError(
+                f"Too many degraded dependencies (limit {MAX_DEGRADED}). Use fewer names, such as one per store."
+            )
         self._degraded[dependency] = None
         return True
 

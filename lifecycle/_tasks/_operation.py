@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Literal, TypeVar, TypeVarTuple, final
 import attrs
 import trio
 
-from lifecycle._errors import ContractViolation, ObserverRefused, OperationBound, OperationClosed
+from lifecycle._errors import ContractViolation, operation_closed
 from lifecycle._util._callables import synchronous
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._error_observers import report_caught
@@ -206,10 +206,11 @@ class Operation:
     def observe(self, callback: Callable[[TaskKind, OperationOutcome], object]) -> None:
         """Call `callback(kind, outcome)` from each task as it finishes. Its exceptions are logged.
 
-        Raises `ObserverRefused` if there is already an observer or a spawn has been attempted.
+        Raises `ContractViolation` if there is already an observer or a spawn has been attempted.
         """
         if self._state.observer is not None or self._state.attempted:
-            raise ObserverRefused(self.kind, self._state.observer is not None)
+            why = "already has tasks" if self._state.observer is None else "already has an observer"
+            raise ContractViolation(f"The operation ({self.kind}) {why}. Call observe() once, before the first task.")
         self._state.observer = synchronous(callback, "callback")
 
     # -- shutdown
@@ -242,7 +243,7 @@ class Operation:
         """Wait up to `within` seconds for all tasks, including ones started meanwhile. Return whether all finished.
 
         On timeout, aborts the remaining tasks and waits up to one more second. Admission stays open. Raises
-        `OperationBound` if `owner` is not the operation's group. This is a checkpoint; cancellation affects only the
+        `ContractViolation` if `owner` is not the operation's group. This is a checkpoint; cancellation affects only the
         wait.
         """
         within = to_seconds(within)
@@ -282,8 +283,8 @@ class Operation:
     ) -> OperationEnd:
         """Reject new tasks, wait until `graceful`, abort the remaining tasks, and wait until `confirmation`.
 
-        Both times are on Trio's clock, and `confirmation` bounds both waits. Raises `OperationBound`, changing nothing,
-        if `owner` is not the operation's group. This is a checkpoint; cancellation affects only the wait.
+        Both times are on Trio's clock, and `confirmation` bounds both waits. Raises `ContractViolation`, changing
+        nothing, if `owner` is not the operation's group. This is a checkpoint; cancellation affects only the wait.
         """
         graceful = to_seconds(graceful)
         confirmation = to_seconds(confirmation)
@@ -317,7 +318,10 @@ class Operation:
     def _check_owner(self, owner: TaskGroup) -> None:
         bound = self._state.owner
         if bound is not None and bound is not owner:
-            raise OperationBound(self.kind, bound.path, owner.path)
+            raise ContractViolation(
+                f"The operation ({self.kind}) belongs to group {bound.path!r} and cannot be used with {owner.path!r}. "
+                "Create one Operation per group."
+            )
 
     # -- admission, called by the group
 
@@ -335,9 +339,9 @@ class Operation:
         group.check_open()
         self._check_owner(group)
         if not state.accepting:
-            raise OperationClosed(self.kind, "cancelled" if state.cancelled else "closed")
+            raise operation_closed(self.kind, "cancelled" if state.cancelled else "closed")
         if trio.current_time() >= state.deadline:
-            raise OperationClosed(self.kind, "past its deadline")
+            raise operation_closed(self.kind, "past its deadline")
         task: _OperationHandle[T] = _OperationHandle(name, group, self.kind, state, draining)
         state.owner = group
         state.active[task] = None

@@ -90,7 +90,7 @@ async def test_a_refusal_is_answered_and_crashes_nothing(caplog: pytest.LogCaptu
         receipt = await submit(ref, "a", 1)
         await store.until_begun("a", 1)
         for request in (Submit(write("b", 1)), SubmitNext("b", target("b"), b"")):
-            with pytest.raises(MetadataQueueFull):
+            with pytest.raises(MetadataQueueFull, match="pending writes"):
                 await ref.ask(request)
         with caplog.at_level(logging.WARNING):
             ref.tell(Submit(write("b", 1, b"secret")))

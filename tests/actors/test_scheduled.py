@@ -11,7 +11,7 @@ import trio
 from actors import ActorCrashed, Backoff, Child, Ref, StartFailed, System, one_for_one
 from actors.scheduled import GetSnapshot, Pause, Reconfigure, Resume, RunNow, ScheduledTask
 from actors.testing import FaultPlan, InjectedCrash
-from lifecycle import FixedDelay, FixedRate, Schedule, ScheduleControl, ScheduleInUse, bounded_catch_up
+from lifecycle import ContractViolation, FixedDelay, FixedRate, Schedule, ScheduleControl, bounded_catch_up
 
 from ._systems import Crash, outcome_of
 from ._trees import kinds, settled, small_system, virtual
@@ -192,5 +192,6 @@ async def test_a_schedule_that_is_driven_already_gets_no_second_driver() -> None
         ref = await system.spawn(ScheduledTask, schedule)
         with pytest.raises(StartFailed) as raised:
             await system.spawn(ScheduledTask, schedule)
-        assert isinstance(raised.value.cause, ScheduleInUse)
+        assert isinstance(raised.value.cause, ContractViolation)
+        assert "is already running" in str(raised.value.cause)
         assert (await ref.ask(GetSnapshot())).state == "running"

@@ -12,13 +12,11 @@ from lifecycle import (
     Cron,
     FixedRate,
     InvalidSchedule,
-    LaneMisused,
     LanePolicy,
     MetadataAlreadyRunning,
     MetadataWriter,
     Operation,
     Schedule,
-    ScheduleInUse,
     open_runtime,
 )
 
@@ -82,7 +80,7 @@ async def test_reentrant_lane_call_runs_or_is_refused(way):
 
     async with open_runtime() as context:
         lane = context.lanes.isolated("two", LanePolicy(max_concurrency=2))
-        with pytest.raises(LaneMisused, match="deadlock"):
+        with pytest.raises(ContractViolation, match="deadlock"):
             await lane.run(nest, 2)
         assert await lane.run(nest, 1) == "done"
 
@@ -94,8 +92,8 @@ async def test_cycle_between_lanes_refuses_only_the_call_that_closes_it():
         both_running.wait(10)
         try:
             return other.call_from_thread(str, "ran")
-        except LaneMisused:
-            return "refused"
+        except ContractViolation as error:
+            return "refused" if "Invalid use of lane" in str(error) else error
 
     async with open_runtime() as context:
         one, two = (context.lanes.isolated(name, LanePolicy(max_concurrency=1)) for name in "ab")
@@ -112,7 +110,7 @@ async def test_second_start_is_refused_at_the_call(autojump_clock):
         for _ in range(2):  # before and after the tasks' first step
             with pytest.raises(MetadataAlreadyRunning):
                 writer.start(context.group)
-            with pytest.raises(ScheduleInUse):
+            with pytest.raises(ContractViolation, match=r"Schedule .* is already running"):
                 context.schedules("two").add(schedule)
             await trio.sleep(1)
         assert writer.accepting

@@ -11,18 +11,15 @@ import subprocess
 import sys
 import traceback
 import typing
-from pathlib import Path
 
 import attrs
-import pytest
 
 import actors.mq
 import actors.node
-import leases
 import lifecycle
 from actors.entities._errors import TurnFailed
 from actors.node._remoting._wire_names import resolve, wire_name
-from lifecycle._util._error_classes import defining_module, error_fields
+from lifecycle._util._error_classes import defining_module
 from tools.conformance import ROOT
 from transport.link import HandshakeFailed
 from transport.wire import Messages
@@ -32,7 +29,7 @@ from ._inventory import classes, exports
 ERRORS = {name: cls for name, cls in exports().items() if isinstance(cls, type) and issubclass(cls, BaseException)}
 PUBLIC = set(ERRORS.values())
 
-WRITTEN_CONSTRUCTORS = {
+IRREGULAR_CONSTRUCTORS = {
     # They pass on the arguments of their subclasses.
     "BudgetRefusal", "LaneRefusal", "LaneTimedOut",
     # Their `args` or attributes differ from their parameters.
@@ -42,19 +39,21 @@ WRITTEN_CONSTRUCTORS = {
 
 INVALID_STORED_DATA = {"InvalidState"}
 INVALID_ARGUMENTS = {
-    "DifferentTree", "InsecureRefused", "NameBlank", "NotABody", "PayloadRefused", "ReportMalformed", "SettingRefused",
+    "InsecureRefused", "NotABody", "PayloadRefused", "ReportMalformed", "SettingRefused",
 }  # fmt: skip
 """The errors for invalid arguments that do not have "Invalid" in their names."""
 
 
 def with_fields():
-    """Return each public error whose constructor is derived from annotations, with distinct values for its fields."""
+    """Return each public error whose constructor takes its fields, with distinct values for its fields."""
     found = {}
     for cls in PUBLIC:
         owner = next(base for base in cls.__mro__ if "__init__" in vars(base))
-        if "__match_args__" in vars(owner):
-            found[cls] = {name: KeyError(name) if name == "cause" else name for name in owner.__match_args__}
-    assert len(found) > 200
+        if owner in PUBLIC and owner.__name__ not in IRREGULAR_CONSTRUCTORS:
+            found[cls] = {
+                name: KeyError(name) if name == "cause" else name for name in inspect.signature(owner).parameters
+            }
+    assert len(found) > 100
     return found
 
 
@@ -89,8 +88,8 @@ def test_traceback_has_the_public_path_of_an_error_that_was_never_imported():
 
 
 def test_subclass_of_an_application_keeps_its_own_module():
-    error = type("Mine", (lifecycle.NameBlank,), {"__module__": "shop"})("/a")
-    assert traceback.format_exception_only(error)[0].startswith("shop.Mine: Cannot create a component under '/a'")
+    error = type("Mine", (lifecycle.GroupClosed,), {"__module__": "shop"})("/a", "closed")
+    assert traceback.format_exception_only(error)[0].startswith("shop.Mine: Task group '/a' is closed")
 
 
 def test_error_that_is_sent_as_a_message_keeps_its_released_wire_name():
@@ -104,8 +103,7 @@ def test_error_that_is_sent_as_a_message_keeps_its_released_wire_name():
 def test_annotations_resolve_as_they_do_in_the_defining_module():
     assert typing.get_type_hints(actors.mq.PayloadRefused)["place"] == typing.Literal["payload", "headers"]
     assert typing.get_type_hints(HandshakeFailed)["code"] == typing.ClassVar[str]
-    assert typing.get_type_hints(lifecycle.EnvelopeMissing.__init__)["target"] is Path
-    assert typing.get_type_hints(leases.CompareFailed) == {}  # A field's type is imported only for type checkers.
+
     for cls in PUBLIC:
         try:
             typing.get_type_hints(cls)
@@ -117,11 +115,6 @@ def test_errors_for_invalid_arguments_are_value_errors():
     names = {cls.__name__: cls for cls in PUBLIC}
     expected = {name for name in names if "Invalid" in name} - INVALID_STORED_DATA | INVALID_ARGUMENTS
     assert [name for name in expected if not issubclass(names[name], ValueError)] == []
-
-
-def test_constructors_are_derived_from_annotations():
-    written = {cls.__name__ for cls in PUBLIC if "__init__" in vars(cls) and "__match_args__" not in vars(cls)}
-    assert written == WRITTEN_CONSTRUCTORS
 
 
 def test_fields_are_the_parameters_the_attributes_and_the_args():
@@ -144,51 +137,9 @@ def test_errors_of_actors_remain_attrs_classes():
     assert [cls for cls in with_fields() if attrs.has(cls) != cls.__module__.startswith("actors")] == []
 
 
-def test_defaults_are_in_args_and_patterns_match_by_position():
+def test_defaults_are_in_args():
     error = lifecycle.BudgetExhausted("/a/b", "/a", "count")
     assert error.args == ("/a/b", "/a", "count", False, "reject")
-    match error:
-        case lifecycle.BudgetExhausted(path, exhausted, policy="reject"):
-            assert (path, exhausted) == ("/a/b", "/a")
-        case _:
-            pytest.fail("the pattern did not match")
-
-
-def test_missing_argument_names_the_class_and_the_field():
-    with pytest.raises(TypeError, match=r"KeyExists.__init__\(\) missing 1 required positional argument: 'key'"):
-        leases.KeyExists("store")
-
-
-def test_annotations_of_an_application_subclass_are_not_fields():
-    class Annotated(leases.KeyExists):
-        attempts: int = 0
-
-    class Free(leases.StoreError):
-        code: int
-
-    assert Annotated("store", "key").args == ("store", "key")
-    assert Free("any", "text").args == ("any", "text")
-
-
-def test_derived_constructor_calls_the_next_base_of_a_subclass():
-    class Recording(Exception):
-        def __init__(self, *args):
-            super().__init__(*args)
-            self.seen = args
-
-    class Both(leases.KeyExists, Recording):
-        pass
-
-    assert Both("store", key="key").seen == ("store", "key")
-
-
-def test_required_field_after_a_default_is_rejected():
-    with pytest.raises(TypeError, match="required field after one with a default"):
-
-        @error_fields
-        class Misordered(Exception):
-            first: int = 0
-            second: int
 
 
 def test_manual_names_existing_errors_and_a_base_class_of_each():

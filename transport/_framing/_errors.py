@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from lifecycle._util._error_classes import error_fields, export_errors
+from lifecycle._util._error_classes import export_errors
 from transport._errors import TransportError
 
 
@@ -17,53 +17,58 @@ class Refused(WireError):
     """Input from a peer is invalid. Only one frame is affected, except with `BundleRefused`."""
 
 
-@error_fields
 class BundleRefused(Refused):
     """A WebSocket message violates the link protocol. The link must be closed."""
 
-    problem: str
+    def __init__(self, problem: str) -> None:
+        super().__init__(problem)
+        self.problem = problem
 
     def __str__(self) -> str:
         return f"Link protocol violation ({self.problem}); close the link"
 
 
-@error_fields
 class FrameRefused(Refused):
     """A frame is malformed."""
 
-    problem: str
+    def __init__(self, problem: str) -> None:
+        super().__init__(problem)
+        self.problem = problem
 
     def __str__(self) -> str:
         return f"Dropped a malformed frame: {self.problem}"
 
 
-@error_fields
 class OperationUnknown(Refused):
     """Frame `id` has a mandatory `operation` that this version does not support."""
 
-    operation: int
-    id: int
+    def __init__(self, operation: int, id: int) -> None:
+        super().__init__(operation, id)
+        self.operation = operation
+        self.id = id
 
     def __str__(self) -> str:
         return f"Unknown operation {self.operation} in frame {self.id}. The peer may run a newer version."
 
 
-@error_fields
 class NameRefused(Refused):
     """A peer sent an invalid atom frame or used an unassigned name number."""
 
-    number: int
-    problem: str
+    def __init__(self, number: int, problem: str) -> None:
+        super().__init__(number, problem)
+        self.number = number
+        self.problem = problem
 
     def __str__(self) -> str:
         return f"Invalid interned name number {self.number}: {self.problem}"
 
 
-@error_fields
 class ClassUnknown(Refused):
     """A received message has the unregistered class name `name`."""
 
-    name: str
+    def __init__(self, name: str) -> None:
+        super().__init__(name)
+        self.name = name
 
     def __str__(self) -> str:
         return (
@@ -72,12 +77,13 @@ class ClassUnknown(Refused):
         )
 
 
-@error_fields
 class MessageRefused(Refused):
     """A received message cannot be deserialized as the class `name`. See `problem` and `__cause__`."""
 
-    name: str
-    problem: str
+    def __init__(self, name: str, problem: str) -> None:
+        super().__init__(name, problem)
+        self.name = name
+        self.problem = problem
 
     def __str__(self) -> str:
         return f"Cannot deserialize message {self.name!r}: {self.problem}"
@@ -86,45 +92,49 @@ class MessageRefused(Refused):
 # -- sending
 
 
-@error_fields
 class FrameUnfit(WireError):
     """A frame cannot be encoded because a field is out of range or too long."""
 
-    problem: str
+    def __init__(self, problem: str) -> None:
+        super().__init__(problem)
+        self.problem = problem
 
     def __str__(self) -> str:
         return f"Cannot encode frame: {self.problem}"
 
 
-@error_fields
 class ClassUnfit(WireError):
     """A class cannot be registered for serialization. `field` is the dotted path of the problem, or empty."""
 
-    name: str
-    field: str
-    problem: str
+    def __init__(self, name: str, field: str, problem: str) -> None:
+        super().__init__(name, field, problem)
+        self.name = name
+        self.field = field
+        self.problem = problem
 
     def __str__(self) -> str:
         place = f"field {self.field!r} of " if self.field else ""
         return f"Cannot serialize {place}{self.name!r}: {self.problem}"
 
 
-@error_fields
 class ClassNotAdded(WireError):
     """An outgoing message has the unregistered class `name`."""
 
-    name: str
+    def __init__(self, name: str) -> None:
+        super().__init__(name)
+        self.name = name
 
     def __str__(self) -> str:
         return f"Message class {self.name!r} is not registered. Call Messages.add() on both sides."
 
 
-@error_fields
 class MessageUnfit(WireError):
     """A message of the class `name` holds a value that cannot be serialized. See `problem` and `__cause__`."""
 
-    name: str
-    problem: str
+    def __init__(self, name: str, problem: str) -> None:
+        super().__init__(name, problem)
+        self.name = name
+        self.problem = problem
 
     def __str__(self) -> str:
         return f"Cannot serialize message {self.name!r}: {self.problem}"

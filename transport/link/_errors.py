@@ -5,7 +5,7 @@ from __future__ import annotations
 import enum
 from typing import ClassVar
 
-from lifecycle._util._error_classes import error_fields, export_errors
+from lifecycle._util._error_classes import export_errors
 
 from .._errors import TransportError
 
@@ -28,33 +28,36 @@ class LinkError(TransportError):
     """Base class of link errors."""
 
 
-@error_fields
 class LinkSettingsInvalid(LinkError, ValueError):
     """Link settings, an identity or an address are invalid. `mistakes` has one message for each problem."""
 
-    mistakes: tuple[str, ...]
+    def __init__(self, mistakes: tuple[str, ...]) -> None:
+        super().__init__(mistakes)
+        self.mistakes = mistakes
 
     def __str__(self) -> str:
         return "Invalid settings: " + "; ".join(self.mistakes)
 
 
-@error_fields
 class InsecureRefused(LinkError, ValueError):
     """An address lacks required encryption or authentication, as described by `problem`."""
 
-    address: str
-    problem: str
+    def __init__(self, address: str, problem: str) -> None:
+        super().__init__(address, problem)
+        self.address = address
+        self.problem = problem
 
     def __str__(self) -> str:
         return f"Refusing an insecure link at {self.address}: {self.problem}"
 
 
-@error_fields
 class OutboxFull(LinkError):
     """A send queue to `peer` is full, with `queued` bytes. Use `post_wait` for backpressure."""
 
-    peer: str
-    queued: int
+    def __init__(self, peer: str, queued: int) -> None:
+        super().__init__(peer, queued)
+        self.peer = peer
+        self.queued = queued
 
     def __str__(self) -> str:
         return f"Send queue for {self.peer} is full ({self.queued} bytes). Use post_wait() to wait for capacity."
@@ -73,13 +76,14 @@ class FrameTooLarge(LinkError):
         return f"Frame of {self.size} bytes exceeds the limit of {self.limit}. Split it, or raise {self._setting}."
 
 
-@error_fields
 class LinkLost(LinkError):
     """The link to `peer` is closed. `why` is the reason, and `detail` is human-readable."""
 
-    peer: str
-    why: Why
-    detail: str = ""
+    def __init__(self, peer: str, why: Why, detail: str = "") -> None:
+        super().__init__(peer, why, detail)
+        self.peer = peer
+        self.why = why
+        self.detail = detail
 
     def __str__(self) -> str:
         detail = f" ({self.detail})" if self.detail else ""

@@ -16,7 +16,7 @@ import trio
 
 import actors
 from actors import Actor, ActorStopped, Call, Child, SystemStopped, method, one_for_one
-from lifecycle import AlreadyInTrio, ConfigInvalid, SignalsUnavailable
+from lifecycle import AlreadyInTrio, ConfigInvalid, ContractViolation
 
 from ._programs import interrupt, status_of
 
@@ -259,7 +259,7 @@ def test_mistaken_calls_say_what_to_do(caplog):
     with pytest.raises(AlreadyInTrio, match="open_system"):
         actors.run(main)
     caplog.clear()
-    with ThreadPoolExecutor() as threads, pytest.raises(SignalsUnavailable, match="open_system"):
+    with ThreadPoolExecutor() as threads, pytest.raises(ContractViolation, match="open_system"):
         threads.submit(actors.run, main).result()
     with pytest.raises(TypeError, match=r"Write actors\.run\(main, "):
         actors.run(main(None))

@@ -14,24 +14,22 @@ from trio.testing import wait_all_tasks_blocked
 
 from actors.testing import eventually
 from lifecycle import (
-    AmountInvalid,
     Budget,
     BudgetClosed,
     BudgetExhausted,
-    BudgetInvalid,
     BudgetRefusal,
     ContractViolation,
-    DifferentTree,
+    InvalidArgument,
     OperationalError,
     Permit,
-    PermitSpent,
     Rate,
     Reserve,
 )
+from lifecycle._budgets._errors import BudgetRule, invalid_budget
 from tests.lifecycle._budgets import Clock, held, state
 
 if TYPE_CHECKING:
-    from lifecycle._budgets._errors import BudgetRule, Dimension
+    from lifecycle._budgets._errors import Dimension
 
 
 # -- atomic reservation
@@ -170,7 +168,7 @@ def test_oversized_request_is_reported_as_permanent() -> None:
 @pytest.mark.parametrize("call", ["reserve", "try_reserve"])
 def test_invalid_amount_is_rejected(amount: dict[str, int], call: str) -> None:
     budget = Budget.root("root")
-    with pytest.raises(AmountInvalid, match="'root'"):
+    with pytest.raises(InvalidArgument, match="'root'"):
         getattr(budget, call)(**amount)
     assert held(budget) == (0, 0)
 
@@ -409,7 +407,7 @@ def test_rebind_preserves_the_control_flag_and_rejects_another_tree() -> None:
     other = root.child("other", count=1, control_reserve=Reserve(count=1))
     foreign = Budget.root("root").child("one")
     permit = one.reserve(7, control=True)
-    with pytest.raises(DifferentTree, match="another tree"):
+    with pytest.raises(InvalidArgument, match="another tree"):
         permit.rebind(foreign)
     assert (permit.path, held(one), held(foreign)) == ("root/one", (1, 7), (0, 0))
     permit.rebind(other)
@@ -469,13 +467,13 @@ def test_permit_resize_is_atomic_across_levels(control: bool) -> None:
     with pytest.raises(BudgetExhausted) as caught:
         permit.resize(91)
     assert (caught.value.exhausted, caught.value.dimension) == ("root/leaf", "bytes")
-    with pytest.raises(AmountInvalid):
+    with pytest.raises(InvalidArgument, match="Invalid amount"):
         permit.resize(-1)
     assert held(root) == held(leaf) == (1, 90)
     assert leaf.snapshot().rejected_count == 1
     permit.release()
     assert held(root) == held(leaf) == (0, 0)
-    with pytest.raises(PermitSpent):
+    with pytest.raises(ContractViolation, match="already released or moved"):
         permit.resize(1)
 
 
@@ -506,7 +504,7 @@ def test_a_split_permit_is_released_in_parts() -> None:
     part.release()
     assert held(budget) == (3, 30)
     for count, nbytes in [(3, 0), (0, 0), (1, 31), (1, -1)]:
-        with pytest.raises(PermitSpent):
+        with pytest.raises(ContractViolation, match="already released or moved"):
             whole.split(count, nbytes)
     whole.release()
     assert state(budget) == [(0, 0, 0, 5)]
@@ -518,7 +516,7 @@ def test_released_permit_allows_only_another_release() -> None:
     permit.release()
     permit.release()
     for use in (permit.promote, lambda: permit.rebind(budget), lambda: permit.split(1), lambda: permit.path):
-        with pytest.raises(PermitSpent):
+        with pytest.raises(ContractViolation, match="already released or moved"):
             use()
     assert held(budget) == (0, 0)
     assert "released" in repr(permit)
@@ -587,7 +585,7 @@ async def test_permit_collected_in_another_thread_wakes_waiters() -> None:
 
 # -- validation
 
-CHILDREN: list[tuple[dict[str, Any], BudgetRule, Dimension | None]] = [
+CHILDREN: list[tuple[dict[str, Any], Dimension | None]] = [
     ({"name": "  "}, "name_blank", None),
     ({"name": "a/b"}, "name_has_slash", None),
     ({"count": 0}, "capacity_zero", "count"),
@@ -629,14 +627,14 @@ def test_invalid_budget_error_includes_its_path(
         given = {"name": "new", **given}
         make = getattr(parent, kind)
         if kind == "key" and rule == "name_in_use":
-            with pytest.raises(BudgetRefusal):
+            with pytest.raises(OperationalError, match="is already registered"):
                 make(**given)
             continue
-        with pytest.raises(BudgetInvalid) as caught:
+        with pytest.raises(InvalidArgument, match="Invalid budget") as caught:
             make(**given)
         error = caught.value
         path = f"{parent.path}/{given['name'].strip()}"
-        assert (error.path, error.rule, error.dimension) == (path, rule, dimension)
+        assert str(error) == str(invalid_budget(path, rule, dimension))
         assert repr(path) in str(error)
         assert isinstance(error, ContractViolation)
     assert [budget.name for budget in root.walk()] == ["root", "taken", "between"]
@@ -644,10 +642,10 @@ def test_invalid_budget_error_includes_its_path(
 
 @pytest.mark.row("runtime:R95")
 def test_root_budget_is_validated_and_names_are_stripped() -> None:
-    with pytest.raises(BudgetInvalid) as caught:
+    with pytest.raises(InvalidArgument, match="Invalid budget") as caught:
         Budget.root(" ")
-    assert caught.value.rule == "name_blank"
-    with pytest.raises(BudgetInvalid, match="'top'"):
+    assert "the name must not be blank" in str(caught.value)
+    with pytest.raises(InvalidArgument, match="'top'"):
         Budget.root("top", count=0)
     budget = Budget.root(" top ", count=10, bytes=5, rate=Rate(1, 1), max_age=3).child(" a ", count=10).child("b")
     assert (budget.path, budget.name) == ("top/a/b", "b")
@@ -660,5 +658,4 @@ def test_root_budget_is_validated_and_names_are_stripped() -> None:
 def test_rejections_are_operational_errors_and_misuse_is_not() -> None:
     assert issubclass(BudgetRefusal, OperationalError)
     assert issubclass(BudgetExhausted, BudgetRefusal)
-    for mistake in (AmountInvalid, DifferentTree, PermitSpent):
-        assert issubclass(mistake, ContractViolation)
+    assert issubclass(InvalidArgument, ContractViolation)

@@ -13,9 +13,8 @@ from lifecycle import (
     BudgetClosed,
     BudgetedQueue,
     BudgetExhausted,
-    BudgetKeyInUse,
-    BudgetKeysExhausted,
     KeyRetirement,
+    OperationalError,
     Permit,
     Rejected,
 )
@@ -103,9 +102,9 @@ async def test_retire_waits_for_held_permits_and_is_idempotent(autojump_clock: t
     assert await key.retire(trio.current_time() + 1) == KeyRetirement(False, 2, 3)
     assert trio.current_time() == pytest.approx(1)
     assert await key.retire(until=-inf) == KeyRetirement(False, 2, 3)
-    with pytest.raises(BudgetKeyInUse) as caught:
+    with pytest.raises(OperationalError, match="is already registered") as caught:
         root.key("tenant")
-    assert caught.value.generation == key.generation
+    assert f"(generation {key.generation})" in str(caught.value)
     with trio.move_on_after(1):
         await key.retire()
     retired: list[KeyRetirement] = []
@@ -141,7 +140,7 @@ async def test_a_stale_generation_neither_charges_nor_releases_a_newer_one() -> 
         escaped.reserve()
     with pytest.raises(BudgetClosed):
         permit.rebind(escaped)
-    with pytest.raises(BudgetKeyInUse):
+    with pytest.raises(OperationalError, match="is already registered"):
         root.key("tenant")
     assert [budget.path for budget in root.walk()] == ["root", "root/tenant"]
     permit.release()
@@ -153,15 +152,15 @@ async def test_tree_is_limited_to_4096_keys_and_retiring_frees_one() -> None:
     root = Budget.root("root")
     deep = root.child("deep")
     keys = [(root if number % 2 else deep).key(f"k{number}") for number in range(4096)]
-    with pytest.raises(BudgetKeysExhausted) as caught:
+    with pytest.raises(OperationalError, match="Cannot register budget key") as caught:
         root.key("more")
-    assert (caught.value.path, caught.value.capacity) == ("root/more", 4096)
+    assert "'root/more': the limit is 4096 keys" in str(caught.value)
     keys[7].close()  # a closed key counts until it is retired
-    with pytest.raises(BudgetKeysExhausted):
+    with pytest.raises(OperationalError, match="Cannot register budget key"):
         root.key("more")
     await keys[7].retire()
     root.key("more")
-    with pytest.raises(BudgetKeysExhausted):
+    with pytest.raises(OperationalError, match="Cannot register budget key"):
         root.key("k7")
     Budget.root("other").key("more")
 
@@ -176,7 +175,7 @@ async def test_retiring_a_key_retires_its_descendants() -> None:
         assert await key.retire() == KeyRetirement(False, 0, 0)
     again = [root.key(f"k{number}") for number in range(3)]
     assert len({key.generation for key in (*again, outer, inner, innermost)}) == 6
-    with pytest.raises(BudgetKeysExhausted):
+    with pytest.raises(OperationalError, match="Cannot register budget key"):
         root.key("one more")
 
 

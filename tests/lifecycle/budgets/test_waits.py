@@ -9,15 +9,7 @@ import pytest
 import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
 
-from lifecycle import (
-    AmountInvalid,
-    Budget,
-    BudgetExhausted,
-    Permit,
-    Rate,
-    Reserve,
-    WaitExpired,
-)
+from lifecycle import Budget, BudgetExhausted, InvalidArgument, Permit, Rate, Reserve, WaitExpired
 from tests.lifecycle._budgets import held
 
 
@@ -257,7 +249,7 @@ async def test_oversized_request_fails_immediately() -> None:
         assert caught.value.never_fits
         assert caught.value.exhausted == "root"
     assert leaf.snapshot().rejected_count == 3
-    with pytest.raises(AmountInvalid):
+    with pytest.raises(InvalidArgument, match="Invalid amount"):
         await leaf.acquire(count=0)
 
 

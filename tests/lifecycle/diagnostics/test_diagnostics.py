@@ -17,7 +17,7 @@ from actors import Inbox, open_system
 from actors.testing import eventually
 from lifecycle import (
     BudgetedQueue,
-    DiagnosticsInvalid,
+    ConfigInvalid,
     DiagnosticsOptions,
     DiagnosticsSampler,
     DiagnosticsSources,
@@ -299,7 +299,7 @@ async def test_actors_have_a_separate_task_kind() -> None:
     ],
 )
 def test_out_of_range_options_are_rejected(options: dict[str, object]) -> None:
-    with pytest.raises(DiagnosticsInvalid) as caught:
+    with pytest.raises(ConfigInvalid, match="Invalid diagnostics options") as caught:
         DiagnosticsOptions(**options)  # type: ignore[arg-type]
     assert next(iter(options)) in caught.value.mistakes[0]
 
@@ -457,7 +457,7 @@ async def test_sampler_takes_at_most_one_snapshot_per_interval(autojump_clock: t
         assert sampler.sample() is not first
         status, content_type, body = sampler.page()
         assert (status, content_type, json.loads(body)["format"]) == (200, "application/json", 1)
-        with pytest.raises(DiagnosticsInvalid):
+        with pytest.raises(ConfigInvalid, match="Invalid diagnostics options"):
             DiagnosticsSampler(context, max_age=nan)
 
 
@@ -465,7 +465,7 @@ async def test_running_sampler_serves_cached_snapshots(autojump_clock: trio.test
     async with open_runtime() as context:
         sampler = DiagnosticsSampler(context, max_age=0)
         for every in (0, -1, nan, inf):
-            with pytest.raises(DiagnosticsInvalid):
+            with pytest.raises(ConfigInvalid, match="Invalid diagnostics options"):
                 await sampler.run(every)
         keeper = context.group.spawn_cancellable(sampler.run, 10)
         await trio.sleep(1)

@@ -8,7 +8,7 @@ from collections.abc import Callable
 import pytest
 from hypothesis import given, strategies as st
 
-from lifecycle import LanePolicy, Lanes, LaneSettings, LaneSettingsInvalid
+from lifecycle import ConfigInvalid, LanePolicy, Lanes, LaneSettings
 from lifecycle._lanes._admission import LaneAdmission, LaneRule, LaneTicket, LaneUsage
 
 
@@ -196,7 +196,7 @@ def test_lane_limits_are_derived_from_parallelism(
 def test_all_invalid_lane_settings_are_reported_together() -> None:
     bad = LanePolicy(0, 0, queue_timeout=0, task_timeout=float("inf"), warn_after=-1, reserved=-1)
     settings = LaneSettings(capacity=2, cpu=bad, headroom=0, dedicated_threads=-1)
-    with pytest.raises(LaneSettingsInvalid) as caught:
+    with pytest.raises(ConfigInvalid, match="Invalid lane settings") as caught:
         Lanes(settings)
     fields = [mistake.split()[0] for mistake in caught.value.mistakes]
     assert fields == [

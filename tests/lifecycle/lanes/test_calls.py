@@ -19,19 +19,17 @@ import trio.testing
 from actors.testing import eventually
 from lifecycle import (
     BlockingTask,
+    ContractViolation,
     DrainLease,
     Lane,
-    LaneCallCancelled,
     LaneClosed,
-    LaneMisused,
     LanePolicy,
     LaneQueueTimedOut,
     Lanes,
     LaneSettings,
-    LanesGone,
     LaneTaskTimedOut,
-    LeaseExhausted,
     LeaseExpired,
+    OperationalError,
     RuntimeConfig,
     ServiceContext,
     ShutdownReport,
@@ -263,7 +261,7 @@ async def test_successful_call_is_logged_only_if_slow(gate: BlockedCall, caplog:
 async def test_invalid_timeouts_are_rejected(times: tuple[float, float, float]) -> None:
     queue, task, deadline = times
     async with runtime() as (context, _):
-        with pytest.raises(LaneMisused):
+        with pytest.raises(ContractViolation, match="Invalid use of lane"):
             await context.lanes.cpu.run(id, 1, queue_timeout=queue, task_timeout=task, deadline=deadline)
         assert context.lanes.cpu.snapshot().tasks == ()
 
@@ -407,7 +405,7 @@ async def test_drain_lease_allowance_is_shared_and_refunded_for_unstarted_calls(
         nursery.start_soon(gives_up)
         nursery.start_soon(lease.run, id, 1)
         await eventually(lambda: lease.left == 0, within=LONG)
-        with pytest.raises(LeaseExhausted):
+        with pytest.raises(OperationalError, match="the drain lease is used up"):
             await lease.run(id, 2)
         scope.cancel()
         await eventually(lambda: lease.left == 1, within=LONG)
@@ -462,7 +460,7 @@ async def test_queued_calls_leak_no_scope_subscriptions(gate: BlockedCall) -> No
 async def test_drain_lease_requires_at_least_one_call() -> None:
     async with runtime() as (context, _):
         for allowance, deadline in ((0, inf), (1, nan)):
-            with pytest.raises(LaneMisused):
+            with pytest.raises(ContractViolation, match="Invalid use of lane"):
                 context.lanes.cpu.drain_lease(deadline, allowance)
 
 
@@ -512,7 +510,8 @@ async def test_cross_thread_caller_sees_scope_close_or_cancellation(gate: Blocke
         assert running == []
         part.group.close("kill")
         await eventually(lambda: len(running) == 1, within=LONG)
-        assert isinstance(running[0], LaneCallCancelled)  # its outcome is unknown
+        assert isinstance(running[0], OperationalError)
+        assert str(running[0]).endswith("was cancelled. Its outcome is unknown.")
         assert lane.snapshot().timed_out_still_running == 1
         late = in_thread(lambda: lane.call_from_thread(id, 1))
         await eventually(lambda: len(late) == 1, within=LONG)
@@ -583,7 +582,8 @@ async def test_unused_lanes_have_no_owner() -> None:
         lane = Lanes(LaneSettings()).bind(context.group).cpu
         ends = in_thread(lambda: lane.call_from_thread(id, 1))
         await eventually(lambda: len(ends) == 1, within=LONG)
-        assert isinstance(ends[0], LanesGone)
+        assert isinstance(ends[0], OperationalError)
+        assert "the Trio event loop that owns it is not running" in str(ends[0])
 
 
 # -- isolated lanes

@@ -16,20 +16,17 @@ from trio.testing import wait_all_tasks_blocked
 
 from actors.testing import eventually
 from lifecycle import (
+    ContractViolation,
     DrainLease,
     Lane,
     LaneClosed,
     LaneFull,
-    LaneManaged,
-    LaneMisused,
     LanePolicy,
     LaneQueueTimedOut,
     LaneSettings,
-    LanesGone,
     LaneTaskTimedOut,
-    LeaseExhausted,
     LeaseExpired,
-    LongRunningRefused,
+    OperationalError,
     RuntimeConfig,
     ServiceContext,
     open_runtime,
@@ -363,15 +360,15 @@ async def test_a_long_running_call_is_refused_and_leaves_no_record() -> None:
     gates = BlockedCalls()
     async with lanes(gates, settings()) as (context, _):
         for lane in (context.lanes.storage_io, context.lanes.metadata_io, context.lanes.cpu):
-            with pytest.raises(LongRunningRefused):
+            with pytest.raises(ContractViolation, match="rejected the long-running call"):
                 await lane.run(gates.closure("loop"), kind="long_running")
             assert (lane.snapshot().tasks, lane.snapshot().rejected) == ((), 1)
         lane, isolated = context.lanes.cpu, context.lanes.isolated("own", ONE)
         lease = lane.drain_lease(inf, 1)
         for run in (isolated.run, lease.run):
-            with pytest.raises(LongRunningRefused):
+            with pytest.raises(ContractViolation, match="rejected the long-running call"):
                 await run(gates.closure("loop"), kind="long_running")
-        with pytest.raises(LongRunningRefused):
+        with pytest.raises(ContractViolation, match="rejected the long-running call"):
             await trio.to_thread.run_sync(lambda: lane.call_from_thread(gates.closure("loop"), kind="long_running"))
         assert (lease.left, lane.snapshot().rejected, isolated.snapshot().rejected) == (1, 3, 1)
         assert context.lanes.shared.blocking() == ()
@@ -446,9 +443,9 @@ async def test_drain_lease_allows_a_fixed_number_of_calls_after_close() -> None:
             await lease.run(lambda: 0, deadline=trio.current_time() - 1)
         assert lease.left == 1  # an expired call does not use the allowance
         assert await lease.run(lambda: 2) == 2
-        with pytest.raises(LeaseExhausted) as caught:
+        with pytest.raises(OperationalError, match="the drain lease is used up") as caught:
             await lease.run(lambda: 3)
-        assert caught.value.allowance == 2
+        assert "(allowance=2)" in str(caught.value)
 
 
 @pytest.mark.row("runtime:R85")
@@ -506,7 +503,7 @@ async def test_cross_thread_calls_are_counted_by_the_owning_runtime() -> None:
         assert await trio.to_thread.run_sync(from_thread) == 5
         assert await trio.to_thread.run_sync(trio.run, elsewhere) == 6
         assert lane.snapshot().completed == 2  # counted by the owning runtime
-        with pytest.raises(LaneMisused, match="await run"):
+        with pytest.raises(ContractViolation, match="await run"):
             lane.call_from_thread(lambda: 0)
 
 
@@ -547,10 +544,10 @@ async def test_cross_thread_calls_are_rejected_after_the_owning_trio_run_ends() 
     await trio.to_thread.run_sync(trio.run, owner)
     lane, lease, isolated = left
     for each in (lane, lease, isolated):
-        with pytest.raises(LanesGone):  # from this Trio run
+        with pytest.raises(OperationalError, match="event loop that owns it is not running"):  # from this Trio run
             await each.run(ran.append, 1)
     for each in (lane, isolated):
-        with pytest.raises(LanesGone):
+        with pytest.raises(OperationalError, match="event loop that owns it is not running"):
             await trio.to_thread.run_sync(lambda each=each: each.call_from_thread(ran.append, 1))
     assert lane.snapshot().tasks == ()
     assert (lease.left, ran) == (1, [])
@@ -583,7 +580,7 @@ async def test_queued_call_never_runs_after_its_owner_exits(gate: BlockedCall) -
         leave.set()
         await eventually(lambda: len(ends) == 1, within=LONG)  # although the slot is still busy
         gate.go.set()
-    with pytest.raises(LanesGone):
+    with pytest.raises(OperationalError, match="event loop that owns it is not running"):
         await lanes[0].run(ran.append, 2)
     assert ran == []
 
@@ -615,7 +612,7 @@ async def test_isolated_lane_shutdown_wakes_waiters_and_can_be_awaited_repeatedl
         second = await lane.shutdown(trio.current_time() + LONG)
         assert (second.completed, second.pending) == (True, 0)
         for shared in (context.lanes.storage_io, context.lanes.metadata_io, context.lanes.cpu) * 2:
-            with pytest.raises(LaneManaged):
+            with pytest.raises(ContractViolation, match="shared by the whole runtime"):
                 shared.stop_admission()
             assert not hasattr(shared, "shutdown")
             assert await shared.run(lambda: 1) == 1

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 import os
+import re
 import time
 from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
@@ -16,20 +17,19 @@ import trio.testing
 
 from actors.testing import eventually
 from lifecycle import (
-    AnswerTooLarge,
+    ConfigInvalid,
+    ContractViolation,
     LaneClosed,
     LaneFull,
-    LaneMisused,
     LanePolicy,
     LaneQueueTimedOut,
-    LaneSettingsInvalid,
     LaneTaskTimedOut,
+    OperationalError,
     ProcessLane,
     RuntimeConfig,
     ServiceContext,
     WorkerDied,
     WorkFailed,
-    WorkNotPortable,
     open_runtime,
 )
 from tests.lifecycle.lanes import _lane_work as work
@@ -209,9 +209,10 @@ async def test_process_lane_enforces_its_limits(tmp_path: Path) -> None:
 
 async def test_a_result_that_is_too_large_is_refused() -> None:
     async with runtime() as (_, lane, _):
-        with pytest.raises(AnswerTooLarge) as caught:
+        with pytest.raises(OperationalError, match="over the limit of") as caught:
             await lane.run(work.make, 200_000)
-        assert caught.value.size > caught.value.limit == 100_000
+        size, limit = map(int, re.findall(r"is (\d+) bytes, over the limit of (\d+)", str(caught.value))[0])
+        assert size > limit == 100_000
         assert await lane.run(work.length, b"") == 0
 
 
@@ -221,21 +222,21 @@ async def test_unserializable_call_is_rejected_before_running() -> None:
 
     async with runtime() as (_, lane, _):
         for refused in (lambda: 0, local, b"abc".hex, work.Counter()):
-            with pytest.raises(WorkNotPortable):
+            with pytest.raises(ContractViolation, match="cannot serialize this call"):
                 await lane.run(refused)  # type: ignore[arg-type]
-        with pytest.raises(WorkNotPortable) as caught:
+        with pytest.raises(ContractViolation, match="cannot serialize this call") as caught:
             await lane.run(id, lambda: 0)
         assert caught.value.__cause__ is not None
-        with pytest.raises(WorkNotPortable, match="limit"):
+        with pytest.raises(ContractViolation, match="limit"):
             await lane.run(work.length, b"x" * 200_000)
         assert (lane.pids, lane.snapshot().tasks) == ((), ())
 
 
 async def test_process_lane_rejects_invalid_settings_and_another_trio_run() -> None:
     async with open_runtime(CONFIG) as context:
-        with pytest.raises(LaneSettingsInvalid):
+        with pytest.raises(ConfigInvalid, match="Invalid lane settings"):
             context.lanes.processes("work", LanePolicy(max_concurrency=0))
-        with pytest.raises(LaneMisused):
+        with pytest.raises(ContractViolation, match="Invalid use of lane"):
             context.lanes.processes("work", ONE, max_bytes=0)
         assert context.group.task_count == 0
         lane = context.lanes.processes("work", ONE)
@@ -243,7 +244,7 @@ async def test_process_lane_rejects_invalid_settings_and_another_trio_run() -> N
         async def elsewhere() -> None:
             await lane.run(work.pid)
 
-        with pytest.raises(LaneMisused):
+        with pytest.raises(ContractViolation, match="Invalid use of lane"):
             await trio.to_thread.run_sync(trio.run, elsewhere)
 
 
@@ -251,10 +252,10 @@ async def test_process_lane_rejects_invalid_settings_and_another_trio_run() -> N
 async def test_policy_accepts_endless_timeouts_and_errors_name_the_setting_to_change() -> None:
     policy = LanePolicy(max_concurrency=1, max_queue=1, queue_timeout=math.inf, task_timeout=math.inf)
     async with open_runtime() as context:
-        with pytest.raises(LaneSettingsInvalid, match="queue_timeout"):
+        with pytest.raises(ConfigInvalid, match="queue_timeout"):
             context.lanes.processes("invalid", attrs.evolve(policy, queue_timeout=math.nan))
         lane = context.lanes.processes("batch", policy, max_bytes=1000)
-        with pytest.raises(WorkNotPortable, match="increase max_bytes"):
+        with pytest.raises(ContractViolation, match="increase max_bytes"):
             await lane.run(len, bytes(1000))
         with pytest.raises(LaneTaskTimedOut, match="its task_timeout expired"):
             await lane.run(time.sleep, 3600, task_timeout=0.01)

@@ -10,7 +10,7 @@ pytestmark = pytest.mark.system
 
 DEFINITIONS = """
 import dataclasses, functools, multiprocessing, trio
-from lifecycle import LanePolicy, WorkNotPortable, open_runtime
+from lifecycle import ContractViolation, LanePolicy, open_runtime
 
 print("imported", flush=True)
 
@@ -36,7 +36,7 @@ async def call_each(*calls):
         for call in calls:
             try:
                 results.append(await pool.run(*call))
-            except (TooSmall, WorkNotPortable, ZeroDivisionError) as error:
+            except (TooSmall, ContractViolation, ZeroDivisionError) as error:
                 results.append(error)
         return results
 

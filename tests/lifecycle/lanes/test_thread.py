@@ -12,9 +12,9 @@ import trio
 from actors.testing import eventually
 from lifecycle import (
     DedicatedThread,
-    DedicatedThreadsExhausted,
     GroupClosed,
     LaneSettings,
+    OperationalError,
     RuntimeConfig,
     ServiceContext,
     ThreadStop,
@@ -132,9 +132,9 @@ async def test_failing_wake_callback_is_logged(caplog: pytest.LogCaptureFixture)
 async def test_dedicated_thread_limit_is_enforced() -> None:
     async with open_runtime(CONFIG) as context:
         one, _ = start(context), start(context)
-        with pytest.raises(DedicatedThreadsExhausted) as caught:
+        with pytest.raises(OperationalError, match="dedicated threads") as caught:
             start(context.component("other"), "third")
-        assert (caught.value.thread, caught.value.limit) == ("third", 2)
+        assert "thread 'third': the limit is 2 " in str(caught.value)
         one.cancel()
         await one.wait()
         start(context)

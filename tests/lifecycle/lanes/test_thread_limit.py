@@ -12,7 +12,7 @@ import trio
 from trio._core import _thread_cache
 
 from leases import StoreUnavailable, open_payloads, open_store
-from lifecycle import DedicatedThreadsExhausted, LaneFull, LanePolicy, RuntimeConfig, open_runtime
+from lifecycle import LaneFull, LanePolicy, OperationalError, RuntimeConfig, open_runtime
 from tests.lifecycle.lanes import _lane_work as work
 
 ONE = LanePolicy(max_concurrency=1, max_queue=1, queue_timeout=60, task_timeout=60)
@@ -64,7 +64,7 @@ async def test_dedicated_thread_that_cannot_start_says_so():
         async with open_runtime(CONFIG) as context:
             with no_threads():
                 await context.lanes.start_thread(lambda stop: None, name="loop").wait()
-    assert caught.group_contains(DedicatedThreadsExhausted, match="cannot start a thread")
+    assert caught.group_contains(OperationalError, match="Dedicated thread .*cannot start a thread")
 
 
 @pytest.mark.parametrize(

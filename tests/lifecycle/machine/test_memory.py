@@ -12,12 +12,10 @@ import pytest
 from hypothesis import given, strategies as st
 
 from lifecycle import (
+    ConfigInvalid,
     ContractViolation,
-    MemoryInvalid,
     MemoryLimit,
     MemoryPolicy,
-    MemoryTooSmall,
-    MemoryUndetected,
     MemoryVariableInvalid,
     OperationalError,
 )
@@ -112,7 +110,7 @@ def test_cgroup_v1_unlimited_sentinel_means_no_limit(unlimited: str) -> None:
     machine = v1("/a", {f"{V1}/a/memory.limit_in_bytes": f"{unlimited}\n"})
     assert detect_memory_limit(machine=machine) == MemoryLimit(1 << 60, "physical")
     machine.physical = None
-    with pytest.raises(MemoryUndetected):
+    with pytest.raises(OperationalError, match="Cannot detect the memory limit"):
         detect_memory_limit(machine=machine)
     machine.files[f"{V1}/memory.limit_in_bytes"] = f"{MIB}\n"
     assert detect_memory_limit(machine=machine) == MemoryLimit(MIB, "cgroup_v1")
@@ -233,11 +231,11 @@ def test_missing_cgroup_file_sets_no_limit(missing: str) -> None:
 def test_unreadable_cgroup_file_is_an_error(make: Callable[..., FakeMachine], path: str, code: int) -> None:
     machine = make("/a", {})
     machine.files[path] = OSError(code, os.strerror(code), path)
-    with pytest.raises(MemoryUndetected) as caught:
+    with pytest.raises(OperationalError, match="Cannot detect the memory limit") as caught:
         detect_memory_limit(machine=machine)
-    assert caught.value.path == path
+    assert f"limit: {path} " in str(caught.value)
     assert isinstance(caught.value.__cause__, OSError)
-    assert isinstance(caught.value, OperationalError)
+
     assert path in str(caught.value)
     assert MEMORY_VARIABLE in str(caught.value)
 
@@ -245,9 +243,9 @@ def test_unreadable_cgroup_file_is_an_error(make: Callable[..., FakeMachine], pa
 @pytest.mark.row("runtime:R97")
 @pytest.mark.parametrize("text", ["", "\n", "12 kB", "0x10", "-5", "0", "1_000", "1e9", "²", "unlimited", "9" * 5000])
 def test_non_numeric_limit_is_an_error(text: str) -> None:
-    with pytest.raises(MemoryUndetected) as caught:
+    with pytest.raises(OperationalError, match="Cannot detect the memory limit") as caught:
         detect_memory_limit(machine=v2("/a", {f"{V2}/a/memory.max": text}))
-    assert caught.value.path == f"{V2}/a/memory.max"
+    assert f"limit: {V2}/a/memory.max " in str(caught.value)
     assert text.strip() == "" or f" {text}" not in str(caught.value)
 
 
@@ -262,7 +260,7 @@ def test_invalid_memory_limit_variable_is_an_error(text: str) -> None:
     with pytest.raises(MemoryVariableInvalid) as caught:
         detect_memory_limit(machine=machine)
     assert caught.value.variable == MEMORY_VARIABLE == "TENURE_PROCESS_MEMORY_LIMIT_BYTES"
-    assert isinstance(caught.value, OperationalError)
+
     assert len(str(caught.value)) < 300  # the value is omitted
     assert machine.asked == []
 
@@ -288,9 +286,9 @@ def test_smaller_of_cgroup_limit_and_physical_memory_applies() -> None:
 
 
 def test_undetectable_memory_limit_is_an_error() -> None:
-    with pytest.raises(MemoryUndetected) as caught:
+    with pytest.raises(OperationalError, match="Cannot detect the memory limit") as caught:
         detect_memory_limit(machine=FakeMachine(physical=None))
-    assert caught.value.path is None
+    assert "limit: the machine " in str(caught.value)
     assert "memory_limit" in str(caught.value)
 
 
@@ -359,10 +357,10 @@ def test_managed_bytes_for_each_policy(policy: MemoryPolicy, expected: int) -> N
     ],
 )
 def test_policy_that_leaves_no_usable_memory_is_an_error(policy: MemoryPolicy) -> None:
-    with pytest.raises(MemoryTooSmall) as caught:
+    with pytest.raises(OperationalError, match="leaves nothing for budgets") as caught:
         policy.managed(MemoryLimit(1000, "cgroup_v2"))
-    assert (caught.value.limit, caught.value.source, caught.value.headroom) == (1000, "cgroup_v2", policy.headroom)
-    assert isinstance(caught.value, OperationalError)
+    assert caught.match(rf"of 1000 bytes \(cgroup_v2\) .* headroom of {policy.headroom} bytes")
+
     assert "1000 bytes (cgroup_v2)" in str(caught.value)
 
 
@@ -390,7 +388,7 @@ def test_all_invalid_memory_policy_fields_are_reported_together(arguments: dict[
     mistakes = policy.mistakes()
     assert len(mistakes) == len(fields)
     assert all(field in mistake for field, mistake in zip(fields, mistakes, strict=True))
-    with pytest.raises(MemoryInvalid) as caught:
+    with pytest.raises(ConfigInvalid, match="Invalid memory settings") as caught:
         policy.managed(MemoryLimit(1000))
     assert caught.value.mistakes == mistakes
     assert isinstance(caught.value, ContractViolation)
@@ -407,7 +405,9 @@ def test_memory_fraction_is_exact_and_respects_headroom(limit: int, share: list[
     policy = MemoryPolicy.fraction(share[0], share[1], headroom=headroom)
     try:
         managed = policy.managed(MemoryLimit(limit))
-    except MemoryTooSmall:
+    except OperationalError as error:
+        if "leaves nothing for budgets" not in str(error):
+            raise
         assert limit <= headroom or limit * share[0] < share[1]
         return
     assert 1 <= managed <= limit - headroom
@@ -424,13 +424,13 @@ def test_memory_limit_reports_its_source(source: MemorySource) -> None:
 
 @pytest.mark.parametrize("value", [0, -1, 1.0, True, None, "12"])
 def test_invalid_byte_limit_is_rejected(value: Any) -> None:
-    with pytest.raises(MemoryInvalid, match="bytes must be"):
+    with pytest.raises(ConfigInvalid, match="bytes must be"):
         MemoryLimit(value)
 
 
 def test_invalid_limit_source_and_zero_share_are_rejected() -> None:
-    with pytest.raises(MemoryInvalid, match="source must be one of"):
+    with pytest.raises(ConfigInvalid, match="source must be one of"):
         MemoryLimit(1, "hearsay")  # type: ignore[arg-type]
     for share in ((0, 1), (2, 1), (1, 0)):
-        with pytest.raises(MemoryInvalid, match="fraction"):
+        with pytest.raises(ConfigInvalid, match="fraction"):
             MemoryLimit(1).fraction(*share)

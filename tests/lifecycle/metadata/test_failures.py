@@ -20,7 +20,6 @@ from lifecycle import (
     EnvelopeCorrupt,
     EnvelopeUnreadable,
     FailedBeforeCommit,
-    FenceStands,
     FileStore,
     FormatTooNew,
     LoadedMetadata,
@@ -29,6 +28,7 @@ from lifecycle import (
     MetadataFenced,
     MetadataWrite,
     MetadataWriteFailed,
+    OperationalError,
     PersistFailed,
     Settled,
     read_envelope,
@@ -180,10 +180,10 @@ async def test_inconclusive_reread_keeps_the_fence(found: Any, why: str) -> None
             store.files.clear()
         else:
             store.files[target("a")] = found
-        with pytest.raises(FenceStands) as stands:
+        with pytest.raises(OperationalError, match="Cannot clear the fence") as stands:
             await one.clear_fence("a")
-        assert stands.value.why == why
-        assert stands.value.found == (found.generation if isinstance(found, LoadedMetadata) else None)
+        holds = f" (found generation {found.generation})" if isinstance(found, LoadedMetadata) else ""
+        assert f"file status: {why}{holds}." in str(stands.value)
         with pytest.raises(MetadataFenced):
             one.submit(write("a", 3))
         store.damaged = None
@@ -246,9 +246,9 @@ async def test_reread_keeps_the_fence_while_writes_are_pending() -> None:
         accepted(one.submit(write("b", 1)))
         store.let_go("a")
         await store.until_begun("b", 1)
-        with pytest.raises(FenceStands) as stands:
+        with pytest.raises(OperationalError, match="Cannot clear the fence") as stands:
             await one.clear_fence("a")
-        assert stands.value.why == "work in progress"
+        assert "file status: work in progress." in str(stands.value)
         with pytest.raises(MetadataFenced):
             one.submit(write("a", 3))
         store.let_go("b")

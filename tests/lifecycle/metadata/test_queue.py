@@ -13,10 +13,9 @@ from lifecycle import (
     Budget,
     BudgetExhausted,
     CommitOutcomeUnknown,
+    ContractViolation,
     Durable,
     FailedBeforeCommit,
-    GenerationConflict,
-    MetadataBytesExceeded,
     MetadataClosed,
     MetadataFenced,
     MetadataQueueFull,
@@ -77,33 +76,33 @@ class Model:
     def running(self) -> int:
         return sum(each.in_flight is not None for each in self.resources.values())
 
-    def submit(self, name: str, generation: int, data: bytes) -> ModelReceipt | type[Exception]:
+    def submit(self, name: str, generation: int, data: bytes) -> ModelReceipt | pytest.RaisesExc[Any]:
         if self.closed:
-            return MetadataClosed
+            return pytest.raises(MetadataClosed)
         each = self.resources.setdefault(name, Resource())
         asked = ModelReceipt(generation)
         if each.durable is not None and generation <= each.durable:
             if generation == each.durable and data != each.content:
-                return GenerationConflict
+                return pytest.raises(ContractViolation, match="submitted with different data")
             asked.outcome = Durable(each.durable)
             return asked
         if each.fenced:
-            return MetadataFenced
+            return pytest.raises(MetadataFenced)
         for one in (each.in_flight, each.queued):
             if one is not None and generation <= one.generation:
                 if generation == one.generation and data != one.data:
-                    return GenerationConflict
+                    return pytest.raises(ContractViolation, match="submitted with different data")
                 one.asked.append(asked)
                 return asked
         replaced = 0 if each.queued is None else len(each.queued.data)
         if each.queued is None and len(self.pending) >= self.limits.max_operations:
-            return MetadataQueueFull
+            return pytest.raises(MetadataQueueFull, match="pending writes")
         total = sum(len(one.data) for one in self.pending) - replaced + len(data)
         if total > self.limits.max_bytes:
-            return MetadataBytesExceeded
+            return pytest.raises(MetadataQueueFull, match="bytes pending")
         operations = len(self.pending) + (each.queued is None)
         if operations > self.budget[0] or (total > self.budget[1] and len(data) > replaced):
-            return BudgetExhausted
+            return pytest.raises(BudgetExhausted)
         if each.queued is None:
             each.queued = Pending(generation, data, [asked])
             if each.in_flight is None:
@@ -212,7 +211,7 @@ class QueueAndModel:
             expected.receipt = receipt
             self.asked.append(expected)
         else:
-            with pytest.raises(expected):
+            with expected:
                 self.queue.submit(write(name, generation, data))
             assert (self.queue.operations, self.queue.bytes) == before
 

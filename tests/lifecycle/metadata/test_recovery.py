@@ -7,17 +7,17 @@ from pathlib import Path
 import pytest
 
 from lifecycle import (
+    ContractViolation,
     Durable,
     EnvelopeCorrupt,
     FileStore,
-    GenerationConflict,
     LoadedMetadata,
     MetadataClosed,
     MetadataSettings,
     MetadataTargets,
-    MetadataTargetTaken,
     MetadataWrite,
     MetadataWriter,
+    OperationalError,
 )
 from tests.lifecycle._metadata import (
     Store,
@@ -44,12 +44,12 @@ async def test_load_adopts_the_stored_generation(tmp_path: Path) -> None:
         # Stale generations need no write, and numbering continues from the stored one.
         assert accepted(two.submit(MetadataWrite("state", 6, path, b"six"))).outcome == Durable(7)
         assert accepted(two.submit(MetadataWrite("state", 7, path, b"seven"))).outcome == Durable(7)
-        with pytest.raises(GenerationConflict):
+        with pytest.raises(ContractViolation, match="already submitted with different data"):
             two.submit(MetadataWrite("state", 7, path, b"other"))
         assert await accepted(two.submit_next("state", path, b"eight")).durable() == 8
-        with pytest.raises(MetadataTargetTaken):
+        with pytest.raises(OperationalError, match="Cannot load metadata resource"):
             await two.load("other", path)
-        with pytest.raises(MetadataTargetTaken):
+        with pytest.raises(OperationalError, match="Cannot load metadata resource"):
             await two.load("state", tmp_path / "other")
 
 

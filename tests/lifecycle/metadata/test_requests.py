@@ -8,15 +8,14 @@ import trio.testing
 
 from lifecycle import (
     ConfigInvalid,
+    ContractViolation,
     Durable,
-    GenerationConflict,
-    GenerationsExhausted,
+    InvalidArgument,
     LoadedMetadata,
-    MetadataDeadlineExceeded,
-    MetadataRequestInvalid,
     MetadataSettings,
     MetadataTargets,
     MetadataWrite,
+    OperationalError,
 )
 from lifecycle._metadata._types import LAST_GENERATION
 from tests.lifecycle._metadata import (
@@ -36,22 +35,24 @@ async def test_same_generation_with_different_content_is_rejected() -> None:
     one = writer(store, max_operations=2)
     async with running(one):
         first = accepted(one.submit(write("a", 1, b"one")))
-        with pytest.raises(GenerationConflict) as conflict:  # queued
+        with pytest.raises(ContractViolation, match="already submitted with different data") as conflict:  # queued
             one.submit(write("a", 1, b"eno"))
-        assert (conflict.value.resource, conflict.value.generation) == ("a", 1)
+        assert "Generation 1 of 'a'" in str(conflict.value)
         assert "eno" not in str(conflict.value)
         await store.until_begun("a", 1)
-        with pytest.raises(GenerationConflict):  # in flight
+        with pytest.raises(ContractViolation, match="already submitted with different data"):  # in flight
             one.submit(write("a", 1, b"eno"))
         accepted(one.submit(write("a", 2, b"two")))
-        with pytest.raises(GenerationConflict):  # in flight, with a newer one behind it
+        with pytest.raises(
+            ContractViolation, match="already submitted with different data"
+        ):  # in flight, with a newer one behind it
             one.submit(write("a", 1, b"eno"))
-        with pytest.raises(GenerationConflict):  # queued behind
+        with pytest.raises(ContractViolation, match="already submitted with different data"):  # queued behind
             one.submit(write("a", 2, b"owt"))
         same = [accepted(one.submit(write("a", n, data))) for n, data in ((1, b"one"), (2, b"two"))]
         store.let_go()
         assert [await receipt.durable() for receipt in (first, *same)] == [1, 1, 2]
-        with pytest.raises(GenerationConflict):  # durable
+        with pytest.raises(ContractViolation, match="already submitted with different data"):  # durable
             one.submit(write("a", 2, b"owt"))
         assert accepted(one.submit(write("a", 2, b"two"))).outcome == Durable(2)
     assert store.begun == [("a", 1), ("a", 2)]
@@ -79,7 +80,7 @@ async def test_generation_overflow_is_rejected() -> None:
     accepted(one.submit(write("a", LAST_GENERATION - 1)))
     assert accepted(one.submit_next("a", target("a"), b"last")).generation == LAST_GENERATION
     for _ in range(2):
-        with pytest.raises(GenerationsExhausted):
+        with pytest.raises(OperationalError, match="has reached the maximum generation"):
             one.submit_next("a", target("a"), b"one more")
     assert one.snapshot().resources[0].queued == LAST_GENERATION
 
@@ -101,7 +102,7 @@ async def test_invalid_request_is_rejected_without_side_effects(request_: Metada
     if known:
         accepted(one.submit(write("a", 1)))
     before = one.snapshot()
-    with pytest.raises(MetadataRequestInvalid):
+    with pytest.raises(InvalidArgument, match="Invalid metadata write"):
         one.submit(request_)
     assert one.snapshot() == before
     assert one.targets.stats().retained == known
@@ -114,14 +115,14 @@ async def test_expired_deadline_rejects_without_side_effects(autojump_clock: tri
     accepted(one.submit(write("b", 1), deadline=deadline))
     await trio.sleep(1)
     before = one.snapshot()
-    with pytest.raises(MetadataDeadlineExceeded) as exceeded:
+    with pytest.raises(OperationalError, match="was called after its deadline") as exceeded:
         one.submit(write("a", 1), deadline=deadline)
-    assert exceeded.value.operation == "submit"
-    with pytest.raises(MetadataDeadlineExceeded):
+    assert "submit() for" in str(exceeded.value)
+    with pytest.raises(OperationalError, match="was called after its deadline"):
         one.submit_next("a", target("a"), b"", deadline=deadline)
     # The deadline is checked first.
     one.stop_admission()
-    with pytest.raises(MetadataDeadlineExceeded):
+    with pytest.raises(OperationalError, match="was called after its deadline"):
         one.submit(write("a", 1), deadline=deadline)
     assert one.snapshot().resources == before.resources
     assert (one.targets.last_generation, one.targets.stats().retained) == (0, 1)

@@ -16,10 +16,9 @@ from lifecycle import (
     MetadataFenced,
     MetadataReceipt,
     MetadataTargets,
-    MetadataTargetsFull,
-    MetadataTargetTaken,
     MetadataWrite,
     MetadataWriter,
+    OperationalError,
     RuntimeConfig,
     Settled,
     TargetConflict,
@@ -178,9 +177,9 @@ async def test_retiring_frees_registry_capacity_and_keeps_old_receipts_valid() -
                 receipts.append(accepted(one.submit(write(f"r{n}", n + 2))))
                 await receipts[-1].observe()
             receipts.append(receipt)
-            with pytest.raises(MetadataTargetsFull) as full:
+            with pytest.raises(OperationalError, match="Cannot register metadata resource") as full:
                 one.submit(write("one more", 1))
-            assert full.value.capacity == 1
+            assert "the limit is 1 resources" in str(full.value)
             one.stop_admission()
             await one.shutdown()
             assert one.retire(f"r{n}") == "retired"
@@ -237,7 +236,7 @@ async def test_new_writer_inherits_a_fence_and_can_clear_it() -> None:
     one, other = writer(store, targets, name="one"), writer(store, targets, name="other")
     async with running(one, other):
         await accepted(one.submit(write("a", 1))).observe()
-        with pytest.raises(MetadataTargetTaken):
+        with pytest.raises(OperationalError, match="Cannot load metadata resource"):
             await other.clear_fence("a")
         one.stop_admission()
         with pytest.raises(MetadataFenced):

@@ -8,10 +8,10 @@ import trio
 from lifecycle import (
     EnvelopeCorrupt,
     FormatTooNew,
-    MetadataUnreadable,
     MetadataWrite,
     MetadataWriteFailed,
     MetadataWriter,
+    OperationalError,
     open_runtime,
     seal_envelope,
 )
@@ -37,7 +37,7 @@ async def test_unreadable_file_is_kept_until_recovery(tmp_path, content, recover
 
         writer = MetadataWriter.of(context, "successor")
         writer.start(context.group)
-        with pytest.raises(MetadataUnreadable, match="allow_overwrite"):
+        with pytest.raises(OperationalError, match="allow_overwrite"):
             writer.submit_next("r", target, b"defaults")
         assert target.read_bytes() == content
         if recovery == "allow":
@@ -56,7 +56,7 @@ async def test_load_that_timed_out_protects_the_file(tmp_path):
         writer = MetadataWriter.of(context, "metadata")
         with trio.move_on_after(0):
             await writer.load("r", tmp_path / "file")
-        with pytest.raises(MetadataUnreadable):
+        with pytest.raises(OperationalError, match="Refusing to overwrite"):
             writer.submit_next("r", tmp_path / "file", b"defaults")
 
 

@@ -19,7 +19,6 @@ from lifecycle import (
     FileStore,
     LoadedMetadata,
     LocalFiles,
-    MetadataBytesExceeded,
     MetadataQueueFull,
     MetadataTargets,
     MetadataWaitersFull,
@@ -140,18 +139,18 @@ async def test_operation_and_byte_limits_are_independent_and_allow_replacements(
         # In-flight writes count too.
         with pytest.raises(MetadataQueueFull) as full:
             one.submit(write("b", 1, b""))
-        assert full.value.limit == 2
+        assert "limit of 2 pending writes" in str(full.value)
         # A replacement uses no extra operation, and the replaced bytes no longer count.
         accepted(one.submit(write("a", 3, b"333333")))
         assert (one.snapshot().pending_operations, one.snapshot().pending_bytes) == (2, 10)
-        with pytest.raises(MetadataBytesExceeded) as bytes_:
+        with pytest.raises(MetadataQueueFull, match="bytes pending") as bytes_:
             one.submit(write("a", 4, b"4444444"))
-        assert (bytes_.value.requested, bytes_.value.limit) == (11, 10)
+        assert "11 bytes pending, over its limit of 10." in str(bytes_.value)
         snapshot = one.snapshot()
         assert (snapshot.pending_operations, snapshot.pending_bytes, snapshot.resources[0].queued) == (2, 10, 3)
         store.let_go("a")
         assert await accepted(one.submit(write("a", 3, b"333333"))).durable() == 3
-        with pytest.raises(MetadataBytesExceeded):
+        with pytest.raises(MetadataQueueFull, match="bytes pending"):
             one.submit(write("b", 1, b"x" * 11))
         assert one.snapshot().pending_bytes == 0
         assert [view.resource for view in one.snapshot().resources] == ["a"]

@@ -9,18 +9,15 @@ import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
 
 from lifecycle import (
-    AmountInvalid,
     Budget,
     BudgetClosed,
     BudgetedItem,
     BudgetedQueue,
     BudgetExhausted,
     ContractViolation,
-    DifferentTree,
-    PermitSpent,
+    InvalidArgument,
     Pushed,
     QueueClosed,
-    QueueInvalid,
     QueueSnapshot,
     Rate,
     Rejected,
@@ -157,10 +154,10 @@ def test_control_items_may_use_the_reserve() -> None:
 def test_invalid_items_are_rejected() -> None:
     budget = Budget.root("root", clock=Clock())
     queue: BudgetedQueue[Any] = BudgetedQueue(budget)
-    with pytest.raises(QueueInvalid, match="None"):
+    with pytest.raises(InvalidArgument, match="None"):
         queue.try_push(None)
     negative: BudgetedQueue[str] = BudgetedQueue(budget, size=lambda _: -1)
-    with pytest.raises(AmountInvalid):
+    with pytest.raises(InvalidArgument, match="Invalid amount"):
         negative.try_push("a")
     assert state(budget) == [(0, 0, 0, 0)]
 
@@ -275,7 +272,7 @@ def test_foreign_or_rejected_permit_is_unchanged(policy: Any) -> None:
     queue = queue_of(budget, policy)
     queue.try_push("kept")
     foreign = Budget.root("root").reserve(3)
-    with pytest.raises(DifferentTree):
+    with pytest.raises(InvalidArgument, match="in another tree"):
         queue.try_push_budgeted("abc", foreign)
     assert (foreign.held, foreign.path, foreign.count, foreign.bytes) == (True, "root", 1, 3)
     permit = root.reserve(3, count=3)  # more than can ever fit
@@ -293,7 +290,7 @@ def test_foreign_or_rejected_permit_is_unchanged(policy: Any) -> None:
         assert isinstance(rejected(queue.try_push("key")).error, BudgetClosed)
     assert (permit.held, len(queue), queue.closed, queue.snapshot().dropped_count) == (True, 1, False, 0)
     permit.release()
-    with pytest.raises(PermitSpent):
+    with pytest.raises(ContractViolation, match="already released or moved"):
         queue.try_push_budgeted("abc", permit)
 
 
@@ -530,7 +527,7 @@ async def test_snapshot_reports_queue_state_and_counters(autojump_clock: MockClo
 
 @pytest.mark.parametrize("policy", [drop_stale(), drop_stale(0), drop_stale(float("inf")), close_slow_consumer(-1)])
 def test_invalid_age_is_rejected(policy: Any) -> None:
-    with pytest.raises(QueueInvalid, match="age") as caught:
+    with pytest.raises(InvalidArgument, match="age") as caught:
         queue_of(Budget.root("root"), policy)
     assert isinstance(caught.value, ContractViolation)
 
@@ -540,7 +537,7 @@ def test_age_above_the_budget_max_age_is_rejected() -> None:
     queue_of(budget, drop_stale(5))
     queue_of(budget, drop_stale())
     for policy in (drop_stale(5.1), close_slow_consumer(6)):
-        with pytest.raises(QueueInvalid, match="'root/queue'"):
+        with pytest.raises(InvalidArgument, match="'root/queue'"):
             queue_of(budget, policy)
 
 

@@ -11,7 +11,6 @@ import pytest
 
 import lifecycle
 from lifecycle import (
-    AlreadyRun,
     ConfigInvalid,
     ContractViolation,
     GroupClosed,
@@ -146,7 +145,7 @@ def test_operational_errors_omit_environment_values(
     assert not issubclass(OperationalError, ContractViolation)
 
 
-@pytest.mark.parametrize("error", [AlreadyRun("x"), GroupClosed("/a", "closing"), ConfigInvalid(("a", "b"))])
+@pytest.mark.parametrize("error", [ContractViolation("x"), GroupClosed("/a", "closing"), ConfigInvalid(("a", "b"))])
 def test_errors_keep_their_fields_when_pickled(error: LifecycleError) -> None:
     copy = pickle.loads(pickle.dumps(error))
     assert type(copy) is type(error)

@@ -10,7 +10,7 @@ from lifecycle import (
     ContractViolation,
     GroupClosed,
     GroupPoisoned,
-    NameBlank,
+    InvalidArgument,
     Outcomes,
     RuntimeConfig,
     ServiceContext,
@@ -35,7 +35,7 @@ async def test_context_exposes_its_name_and_path() -> None:
 async def test_a_blank_name_is_refused(name: str) -> None:
     async with open_runtime() as root:
         for ask in (root.component, root.try_component):
-            with pytest.raises(NameBlank) as caught:
+            with pytest.raises(InvalidArgument, match="the name must not be blank") as caught:
                 ask(name)
             assert isinstance(caught.value, ContractViolation)
         assert root.group.component_count == 0

@@ -15,8 +15,8 @@ import trio.testing
 from actors.testing import eventually
 from lifecycle import (
     AlreadyInTrio,
-    AlreadyRun,
     ConfigInvalid,
+    ContractViolation,
     GroupClosed,
     Outcomes,
     Runtime,
@@ -24,7 +24,6 @@ from lifecycle import (
     RuntimePlan,
     ServiceContext,
     ShutdownReport,
-    SignalsUnavailable,
     open_runtime,
 )
 from tests._scale import scaled
@@ -105,9 +104,9 @@ def test_runtime_is_single_use_and_its_plan_is_reusable() -> None:
     plan = Runtime.plan(QUIET)
     runtime = plan.build()
     runtime.run(main)
-    with pytest.raises(AlreadyRun) as caught:
+    with pytest.raises(ContractViolation, match="has already been run") as caught:
         runtime.run(main)
-    assert caught.value.runtime == "tenure"
+    assert "Runtime 'tenure'" in str(caught.value)
     assert plan.build().run(main).is_healthy()
 
 
@@ -637,7 +636,7 @@ def test_signal_handling_outside_the_main_thread_raises_a_typed_error() -> None:
         runtime = Runtime.plan(attrs.evolve(QUIET, name="shop", signals=signals)).build()
         try:
             reports.append(runtime.run(main))
-        except SignalsUnavailable as exc:
+        except ContractViolation as exc:
             raised.append(exc)
 
     for signals in (True, False):
@@ -645,7 +644,7 @@ def test_signal_handling_outside_the_main_thread_raises_a_typed_error() -> None:
         thread.start()
         thread.join()
     (error,) = raised
-    assert isinstance(error, SignalsUnavailable)
-    assert error.runtime == "shop"
+    assert isinstance(error, ContractViolation)
+    assert "Runtime 'shop' cannot handle signals outside the main thread" in str(error)
     assert isinstance(error.__cause__, RuntimeError)
     assert [report.is_healthy() for report in reports] == [True]

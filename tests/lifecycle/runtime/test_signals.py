@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from lifecycle import ServiceLifecycle, ShutdownReport, SignalsUnavailable, open_runtime
+from lifecycle import ContractViolation, ServiceLifecycle, ShutdownReport, open_runtime
 from lifecycle._runtime._signals import SignalPolicy
 from tests._scale import sample, scaled
 from tests._subprocess import TIMEOUT
@@ -204,7 +204,7 @@ def test_waiting_for_an_unavailable_signal_raises_without_requesting_shutdown() 
         service = ServiceLifecycle()
         async with open_runtime() as context:
             await service.start(context)
-            with pytest.raises(SignalsUnavailable) as refused:
+            with pytest.raises(ContractViolation, match="cannot handle signals outside the main thread") as refused:
                 await service.wait_for_shutdown_signal()
             raised.append(refused.value)
             requests.append(service.shutdown_request)

@@ -13,16 +13,7 @@ import pytest
 import trio
 from hypothesis import given, settings, strategies as st
 
-from lifecycle import (
-    Cron,
-    CronUnavailable,
-    FixedRate,
-    InvalidSchedule,
-    MissedTicks,
-    OperationalError,
-    Schedule,
-    bounded_catch_up,
-)
+from lifecycle import Cron, FixedRate, InvalidSchedule, MissedTicks, OperationalError, Schedule, bounded_catch_up
 from lifecycle._schedules import _cron
 from lifecycle._schedules._cron import MAX_TICKS_PER_POLL
 from lifecycle._schedules._trigger import Now, TriggerState
@@ -107,9 +98,9 @@ def test_unknown_time_zone_is_rejected(zone: Any) -> None:
 
 def test_missing_cron_dependency_error_has_an_install_hint(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "cronsim", None)
-    with pytest.raises(CronUnavailable, match=r"cronsim.*pip install cronsim tzdata") as raised:
+    with pytest.raises(OperationalError, match=r"cronsim.*pip install cronsim tzdata"):
         Cron("* * * * *")
-    assert isinstance(raised.value, OperationalError)
+
     assert FixedRate(1).period == 1  # the other triggers do not need it
 
 

@@ -11,20 +11,18 @@ import trio
 from trio.testing import MockClock
 
 from lifecycle import (
+    ContractViolation,
     FixedDelay,
     FixedRate,
     GroupClosed,
     GroupPoisoned,
     InvalidSchedule,
     Operation,
-    OperationClosed,
+    OperationalError,
     Schedule,
     ScheduleControl,
-    ScheduleInUse,
     Schedules,
-    SchedulesActive,
     TaskGroup,
-    TooManySchedules,
 )
 from tests.lifecycle._schedules import Job, component, fails, virtual
 from tests.lifecycle._task_functions import open_component
@@ -115,7 +113,7 @@ async def test_closed_group_registers_no_schedule() -> None:
         operation = Operation()
         operation.cancel()
         schedule = Schedule("job", Job(), FixedRate(1))
-        with pytest.raises(OperationClosed):
+        with pytest.raises(OperationalError, match=r"The operation .* accepts no new tasks"):
             schedules.add(schedule, operation=operation)
         assert len(schedules) == 0
         assert schedules.add(schedule) == "scheduled"  # it can still be used
@@ -167,13 +165,13 @@ async def test_completed_schedules_are_cleared_after_driver_and_runs_exit() -> N
         await trio.sleep(5)
         one.stop()
         await trio.sleep(1)
-        with pytest.raises(SchedulesActive, match="'two'") as raised:
+        with pytest.raises(OperationalError, match="'two'") as raised:
             schedules.clear_completed()
-        assert (raised.value.active, raised.value.count) == (("two",), 1)
+        assert ": 1 still active ('two')" in str(raised.value)
         assert names(schedules) == ["one", "two"]
         two.stop()
         await trio.sleep(1)
-        with pytest.raises(SchedulesActive):  # its run is in flight
+        with pytest.raises(OperationalError, match="Cannot clear the schedules"):  # its run is in flight
             schedules.clear_completed()
         await trio.sleep(30)
         assert schedules.clear_completed() == 2
@@ -194,7 +192,7 @@ async def test_schedule_is_active_while_a_run_outlives_its_driver(caplog: pytest
         schedules.add(Schedule("job", first_sleeps, FixedRate(10), max_active=2, on_failure="raise"))
         await trio.sleep(15)
         assert kinds(schedules.group) == ["scheduled_run scheduled-run:job"]
-        with pytest.raises(SchedulesActive):
+        with pytest.raises(OperationalError, match="Cannot clear the schedules"):
             schedules.clear_completed()
         await trio.sleep(20)
         assert schedules.clear_completed() == 1
@@ -206,9 +204,9 @@ async def test_error_truncates_a_long_list_of_schedule_names() -> None:
     async with registry() as schedules:
         for number in range(8):
             schedules.add(Schedule(f"job {number}", Job(), FixedRate(1)))
-        with pytest.raises(SchedulesActive, match=r": 8 still active.*'job 4', \.\.\.") as raised:
+        with pytest.raises(OperationalError, match=r": 8 still active.*'job 4', \.\.\.") as raised:
             schedules.clear_completed()
-        assert len(raised.value.active) == 5
+        assert str(raised.value).count("'job ") == 5
 
 
 @pytest.mark.row("runtime:R71")
@@ -321,11 +319,11 @@ async def test_registry_is_bounded_and_rejects_an_already_running_schedule() -> 
         schedule = Schedule("one", Job(), FixedRate(10))
         schedules.add(schedule)
         schedules.add(Schedule("two", Job(), FixedRate(10)))
-        with pytest.raises(TooManySchedules, match="2 schedules"):
+        with pytest.raises(OperationalError, match="2 schedules"):
             schedules.add(Schedule("three", Job(), FixedRate(10)))
         assert len(schedules) == 2
         await trio.sleep(1)
-        with pytest.raises(ScheduleInUse):
+        with pytest.raises(ContractViolation, match=r"Schedule .* is already running"):
             Schedules(schedules.group).add(schedule)
         with pytest.raises(InvalidSchedule):
             Schedules(schedules.group, capacity=0)

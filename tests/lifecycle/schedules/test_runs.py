@@ -10,14 +10,7 @@ import pytest
 import trio
 
 import lifecycle._schedules._schedule
-from lifecycle import (
-    FixedDelay,
-    FixedRate,
-    Schedule,
-    ScheduleControl,
-    ScheduleInUse,
-    bounded_catch_up,
-)
+from lifecycle import ContractViolation, FixedDelay, FixedRate, Schedule, ScheduleControl, bounded_catch_up
 from tests.lifecycle._schedules import Job, component, fails, running_schedule, virtual
 
 # -- run outcomes
@@ -344,7 +337,7 @@ async def test_schedule_can_be_restarted_but_not_run_concurrently() -> None:
     schedule = Schedule("job", job, FixedRate(10))
     async with running_schedule(schedule):
         await trio.sleep(25)
-        with pytest.raises(ScheduleInUse, match="job"):
+        with pytest.raises(ContractViolation, match="job"):
             await schedule.run()
         assert schedule.state == "running"
     await trio.sleep(31)  # past the ticks at 30, 40 and 50

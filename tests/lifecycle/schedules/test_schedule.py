@@ -16,11 +16,11 @@ from lifecycle import (
     FixedRate,
     InvalidSchedule,
     Schedule,
-    ScheduleInUse,
     ScheduleNotRunning,
     bounded_catch_up,
     leaves,
 )
+from lifecycle._errors import schedule_in_use
 from tests._scale import scaled
 from tests.lifecycle._schedules import Job, fails, jump, running_schedule, virtual
 
@@ -244,6 +244,6 @@ async def test_an_idle_schedule_has_a_snapshot_too() -> None:
 
 @virtual
 async def test_schedule_errors_suggest_a_fix() -> None:
-    assert "another" in str(ScheduleInUse("job"))
+    assert "another" in str(schedule_in_use("job"))
     assert re.search("run\\(\\)", str(ScheduleNotRunning("job", "idle")))
     assert leaves(InvalidSchedule("FixedRate", "period ...")) != []

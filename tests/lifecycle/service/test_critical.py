@@ -15,12 +15,11 @@ from lifecycle import (
     CriticalFailure,
     CriticalFailures,
     GroupPoisoned,
-    MonitorMisplaced,
+    OperationalError,
     RecoveryPolicy,
     RuntimeConfig,
     ServiceContext,
     ServiceLifecycle,
-    SubscribersExhausted,
     open_runtime,
     spawn_critical,
     spawn_critical_service,
@@ -199,9 +198,9 @@ async def test_subscriptions_need_capacity_and_are_removed_when_closed() -> None
     with pytest.raises(ContractViolation):
         failures.subscribe(0)
     channels = [failures.subscribe(1) for _ in range(64)]
-    with pytest.raises(SubscribersExhausted) as refused:
+    with pytest.raises(OperationalError, match="Too many subscribers") as refused:
         failures.subscribe(1)
-    assert refused.value.limit == 64
+    assert "(limit 64)" in str(refused.value)
     channels[0].close()
     last = failures.subscribe(2)
     channels[1].close()
@@ -263,12 +262,12 @@ async def test_a_monitor_and_a_critical_task_never_share_a_group(autojump_clock:
     async with runtime() as context:
         group = context.component("store").group
         task = spawn_critical(group, failures, trio.sleep, 1)
-        with pytest.raises(MonitorMisplaced) as refused:
+        with pytest.raises(ContractViolation, match="A monitor cannot share group") as refused:
             spawn_monitor(group, failures, print)
-        assert refused.value.group == "/store"
+        assert "group '/store'" in str(refused.value)
         await task.wait()
         monitor = spawn_monitor(group, failures, print)
-        with pytest.raises(MonitorMisplaced):
+        with pytest.raises(ContractViolation, match="A monitor cannot share group"):
             spawn_critical_service(group, failures, nothing)
         spawn_critical(group, CriticalFailures(), nothing)  # allowed with a different failure set
         await trio.lowlevel.checkpoint()

@@ -17,15 +17,12 @@ from trio.testing import MockClock
 from lifecycle import (
     ConfigInvalid,
     ContractViolation,
-    DependenciesExhausted,
     GroupClosed,
     OperationalError,
     RuntimeConfig,
     ServiceContext,
     ServiceLifecycle,
-    ServiceObserverRefused,
     ServiceSettings,
-    ServiceStarted,
     ServiceState,
     ShutdownRequest,
     TransitionRefused,
@@ -389,9 +386,9 @@ async def test_readiness_needs_every_dependency(autojump_clock: trio.testing.Moc
     assert service.is_ready
     for number in range(64):
         service.degrade(f"store {number}")
-    with pytest.raises(DependenciesExhausted) as refused:
+    with pytest.raises(OperationalError, match="Too many degraded dependencies") as refused:
         service.degrade("one more")
-    assert refused.value.limit == 64
+    assert "(limit 64)" in str(refused.value)
     assert not service.degrade("store 3")
 
 
@@ -496,10 +493,10 @@ async def test_second_start_is_rejected_even_while_the_first_is_in_progress(
         nursery.start_soon(service.start, context, Server(binding=2))
         await trio.sleep(1)
         for _ in range(2):
-            with pytest.raises(ServiceStarted) as refused:
+            with pytest.raises(ContractViolation, match="was already started") as refused:
                 await service.start(context)
             assert isinstance(refused.value, ContractViolation)
-            assert refused.value.component == "/service-lifecycle"
+            assert "at '/service-lifecycle'" in str(refused.value)
             await trio.sleep(2)
         assert len(tasks_under(context)) == 2
 
@@ -652,13 +649,13 @@ async def test_server_failure_fails_the_service_and_shuts_down_the_runtime(
 def test_an_observer_is_attached_once_and_only_while_the_service_starts() -> None:
     service = in_state("starting")
     service.observe(lambda _: None)
-    with pytest.raises(ServiceObserverRefused) as refused:
+    with pytest.raises(ContractViolation, match=r"Call observe\(\) once") as refused:
         service.observe(lambda _: None)
-    assert (refused.value.state, refused.value.taken) == ("starting", True)
+    assert "The service already has an observer" in str(refused.value)
     for state in STATES[1:]:
-        with pytest.raises(ServiceObserverRefused) as refused:
+        with pytest.raises(ContractViolation, match=r"Call observe\(\) once") as refused:
             in_state(state).observe(lambda _: None)
-        assert (refused.value.state, refused.value.taken) == (state, False)
+        assert f"The service is already {state}." in str(refused.value)
 
 
 @pytest.mark.actor_system(unread_failures=InjectedError)

@@ -18,10 +18,8 @@ from lifecycle import (
     ContractViolation,
     GroupClosed,
     GroupPoisoned,
-    ObserverRefused,
     Operation,
-    OperationBound,
-    OperationClosed,
+    OperationalError,
     OperationEnd,
     Outcomes,
     ServiceContext,
@@ -302,10 +300,10 @@ async def test_wait_with_the_wrong_owner_leaves_the_operation_open() -> None:
         one, two = context.component("one").group, context.component("two").group
         operation = Operation(kind="worker")
         operation_task = one.spawn_operation(operation, forever)
-        with pytest.raises(OperationBound) as caught:
+        with pytest.raises(ContractViolation, match="belongs to group") as caught:
             two.spawn_operation(operation, forever)
-        assert (caught.value.kind, caught.value.owner, caught.value.group) == ("worker", "/one", "/two")
-        with pytest.raises(OperationBound):
+        assert "(worker) belongs to group '/one' and cannot be used with '/two'" in str(caught.value)
+        with pytest.raises(ContractViolation, match="belongs to group"):
             two.spawn_draining_operation(operation, forever)
         waits: list[Callable[[], Awaitable[object]]] = [
             lambda: operation.wait(two, 1),
@@ -315,7 +313,7 @@ async def test_wait_with_the_wrong_owner_leaves_the_operation_open() -> None:
             lambda: operation.close_and_wait(two, trio.current_time(), trio.current_time()),
         ]
         for wait in waits:
-            with pytest.raises(OperationBound):
+            with pytest.raises(ContractViolation, match="belongs to group"):
                 await wait()
         assert not operation.cancelled
         second = one.spawn_operation(operation, forever)  # admission is open
@@ -350,9 +348,9 @@ async def test_rejected_submissions_change_no_counters(autojump_clock: trio.test
         for operation, why in refused:
             operation.observe(lambda kind, outcome: seen.append((kind, outcome)))
             for start in (group.spawn_operation, group.spawn_draining_operation):
-                with pytest.raises(OperationClosed) as caught:
+                with pytest.raises(OperationalError, match=r"The operation .* accepts no new tasks") as caught:
                     start(operation, forever)
-                assert caught.value.why == why
+                assert f") is {why} and" in str(caught.value)
             assert operation.outcomes == OperationOutcomes()
             assert operation.active == 0
         closed = context.component("closed").group
@@ -376,7 +374,7 @@ async def test_submissions_rejected_by_a_poisoned_or_foreign_group_change_no_cou
             each.observe(lambda kind, outcome: seen.append((kind, outcome)))
         task = part.group.spawn_operation(operation, trio.sleep, 1)
         for start in (other.spawn_operation, other.spawn_draining_operation):
-            with pytest.raises(OperationBound):
+            with pytest.raises(ContractViolation, match="belongs to group"):
                 start(operation, forever)
         assert (operation.active, operation.outcomes, other.task_count) == (1, OperationOutcomes(), 0)
         await part.group.spawn(fail).wait()
@@ -416,7 +414,7 @@ async def test_relabeled_operation_shares_its_state(autojump_clock: trio.testing
         two.cancel()
         assert one.cancelled
         assert await tasks[0].wait() == "cancelled"
-        with pytest.raises(OperationClosed):
+        with pytest.raises(OperationalError, match=r"The operation .* accepts no new tasks"):
             group.spawn_operation(one, forever)
     assert seen == [("blocking", "completed"), ("worker", "cancelled")]
 
@@ -461,8 +459,9 @@ async def test_outcome_counts_sum_to_accepted_tasks(seed: int, autojump_clock: t
             try:
                 tasks.append(style(operation, trio.sleep, rng.choice([0, rng.uniform(0, 8)])))
                 accepted += 1
-            except OperationClosed:
-                pass
+            except OperationalError as error:
+                if "Create a new Operation" not in str(error):
+                    raise
             if rng.random() < 0.1:
                 rng.choice(tasks).cancel()
             if rng.random() < 0.2:
@@ -666,7 +665,7 @@ async def test_policy_wait_distinguishes_its_three_outcomes(autojump_clock: trio
         group.spawn_operation(graceful, trio.sleep, 1)
         assert await graceful.close_and_wait(group, now + 2, now + 3) == OperationEnd("completed")
         assert trio.current_time() == now + 1
-        with pytest.raises(OperationClosed):
+        with pytest.raises(OperationalError, match=r"The operation .* accepts no new tasks"):
             group.spawn_operation(graceful, forever)
 
         now = trio.current_time()
@@ -728,28 +727,28 @@ async def test_observer_must_be_attached_once_before_the_first_submission() -> N
         seen: list[object] = []
         operation = Operation()
         operation.observe(lambda kind, outcome: seen.append((kind, outcome)))
-        with pytest.raises(ObserverRefused) as caught:
+        with pytest.raises(ContractViolation, match=r"Call observe\(\) once") as caught:
             operation.observe(print)
-        assert caught.value.taken
+        assert "already has an observer" in str(caught.value)
         await group.spawn_operation(operation, trio.lowlevel.checkpoint).wait()
         assert seen == [("operation", "completed")]
 
         used = Operation()
         group.spawn_operation(used, trio.lowlevel.checkpoint)
-        with pytest.raises(ObserverRefused) as caught:
+        with pytest.raises(ContractViolation, match=r"Call observe\(\) once") as caught:
             used.observe(print)
-        assert not caught.value.taken
+        assert "already has tasks" in str(caught.value)
 
         tried = Operation()
         tried.close_admission()
-        with pytest.raises(OperationClosed):
+        with pytest.raises(OperationalError, match=r"The operation .* accepts no new tasks"):
             group.spawn_operation(tried, forever)
-        with pytest.raises(ObserverRefused):
+        with pytest.raises(ContractViolation, match=r"Call observe\(\) once"):
             tried.with_kind("worker").observe(print)
 
         closed, refused = context.component("closed").group, Operation()
         closed.close()
         with pytest.raises(GroupClosed):
             closed.spawn_operation(refused, forever)
-        with pytest.raises(ObserverRefused):
+        with pytest.raises(ContractViolation, match=r"Call observe\(\) once"):
             refused.observe(print)

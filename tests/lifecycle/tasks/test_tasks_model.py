@@ -12,11 +12,11 @@ import trio.testing
 from hypothesis import given, settings, strategies as st
 
 from lifecycle import (
+    ContractViolation,
     GroupClosed,
     GroupPoisoned,
     Operation,
-    OperationBound,
-    OperationClosed,
+    OperationalError,
     RuntimeConfig,
     TaskDidNotComplete,
     open_runtime,
@@ -126,8 +126,11 @@ class Model:
                 self.handles.append(spawn(operation, run_body, *args))
                 self.accepted_by[which] += 1
             self.accepted += 1
-        except (GroupClosed, GroupPoisoned, OperationBound, OperationClosed):
+        except (GroupClosed, GroupPoisoned):
             pass
+        except (ContractViolation, OperationalError) as error:
+            if "belongs to group" not in str(error) and "Create a new Operation" not in str(error):
+                raise
 
     async def act(self, act: Act, number: int) -> None:
         context = self.contexts[number % len(self.contexts)]
@@ -169,8 +172,9 @@ class Model:
             done = await operation.wait(owner, number)
             assert trio.current_time() <= begun + number + 1
             assert done is (operation.active == 0)
-        except OperationBound:
-            pass
+        except ContractViolation as error:
+            if "belongs to group" not in str(error):
+                raise
 
     def check(self) -> None:
         """Check the invariants between steps."""
