@@ -47,7 +47,7 @@ def test_released_plugin_name_and_a_wrapping_fixture(tmp_path, options):
         "import pytest\n@pytest.fixture\ndef actor_system(actor_system): return [actor_system]\n"
     )
     (tmp_path / "test_it.py").write_text(
-        "import trio\nasync def test_it(actor_system): assert actor_system[0].inline and trio.current_time() == 0\n"
+        "import trio\nasync def test_it(actor_system): assert actor_system[0].name and trio.current_time() == 0\n"
     )
     result = run_pytest(tmp_path, "-p", "actors.testing._plugin", *options)
     assert "1 passed" in result.stdout, result.stdout + result.stderr
