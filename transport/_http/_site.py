@@ -16,10 +16,11 @@ from lifecycle._util._address import is_ip_address
 from lifecycle._util._error_observers import report_caught
 from lifecycle._util._logs import get_logger
 from lifecycle._util._text import printable
+from transport._websocket._handshake import BadRequestError, Headers, accept_headers, check_upgrade, proposes
 
 from ._request import HttpRequest, HttpResponse, error_response
 from ._settings import without_brackets
-from ._websocket import HttpSocket, accept_headers
+from ._socket import HttpSocket
 
 if TYPE_CHECKING:
     from ._admin_token import AdminToken
@@ -127,10 +128,19 @@ class HttpSite:
             return error_response(status)
         talk = self.talks.get(request.path)
         if talk is not None:
-            headers = accept_headers(request, self.subprotocol)
-            return error_response(400) if headers is None else WebSocketUpgrade(headers, talk)
+            return self._upgrade(request, talk)
         answer = await self._answer(request, token)
         return attrs.evolve(answer, headers=(*answer.headers, *SECURITY_HEADERS))
+
+    def _upgrade(self, request: HttpRequest, talk: HttpConversation) -> HttpResponse | WebSocketUpgrade:
+        headers = Headers(request.headers)
+        try:
+            check_upgrade(request.method, headers)
+        except BadRequestError:
+            return error_response(400)
+        if not proposes(headers, self.subprotocol):
+            return error_response(400)
+        return WebSocketUpgrade([*accept_headers(headers, self.subprotocol).items()], talk)
 
     def _is_known(self, host: str) -> bool:
         name = _name_of(host)

@@ -1,8 +1,8 @@
 """WebSocket servers (RFC 6455). Only a program that uses `WebSocketConnection` imports this package.
 
-`_handshake` reads a client's HTTP request (`_request`) and checks its origin (`_origins`). The actor (`_connection`)
-starts before the upgrade, so that it can refuse. `_client` adds the upgrade, pings and close frames to a TCP client,
-and `_input` passes on the messages that `_frames` decodes.
+The protocol is in `transport._websocket`. `_handshake` reads a client's HTTP request and checks it against the
+`_origins` of `listen`. The actor (`_connection`) starts before the upgrade, so that it can refuse. `_client` adds the
+upgrade, pings and close frames to a TCP client, and `_input` passes on the decoded messages.
 
 Rejected: Using trio-websocket instead of wsproto and h11, on which it is built. It yields for each message that it
 sends, so a hub's backlog overflows a healthy client's mailbox. It also drops unread messages when it closes, and limits

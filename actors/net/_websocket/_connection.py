@@ -10,9 +10,9 @@ from actors.net._connection import BYTES_LIKE, Connection, find_client
 from actors.net._server_actor import client_of
 from lifecycle import ContractViolation
 from lifecycle._util._validation import is_integer
+from transport._websocket._frames import BINARY, TEXT, encode
 
 from ._client import WebSocketClient
-from ._frames import BINARY, TEXT, encode
 from ._handshake import begin_handshake
 from ._origins import allowed_origins
 

@@ -11,16 +11,16 @@ import trio
 
 from actors.net._closing import MAX_SILENCE, linger
 from actors.net._streams import STREAM_ERRORS
+from transport._websocket._handshake import BadRequestError, HealthCheck, RequestParser, refusal
+from transport._websocket._origins import is_allowed
 
 from ._client import WebSocketClient
-from ._origins import ANY_ORIGIN, how_to_admit, normalize
-from ._request import BadRequestError, HealthCheck, RequestParser, refusal
+from ._origins import how_to_admit
 
 if TYPE_CHECKING:
     from actors.net._admission import ClientFactory
     from actors.net._client import ServerParts
-
-    from ._request import UpgradeRequest
+    from transport._websocket._handshake import UpgradeRequest
 
 
 async def begin_handshake(
@@ -39,7 +39,7 @@ async def begin_handshake(
         await _respond_and_close(stream, request.response(is_ready=server.actor.system.service.runtime.ready))
         return None
     origin = request.headers.get("origin")
-    if origin is None or ANY_ORIGIN in origins or normalize(origin) in origins:
+    if origin is None or is_allowed(origin, origins):
         return partial(WebSocketClient, request)
     server.log.origin_refused(peer, origin, how_to_admit(origin))
     await _respond_and_close(stream, refusal(HTTPStatus.FORBIDDEN, "the origin is not allowed"))

@@ -1,36 +1,12 @@
-"""The `origins` of `listen`: the sites whose pages may connect.
-
-Rejected: Admitting an origin that matches the Host header. With DNS rebinding, a foreign page controls both.
-"""
+"""The `origins` of `listen`: the sites whose pages may connect."""
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable
-from typing import Final, cast
+from typing import cast
 
 from actors._errors import InvalidSetting
-from actors.net._arguments import MAX_PORT
-
-ANY_ORIGIN: Final = "*"
-OPAQUE_ORIGINS: Final = ("null", "file://")
-"""The origins of a page without a site, such as a local file."""
-
-_DEFAULT_PORTS: Final = {"http": 80, "https": 443}
-_ORIGIN: Final = re.compile(r"([a-z][a-z0-9+.-]{0,63})://([\w.-]{1,253}|\[[0-9a-f:.]{2,45}\])(?::([0-9]{1,5}))?/?")
-
-
-def normalize(origin: str) -> str | None:
-    """Return `origin` as a browser spells it, or None if it is not an origin."""
-    origin = origin.strip().lower()
-    if origin in OPAQUE_ORIGINS:
-        return origin
-    if not origin.isascii() or (match := _ORIGIN.fullmatch(origin)) is None:
-        return None
-    scheme, host, port = match.groups()
-    if port is None or int(port) == _DEFAULT_PORTS.get(scheme):
-        return f"{scheme}://{host}"
-    return f"{scheme}://{host}:{int(port)}" if int(port) <= MAX_PORT else None
+from transport._websocket._origins import ANY_ORIGIN, OPAQUE_ORIGINS, normalize
 
 
 def allowed_origins(origins: object) -> frozenset[str]:

@@ -15,7 +15,7 @@ from tests.transport.http._client import Reply, talk
 from tests.transport.http._websocket import UPGRADE, Closed, Websocket, websocket
 from transport import HttpFile, HttpRequest, HttpResponse, HttpServer, HttpSettings, HttpSite
 from transport._errors import SocketClosed
-from transport._http._websocket import HttpSocket
+from transport._http._socket import HttpSocket
 
 TOKEN = "a-token-that-is-long-enough"
 JSON = ("Content-Type: application/json", f"Authorization: Bearer {TOKEN}")
@@ -215,6 +215,7 @@ PROTOCOL = "Sec-WebSocket-Protocol: test.v1"
     [
         ("/talk", (*UPGRADE[1:], PROTOCOL), 400),
         ("/talk", UPGRADE, 400),
+        ("/talk", (*UPGRADE[:2], "Sec-WebSocket-Key: short", UPGRADE[3], PROTOCOL), 400),
         ("/talk", (*UPGRADE, "Sec-WebSocket-Protocol: other"), 400),
         ("/talk", (*UPGRADE[:3], "Sec-WebSocket-Version: 8", PROTOCOL), 400),
         ("/talk", (*UPGRADE, PROTOCOL, "Origin: http://evil.example"), 403),
@@ -234,6 +235,9 @@ async def test_websocket_violation_sends_close_code() -> None:
             await socket.say("x" * 70_000)
             assert await closed(socket) == (1009, "a message exceeds 65536 characters")
         async with websocket(server, "/talk", "test.v1") as socket:
+            await socket.say("x" * 262_200)  # Its header already exceeds the limit in bytes.
+            assert await closed(socket) == (1009, "a message exceeds 65536 characters")
+        async with websocket(server, "/talk", "test.v1") as socket:
             await socket.say(b"bytes")
             assert await closed(socket) == (1003, "only text messages are supported")
         async with websocket(server, "/talk", "test.v1") as socket:
@@ -241,9 +245,9 @@ async def test_websocket_violation_sends_close_code() -> None:
             assert await closed(socket) == (4000, "enough")
         async with websocket(server, "/talk", "test.v1"):
             pass
-        await eventually(lambda: len(app.closed) == 4)
-        assert [error.code for error in app.closed] == [1009, 1003, 4000, 1006]
-        assert "enough" in str(app.closed[2])
+        await eventually(lambda: len(app.closed) == 5)
+        assert [error.code for error in app.closed] == [1009, 1009, 1003, 4000, 1006]
+        assert "enough" in str(app.closed[3])
         await eventually(lambda: server.connections == 0)
 
 

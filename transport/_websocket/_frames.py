@@ -15,7 +15,7 @@ from wsproto.events import BytesMessage, CloseConnection, Ping, TextMessage
 from wsproto.extensions import Extension
 from wsproto.frame_protocol import CloseReason, Opcode, RsvBits
 
-from transport._frame_limits import FrameLimits
+from ._frame_limits import FrameLimits
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -46,7 +46,9 @@ class Close:
     """The end of the input: a close frame, or a `violation` of the protocol or a limit."""
 
     code: int
-    violation: str | None
+    violation: str | None = None
+    reason: str = ""
+    """The text in the client's close frame."""
 
 
 @final
@@ -85,7 +87,8 @@ class Decoder:
                     yield message
             elif isinstance(event, CloseConnection):
                 is_violation = self._connection.state is ConnectionState.OPEN  # wsproto reports both as this event.
-                yield Close(event.code, str(event.reason) if is_violation else None)
+                text = event.reason or ""
+                yield Close(event.code, violation=text) if is_violation else Close(event.code, reason=text)
             else:
                 yield event if isinstance(event, Ping) else None
 

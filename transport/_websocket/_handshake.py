@@ -34,7 +34,7 @@ class BadRequestError(Exception):
 
 @final
 class Headers(Mapping[str, str]):
-    """See `WebSocketConnection.headers`."""
+    """The headers of a request. A lookup ignores letter case, and the values of a repeated header are joined."""
 
     def __init__(self, fields: Iterable[tuple[bytes, bytes]]) -> None:
         self._values: dict[str, str] = {}
@@ -67,11 +67,7 @@ class UpgradeRequest:
 
     def acceptance(self, subprotocol: str | None) -> bytes:
         """Return the response that upgrades. It confirms `subprotocol` only if the client has proposed that."""
-        token = generate_accept_token(self.headers["sec-websocket-key"].encode()).decode()
-        fields = {"Upgrade": "websocket", "Connection": "Upgrade", "Sec-WebSocket-Accept": token}
-        if subprotocol and subprotocol in _split(self.headers.get("sec-websocket-protocol", "")):
-            fields["Sec-WebSocket-Protocol"] = subprotocol
-        return _response(HTTPStatus.SWITCHING_PROTOCOLS, fields)
+        return _response(HTTPStatus.SWITCHING_PROTOCOLS, accept_headers(self.headers, subprotocol))
 
 
 @final
@@ -110,7 +106,7 @@ class RequestParser:
         path = _SCHEME_AND_HOST.sub("/", event.target.decode("latin-1"))  # A proxy may send a whole URL.
         if path.partition("?")[0] == self._health_path and _may_be_health_check(event, headers):
             return HealthCheck()
-        _check_upgrade(event, headers)
+        check_upgrade(event.method.decode(), headers, event.http_version.decode())
         return UpgradeRequest(path, headers, self._http.trailing_data[0] + rest)
 
 
@@ -120,19 +116,34 @@ def _may_be_health_check(request: h11.Request, headers: Headers) -> bool:
     return request.method in (b"GET", b"HEAD", b"OPTIONS") and not wants_websocket  # OPTIONS is HAProxy's default.
 
 
-def _check_upgrade(request: h11.Request, headers: Headers) -> None:
+def check_upgrade(method: str, headers: Headers, http_version: str = "1.1") -> None:
+    """Raise `BadRequestError` unless a request with this method and these headers may open a WebSocket."""
     protocols, options = (_split(headers.get(name, "").lower()) for name in ("upgrade", "connection"))
     if "websocket" not in protocols or "upgrade" not in options:
         raise BadRequestError(
             "the request does not ask for a WebSocket. A proxy must forward the Upgrade and Connection headers"
         )
     has_body = "transfer-encoding" in headers or headers.get("content-length", "0") != "0"
-    if request.method != b"GET" or request.http_version != b"1.1" or has_body:
+    if method != "GET" or http_version != "1.1" or has_body:
         raise BadRequestError("a WebSocket request must use GET and HTTP/1.1, and have no body")
     if not _KEY.fullmatch(headers.get("sec-websocket-key", "")):
         raise BadRequestError("Sec-WebSocket-Key must be 16 bytes in Base64")
     if headers.get("sec-websocket-version") != VERSION:
         raise BadRequestError(f"Sec-WebSocket-Version must be {VERSION}", HTTPStatus.UPGRADE_REQUIRED)
+
+
+def proposes(headers: Headers, subprotocol: str) -> bool:
+    """Return whether the client has proposed `subprotocol`. An empty name matches a client that proposes none."""
+    return subprotocol in _split(headers.get("sec-websocket-protocol", ""))
+
+
+def accept_headers(headers: Headers, subprotocol: str | None) -> dict[str, str]:
+    """Return the headers of the response that upgrades a request with these `headers`."""
+    token = generate_accept_token(headers["sec-websocket-key"].encode()).decode()
+    fields = {"Upgrade": "websocket", "Connection": "Upgrade", "Sec-WebSocket-Accept": token}
+    if subprotocol and proposes(headers, subprotocol):
+        fields["Sec-WebSocket-Protocol"] = subprotocol
+    return fields
 
 
 def _split(value: str) -> list[str]:
