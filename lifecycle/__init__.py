@@ -135,7 +135,6 @@ if TYPE_CHECKING:
     )
     from ._queues._policies import (
         QueuePolicy as QueuePolicy,
-        Wait as Wait,
         close_slow_consumer as close_slow_consumer,
         coalesce as coalesce,
         coalesce_latest as coalesce_latest,

@@ -56,7 +56,7 @@ def different_tree(path: str, target: str) -> InvalidArgument:
 
 
 def permit_spent() -> ContractViolation:
-    return ContractViolation("The permit was already released or moved, or is too small to split. Reserve a new one.")
+    return ContractViolation("The permit was already released. Reserve a new one.")
 
 
 def queue_misused(path: str, problem: str) -> InvalidArgument:

@@ -66,10 +66,9 @@ class BudgetKey:
         return self._node.closed
 
     def close(self) -> None:
-        """Reject new reservations on this key and its descendants, including permits moved in from outside.
+        """Reject new reservations on this key and its descendants.
 
-        Waiters get `BudgetClosed`. Existing permits stay valid and can be released, or moved within or out of the key.
-        Idempotent.
+        Waiters get `BudgetClosed`. Existing permits stay valid. Idempotent.
         """
         node = self._node
         if not node.closed:

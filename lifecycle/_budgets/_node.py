@@ -254,11 +254,6 @@ class RateLimiter:
         if self.data is not None and not control:
             self.data.tokens -= count
 
-    def promote(self, count: int) -> None:
-        """Refund the data tokens of a permit that became control work."""
-        if self.data is not None:
-            self.data.tokens = min(float(self.data.burst), self.data.tokens + count)
-
     def never_admits(self, count: int, control: bool) -> bool:
         """Return whether `count` exceeds the burst size."""
         return count > self.all.burst or (not control and self.data is not None and count > self.data.burst)

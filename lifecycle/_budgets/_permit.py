@@ -6,13 +6,12 @@ from typing import TYPE_CHECKING, Self, final
 
 import trio
 
-from ._errors import different_tree, invalid_amount, permit_spent
+from ._errors import invalid_amount, permit_spent
 from ._node import commit, count_rejection, find_obstacle, free, rejection_error
 
 if TYPE_CHECKING:
     from types import TracebackType
 
-    from ._budget import Budget
     from ._node import Chain
 
 
@@ -20,9 +19,7 @@ if TYPE_CHECKING:
 class Permit:
     """A reservation against a budget and all its ancestors.
 
-    Use it as a context manager, or transfer it with its payload: to a queue with `BudgetedQueue.try_push_budgeted`, or
-    to another budget in the tree with `rebind`. Releasing a permit that was already released or moved into a queue has
-    no effect.
+    Use it as a context manager, or call `release`. Releasing it again has no effect.
 
     Use it only in the Trio thread. A permit that is garbage collected while held is released and counted in
     `leaked_count`.
@@ -100,47 +97,6 @@ class Permit:
             chain[0].tree.report_leak((chain, self.count_, self.bytes_, self.control_))
 
     @trio.lowlevel.enable_ki_protection
-    def promote(self) -> None:
-        """Reclassify the permit as control work, which frees data capacity without changing the totals.
-
-        Idempotent. Raises `ContractViolation` if the permit is spent.
-        """
-        chain = self._held_chain()
-        if self.control_:
-            return
-        self.control_ = True
-        for node in chain:
-            node.control_used += self.count_
-            node.control_bytes += self.bytes_
-            if node.rate is not None:
-                node.rate.promote(self.count_)
-        tree = chain[0].tree
-        if tree.busy:
-            tree.settle(chain)
-
-    @trio.lowlevel.enable_ki_protection
-    def rebind(self, target: Budget) -> None:
-        """Move the permit to another budget in the same tree. Common ancestors are not charged again.
-
-        Raises `ContractViolation` for a spent permit or another tree, `BudgetExhausted`, or `BudgetClosed` if the move
-        would enter a closed key. On failure the permit is unchanged.
-        """
-        chain = self._held_chain()
-        goal = target.chain_
-        if goal[0] is not chain[0]:
-            raise different_tree(chain[-1].path, goal[-1].path)
-        added = added_nodes(chain, goal)
-        found = find_obstacle(added, self.count_, self.bytes_, self.control_)
-        if found is not None:
-            count_rejection(goal[-1], found)
-            raise rejection_error(goal[-1], found, self.count_, self.bytes_, self.control_)
-        commit(added, self.count_, self.bytes_, self.control_)
-        self.chain_ = goal
-        left = chain[len(goal) - len(added) :]
-        if left:
-            free(left, self.count_, self.bytes_, self.control_)
-
-    @trio.lowlevel.enable_ki_protection
     def resize(self, bytes: int) -> None:
         """Atomically change the reserved size to `bytes`, without using more count or rate tokens.
 
@@ -161,18 +117,6 @@ class Permit:
             free(chain, 0, -more, self.control_)
         self.bytes_ = bytes
 
-    def split(self, count: int, bytes: int = 0) -> Permit:
-        """Move `count` units and `bytes` into a new, independent permit. The totals do not change.
-
-        Raises `ContractViolation` unless both permits would have a count of at least 1 and a non-negative size.
-        """
-        chain = self._held_chain()
-        if not 0 < count < self.count_ or not 0 <= bytes <= self.bytes_:
-            raise permit_spent()
-        self.count_ -= count
-        self.bytes_ -= bytes
-        return Permit(chain, count, bytes, self.control_)
-
     def take_(self) -> Chain:
         """Transfer ownership of the charge to the caller, leaving the permit spent."""
         chain, self.chain_ = self.chain_, ()
@@ -182,13 +126,3 @@ class Permit:
         if not self.chain_:
             raise permit_spent()
         return self.chain_
-
-
-def added_nodes(chain: Chain, goal: Chain) -> Chain:
-    """Return the nodes of `goal` that are not in `chain`."""
-    common = 0
-    for one, other in zip(chain, goal, strict=False):
-        if one is not other:
-            break
-        common += 1
-    return goal[common:]

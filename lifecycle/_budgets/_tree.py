@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, TypeAlias, final
 import trio
 
 from ._errors import BudgetClosed, BudgetRefusal
-from ._node import commit, count_rejection, free, rejection_error
+from ._node import commit, free
 from ._waiters import expired
 
 if TYPE_CHECKING:
@@ -154,14 +154,6 @@ class BudgetTree:
                 continue
             blocked = node
             if dimension == "rate" and node.rate is not None:
-                if waiter.fails_on_rate:
-                    self._leave(waiter)
-                    leaf = waiter.chain[-1]
-                    count_rejection(leaf, (node, "rate"))
-                    waiter.failed(
-                        rejection_error(leaf, (node, "rate"), waiter.count, waiter.bytes, waiter.control, "wait")
-                    )
-                    return True
                 seconds = node.rate.seconds_until(waiter.count, waiter.control)
             break
         if blocked is not None:

@@ -35,7 +35,6 @@ class BudgetWaiter:
         "count",
         "deadline",
         "done",
-        "fails_on_rate",
         "paused",
         "ticket",
     )
@@ -46,7 +45,6 @@ class BudgetWaiter:
         self.bytes: int = nbytes
         self.control: bool = control
         self.deadline: float = deadline
-        self.fails_on_rate: bool = False
         self.ticket: int = -1
         self.blocked_on: BudgetNode | None = None
         """The node whose queue holds this waiter."""

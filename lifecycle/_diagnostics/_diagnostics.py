@@ -322,7 +322,7 @@ def schedules_section(
 
 
 def _scope(sources: tuple[SchedulesSource, ...], group: TaskGroup) -> Scope:
-    """Return the smallest scope that contains all registries. Observers have no group and count as `process`."""
+    """Return the smallest scope that contains all registries. A source without a group counts as `process`."""
     groups: list[TaskGroup | None] = [getattr(source, "group", None) for source in sources]
     if all(each is group for each in groups):
         return "local"

@@ -27,7 +27,7 @@ class LanesSource(Protocol):
 
 
 class SchedulesSource(Protocol):
-    """A registry of schedules, or an observer of one."""
+    """A registry of schedules, or another collection of them."""
 
     def snapshot(self) -> tuple[ScheduleSnapshot, ...]:
         """Return the current state of each schedule."""

@@ -71,23 +71,12 @@ class BudgetedItem(Generic[T]):
 
     @property
     def permit(self) -> Permit:
-        """The item's permit, which can be promoted or rebound during processing."""
+        """The item's permit, which can be resized during processing."""
         return self._permit
 
     def close(self) -> None:
         """Release the charge. Idempotent."""
         self._permit.release()
-
-    def into_item(self) -> T:
-        """Release the charge and return the item."""
-        self._permit.release()
-        return self._item
-
-    def into_parts(self) -> tuple[T, Permit, float]:
-        """Return the item, permit and push time. The caller now owns the permit, and `close` has no effect."""
-        permit = self._permit
-        self._permit = Permit((), 0, 0, permit.control_)
-        return self._item, permit, self._enqueued_at
 
     def __enter__(self) -> Self:
         return self

@@ -16,16 +16,6 @@ from lifecycle._util._queue_policies import Coalesce as Coalesce, DropStale as D
 
 
 @attrs.frozen
-class Wait:
-    """The backpressure policy: `push` waits in FIFO order.
-
-    With `rate=False`, an exhausted rate limit rejects instead.
-    """
-
-    rate: bool = True
-
-
-@attrs.frozen
 class CoalesceLatest:
     """A policy that replaces all queued items with the new one when the queue's own budget is full."""
 
@@ -38,7 +28,7 @@ class CloseSlowConsumer:
     """Defaults to the budget's `max_age`. Without either, there is no age limit."""
 
 
-QueuePolicy = Literal["reject", "wait"] | Wait | Coalesce | CoalesceLatest | DropStale | CloseSlowConsumer
+QueuePolicy = Literal["reject", "wait"] | Coalesce | CoalesceLatest | DropStale | CloseSlowConsumer
 """The overflow policy of a queue."""
 
 
@@ -78,7 +68,6 @@ def close_slow_consumer(age: float | timedelta | None = None) -> CloseSlowConsum
 
 
 POLICY_NAMES: dict[type[object], str] = {
-    Wait: "wait",
     Coalesce: "coalesce",
     CoalesceLatest: "coalesce_latest",
     DropStale: "drop_stale",

@@ -16,12 +16,9 @@ from trio.lowlevel import (
 )
 
 from lifecycle._budgets._errors import (
-    BudgetExhausted,
     BudgetRefusal,
     QueueClosed,
     WaitExpired,
-    different_tree,
-    permit_spent,
 )
 from lifecycle._budgets._node import closed_node, find_permanent_obstacle, free
 from lifecycle._util._callables import synchronous
@@ -33,7 +30,6 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from lifecycle._budgets._budget import Budget
-    from lifecycle._budgets._permit import Permit
 
     from ._policies import QueuePolicy
 
@@ -54,8 +50,9 @@ def _no_clock() -> float:
 class BudgetedQueue(QueueState[T]):
     """A FIFO queue that charges each item to `budget`: one unit plus `size(item)` bytes.
 
-    The budget is the only limit, so give each queue its own child budget. `policy` selects the overflow behavior; see
-    `Wait`, `coalesce` and `drop_stale`. A rejected item is not charged. Items cannot be None.
+    The budget is the only limit, so give each queue its own child budget. `policy` selects the overflow behavior:
+    "reject", "wait" (backpressure), or a policy such as `coalesce` or `drop_stale`. A rejected item is not charged.
+    Items cannot be None.
 
     `push` and `recv` always check for cancellation first, and a cancelled call has no effect. They yield when they must
     wait, and at least every 64 items or 50 microseconds. Waiters on both sides are served in FIFO order. Use the queue
@@ -116,32 +113,18 @@ class BudgetedQueue(QueueState[T]):
                     node.used += 1
                     node.bytes += nbytes
                     node.admitted += 1
-                self._items.append((item, nbytes, 1, False, self._tree.clock()))
+                self._items.append((item, nbytes, False, self._tree.clock()))
                 return ENQUEUED
         self._check(item, nbytes)
-        return self._offer(item, nbytes, 1, control)
-
-    @trio.lowlevel.enable_ki_protection
-    def try_push_budgeted(self, item: T, permit: Permit) -> Pushed | Rejected[T]:
-        """Push an item with an existing permit, without calling `size` or charging common ancestors again.
-
-        The permit is spent if the item is accepted, and unchanged otherwise. Raises `ContractViolation` for a permit
-        that is spent or from another tree.
-        """
-        if not permit.held:
-            raise permit_spent()
-        if permit.chain_[0] is not self._chain[0]:
-            raise different_tree(permit.path, self._leaf.path)
-        self._check(item, permit.bytes_)
-        return self._offer(item, permit.bytes_, permit.count_, permit.control_, permit)
+        return self._offer(item, nbytes, control)
 
     @trio.lowlevel.enable_ki_protection
     async def push(self, item: T, *, control: bool = False, deadline: float = inf) -> Pushed:
         """Push an item. With the `wait` policy, wait for capacity first (backpressure).
 
         Raises the error that `try_push` would return. With `wait`, also raises `WaitExpired` once `deadline` (on Trio's
-        clock) has passed, even if capacity is free. A closed queue, an item that can never fit, and an exhausted rate
-        under `Wait(rate=False)` fail immediately. A cancelled push queues nothing.
+        clock) has passed, even if capacity is free. A closed queue and an item that can never fit fail immediately.
+        A cancelled push queues nothing.
         """
         left = self._left - 1
         if left > 0 and self._clock() < self._end:
@@ -149,7 +132,7 @@ class BudgetedQueue(QueueState[T]):
             await checkpoint_if_cancelled()
         else:
             await self._new_slice()
-        if self._wait is None:
+        if not self._waits:
             result = self.try_push(item, control=control)
             if isinstance(result, Rejected):
                 raise result.error
@@ -172,18 +155,16 @@ class BudgetedQueue(QueueState[T]):
             node.used += 1
             node.bytes += nbytes
             node.admitted += 1
-        self._items.append((item, nbytes, 1, False, self._tree.clock()))
+        self._items.append((item, nbytes, False, self._tree.clock()))
         return True
 
     async def _push_waiting(self, item: T, nbytes: int, control: bool, deadline: float) -> Pushed:
-        assert self._wait is not None
         if self._closed:
             raise self._reject(item, QueueClosed(self.path, self._slow)).error
         found = closed_node(self._chain) or find_permanent_obstacle(self._chain, 1, nbytes, control)
         if found is not None:
-            raise self._refuse(item, found, nbytes, 1, control).error
+            raise self._refuse(item, found, nbytes, control).error
         waiter = PushWaiter(self, self._chain, item, nbytes, control, deadline)
-        waiter.fails_on_rate = not self._wait.rate
         self._tree.enter(waiter)
         if not waiter.done:
             self._pushers[waiter] = None
@@ -193,9 +174,6 @@ class BudgetedQueue(QueueState[T]):
         except BudgetRefusal as error:
             error.item = item
             self._expired += isinstance(error, WaitExpired)
-            if isinstance(error, BudgetExhausted):
-                self._rejected += 1
-                self._throttled += 1
             raise
         finally:
             self._pushers.pop(waiter, None)
@@ -207,13 +185,13 @@ class BudgetedQueue(QueueState[T]):
     def try_recv(self) -> T | None:
         """Return the next item and release its charge, or return None if the queue is empty."""
         if self._fast_path and self._items:
-            item, nbytes, count, control, _ = self._items.popleft()
+            item, nbytes, control, _ = self._items.popleft()
             self._received += 1
             if control:
-                free(self._chain, count, nbytes, True)
+                free(self._chain, 1, nbytes, True)
                 return item
             for node in self._chain:
-                node.used -= count
+                node.used -= 1
                 node.bytes -= nbytes
             if self._tree.busy:
                 self._tree.settle(self._chain)
@@ -235,13 +213,13 @@ class BudgetedQueue(QueueState[T]):
         if left > 0 and self._fast_path and self._items and self._clock() < self._end:
             self._left = left
             await checkpoint_if_cancelled()
-            item, nbytes, count, control, _ = self._items.popleft()
+            item, nbytes, control, _ = self._items.popleft()
             self._received += 1
             if control:
-                free(self._chain, count, nbytes, True)
+                free(self._chain, 1, nbytes, True)
                 return item
             for node in self._chain:
-                node.used -= count
+                node.used -= 1
                 node.bytes -= nbytes
             if self._tree.busy:
                 self._tree.settle(self._chain)
@@ -296,10 +274,6 @@ class BudgetedQueue(QueueState[T]):
         self._end = self._clock() + SLICE_SECONDS
 
     # -- maintenance
-
-    def retain(self, wanted: Callable[[T], bool]) -> int:
-        """Drop the items for which `wanted(item)` is false, preserving order. Return the number dropped."""
-        return self._retain(synchronous(wanted, "wanted"))
 
     def sweep(self) -> int:
         """Apply the age limit and return the number of items dropped. An idle queue does not do this by itself."""

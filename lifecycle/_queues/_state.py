@@ -10,12 +10,21 @@ from outcome import Value
 from trio.lowlevel import reschedule
 
 from lifecycle._budgets._errors import QueueClosed, invalid_amount, queue_misused
-from lifecycle._budgets._node import commit, count_rejection, find_obstacle, free, recharge, rejection_error, uncharge
-from lifecycle._budgets._permit import Permit, added_nodes
+from lifecycle._budgets._node import (
+    closed_node,
+    commit,
+    count_rejection,
+    find_obstacle,
+    free,
+    recharge,
+    rejection_error,
+    uncharge,
+)
+from lifecycle._budgets._permit import Permit
 from lifecycle._budgets._waiters import TaskWaiter
 
 from ._item import ENQUEUED, BudgetedItem, Pushed, QueueSnapshot, Rejected
-from ._policies import CloseSlowConsumer, Coalesce, CoalesceLatest, DropStale, Wait, effective_age, policy_name
+from ._policies import CloseSlowConsumer, Coalesce, CoalesceLatest, DropStale, effective_age, policy_name
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Hashable
@@ -31,8 +40,8 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-Entry: TypeAlias = "tuple[T, int, int, bool, float]"
-"""An item, its bytes, its count, whether it is control work, and when it was pushed."""
+Entry: TypeAlias = "tuple[T, int, bool, float]"
+"""An item, its bytes, whether it is control work, and when it was pushed."""
 
 
 @final
@@ -50,7 +59,7 @@ class PushWaiter(TaskWaiter, Generic[T]):
 
     def granted(self) -> None:
         now = self.chain[0].tree.clock()
-        self._queue.accept_((self._item, self.bytes, 1, self.control, now))
+        self._queue.accept_((self._item, self.bytes, self.control, now))
         self.wake()
 
 
@@ -63,7 +72,7 @@ class QueueState(Generic[T]):
     __slots__ = (
         "_age", "_chain", "_close_on_full", "_closed", "_coalesced", "_dropped", "_expired", "_fast_path", "_items",
         "_keys", "_latest", "_name", "_pushers", "_received", "_receivers", "_rejected", "_removed", "_replaced",
-        "_size", "_slow", "_throttled", "_tree", "_wait", "_waited",
+        "_size", "_slow", "_throttled", "_tree", "_waited", "_waits",
     )  # fmt: skip
 
     def __init__(self, budget: Budget, policy: QueuePolicy, size: Callable[[T], int] | None) -> None:
@@ -80,7 +89,7 @@ class QueueState(Generic[T]):
         """Whether the slow consumer policy closed the queue."""
         # The policy.
         self._name: str = policy_name(policy)
-        self._wait: Wait | None = policy if isinstance(policy, Wait) else Wait() if policy == "wait" else None
+        self._waits: bool = policy == "wait"
         self._latest: bool = isinstance(policy, CoalesceLatest)
         self._close_on_full: bool = isinstance(policy, CloseSlowConsumer)
         self._keys: tuple[Callable[[T], Hashable], dict[Hashable, int]] | None = (
@@ -115,37 +124,32 @@ class QueueState(Generic[T]):
         if nbytes < 0:
             raise invalid_amount(self._leaf.path)
 
-    def _offer(
-        self, item: T, nbytes: int, count: int, control: bool, permit: Permit | None = None
-    ) -> Pushed | Rejected[T]:
-        """Queue the item or apply the overflow policy. A `permit` from the same tree is moved to the queue."""
+    def _offer(self, item: T, nbytes: int, control: bool) -> Pushed | Rejected[T]:
+        """Queue the item or apply the overflow policy."""
         if self._closed:
             return self._reject(item, QueueClosed(self._leaf.path, self._slow))
         self._tree.collect()
-        nodes = self._chain if permit is None else added_nodes(permit.chain_, self._chain)
-        for node in nodes:
-            if node.closed:
-                return self._refuse(item, (node, "closed"), nbytes, count, control)
+        if (closed := closed_node(self._chain)) is not None:
+            return self._refuse(item, closed, nbytes, control)
         dropped = self._drop_aged()
         if self._closed:
             return self._reject(item, QueueClosed(self._leaf.path, self._slow))
         place = None if self._keys is None else self._index_of(self._keys[0](item))
-        entry = (item, nbytes, count, control, self._tree.clock())
+        entry = (item, nbytes, control, self._tree.clock())
         if place is not None:
-            return self._replace(place, entry, nodes, permit)
-        found = find_obstacle(nodes, count, nbytes, control)
+            return self._replace(place, entry)
+        found = find_obstacle(self._chain, 1, nbytes, control)
         if found is None:
-            commit(nodes, count, nbytes, control)
-            self._consume_permit(permit)
+            commit(self._chain, 1, nbytes, control)
             self.accept_(entry)
             return Pushed("dropped_stale", dropped) if dropped else ENQUEUED
         if found[0] is self._leaf and found[1] in ("count", "bytes"):
             if self._latest and self._items:
-                return self._replace_all(entry, nodes, permit)
-            if self._close_on_full and self._leaf.never_admits(count, nbytes, control) is None:
+                return self._replace_all(entry)
+            if self._close_on_full and self._leaf.never_admits(1, nbytes, control) is None:
                 self._close_slow()
                 return self._reject(item, QueueClosed(self._leaf.path, slow_consumer=True))
-        return self._refuse(item, found, nbytes, count, control)
+        return self._refuse(item, found, nbytes, control)
 
     def accept_(self, entry: Entry[T]) -> None:
         """Deliver an already charged item to the longest-waiting receiver, or queue it."""
@@ -164,30 +168,22 @@ class QueueState(Generic[T]):
         task = next(iter(self._receivers))
         keeps_charge = self._receivers.pop(task)
         self._received += 1
-        item, nbytes, count, control, since = entry
+        item, nbytes, control, since = entry
         if keeps_charge:
-            reschedule(task, Value(BudgetedItem(item, Permit(self._chain, count, nbytes, control), since)))
+            reschedule(task, Value(BudgetedItem(item, Permit(self._chain, 1, nbytes, control), since)))
         else:
             reschedule(task, Value(item))
-            free(self._chain, count, nbytes, control)
-
-    def _consume_permit(self, permit: Permit | None) -> None:
-        """Consume `permit`, releasing its charge on nodes outside this queue's chain."""
-        if permit is not None:
-            chain = permit.take_()
-            left = added_nodes(self._chain, chain)
-            if left:
-                free(left, permit.count_, permit.bytes_, permit.control_)
+            free(self._chain, 1, nbytes, control)
 
     def _reject(self, item: T, error: BudgetRefusal) -> Rejected[T]:
         error.item = item
         return Rejected(item, error)
 
-    def _refuse(self, item: T, found: Obstacle, nbytes: int, count: int, control: bool) -> Rejected[T]:
+    def _refuse(self, item: T, found: Obstacle, nbytes: int, control: bool) -> Rejected[T]:
         count_rejection(self._leaf, found)
         self._rejected += 1
         self._throttled += found[1] == "rate"
-        return self._reject(item, rejection_error(self._leaf, found, count, nbytes, control, self._name))
+        return self._reject(item, rejection_error(self._leaf, found, 1, nbytes, control, self._name))
 
     # -- the policies
 
@@ -198,40 +194,38 @@ class QueueState(Generic[T]):
         place = number - self._received - self._removed
         return place if place >= 0 else None
 
-    def _replace(self, place: int, entry: Entry[T], nodes: Chain, permit: Permit | None) -> Pushed | Rejected[T]:
+    def _replace(self, place: int, entry: Entry[T]) -> Pushed | Rejected[T]:
         """Replace the item with the same key, if the new charge fits."""
-        item, nbytes, count, control, _ = entry
-        old = self._items[place]
-        uncharge(self._chain, old[2], old[1], old[3])
-        found = find_obstacle(nodes, count, nbytes, control)
+        item, nbytes, control, _ = entry
+        _, old_bytes, old_control, _ = self._items[place]
+        uncharge(self._chain, 1, old_bytes, old_control)
+        found = find_obstacle(self._chain, 1, nbytes, control)
         if found is not None:
-            recharge(self._chain, old[2], old[1], old[3])
-            return self._refuse(item, found, nbytes, count, control)
-        commit(nodes, count, nbytes, control)
+            recharge(self._chain, 1, old_bytes, old_control)
+            return self._refuse(item, found, nbytes, control)
+        commit(self._chain, 1, nbytes, control)
         self._items[place] = entry
         self._replaced += 1
         self._count_coalesced(1)
-        self._consume_permit(permit)
         self._settle()
         return Pushed("coalesced", 1)
 
-    def _replace_all(self, entry: Entry[T], nodes: Chain, permit: Permit | None) -> Pushed | Rejected[T]:
+    def _replace_all(self, entry: Entry[T]) -> Pushed | Rejected[T]:
         """Replace all queued items, if the new charge then fits."""
-        item, nbytes, count, control, _ = entry
-        for old in self._items:
-            uncharge(self._chain, old[2], old[1], old[3])
-        found = find_obstacle(nodes, count, nbytes, control)
+        item, nbytes, control, _ = entry
+        for _, old_bytes, old_control, _ in self._items:
+            uncharge(self._chain, 1, old_bytes, old_control)
+        found = find_obstacle(self._chain, 1, nbytes, control)
         if found is not None:
-            for old in self._items:
-                recharge(self._chain, old[2], old[1], old[3])
-            return self._refuse(item, found, nbytes, count, control)
-        commit(nodes, count, nbytes, control)
+            for _, old_bytes, old_control, _ in self._items:
+                recharge(self._chain, 1, old_bytes, old_control)
+            return self._refuse(item, found, nbytes, control)
+        commit(self._chain, 1, nbytes, control)
         replaced = len(self._items)
         self._items.clear()
         self._items.append(entry)
         self._removed += replaced
         self._count_coalesced(replaced)
-        self._consume_permit(permit)
         self._settle()
         return Pushed("coalesced", replaced)
 
@@ -244,13 +238,13 @@ class QueueState(Generic[T]):
         if self._age == inf or not self._items:
             return 0
         now = self._tree.clock()
-        if now - self._items[0][4] < self._age:
+        if now - self._items[0][3] < self._age:
             return 0
         if self._close_on_full:
             self._close_slow()
             return 0
         number = 0
-        while number < len(self._items) and now - self._items[number][4] >= self._age:
+        while number < len(self._items) and now - self._items[number][3] >= self._age:
             number += 1
         return self._drop([self._items.popleft() for _ in range(number)])
 
@@ -267,11 +261,11 @@ class QueueState(Generic[T]):
         self._drop_aged()
         if not self._items:
             return None
-        item, nbytes, count, control, since = self._items.popleft()
+        item, nbytes, control, since = self._items.popleft()
         self._received += 1
         if keeps_charge:
-            return BudgetedItem(item, Permit(self._chain, count, nbytes, control), since)
-        free(self._chain, count, nbytes, control)
+            return BudgetedItem(item, Permit(self._chain, 1, nbytes, control), since)
+        free(self._chain, 1, nbytes, control)
         return item
 
     def _drop(self, entries: list[Entry[T]]) -> int:
@@ -280,8 +274,8 @@ class QueueState(Generic[T]):
         self._removed += number
         self._dropped += number
         self._leaf.dropped += number
-        for _, nbytes, count, control, _ in entries:
-            uncharge(self._chain, count, nbytes, control)
+        for _, nbytes, control, _ in entries:
+            uncharge(self._chain, 1, nbytes, control)
         self._settle()
         return number
 
@@ -289,20 +283,6 @@ class QueueState(Generic[T]):
         entries = list(self._items)
         self._items.clear()
         return self._drop(entries)
-
-    def _retain(self, wanted: Callable[[T], bool]) -> int:
-        kept: deque[Entry[T]] = deque()
-        entries: list[Entry[T]] = []
-        for entry in self._items:
-            (kept if wanted(entry[0]) else entries).append(entry)
-        if entries:
-            self._items = kept
-            self._drop(entries)
-            if self._keys is not None:
-                key_of = self._keys[0]
-                first = self._received + self._removed
-                self._keys = key_of, {key_of(entry[0]): first + place for place, entry in enumerate(kept)}
-        return len(entries)
 
     def _settle(self) -> None:
         if self._tree.busy:
@@ -324,7 +304,7 @@ class QueueState(Generic[T]):
 
     def _snapshot(self) -> QueueSnapshot:
         self._tree.collect()
-        oldest = min((entry[4] for entry in self._items), default=None)
+        oldest = min((entry[3] for entry in self._items), default=None)
         return QueueSnapshot(
             path=self._leaf.path,
             policy=self._name,

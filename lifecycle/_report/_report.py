@@ -118,11 +118,6 @@ class ShutdownReport:
         calls."""
         return self._totals.is_healthy() and not self._still_blocking
 
-    @property
-    def has_recovered_(self) -> bool:
-        """Whether this node stands for failed runs that do not count."""
-        return self.outcome == RECOVERED
-
     def walk(self) -> Iterator[ShutdownReport]:
         """Yield this node and its descendants in preorder."""
         todo: list[ShutdownReport] = [self]

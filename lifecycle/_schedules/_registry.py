@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import weakref
 from typing import TYPE_CHECKING, Literal, final
 
 import attrs
@@ -10,10 +9,7 @@ import attrs
 from lifecycle._errors import ContractViolation, InvalidSchedule, OperationalError, schedule_in_use
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
-
     from lifecycle._tasks._group import TaskGroup
-    from lifecycle._tasks._operation import Operation
     from lifecycle._tasks._task import TaskHandle
 
     from ._schedule import Schedule
@@ -24,17 +20,11 @@ Registered = Literal["scheduled", "already_present"]
 CAPACITY = 1024
 """The default maximum number of schedules per registry."""
 
-MAX_NAMES_IN_ERROR = 5
-"""Maximum names listed in an error message."""
-
 
 @attrs.frozen
 class _Registration:
     schedule: Schedule
     driver: TaskHandle[None]
-
-    def is_over(self) -> bool:
-        return self.driver.ended and not self.schedule.active
 
 
 @final
@@ -42,10 +32,10 @@ class Schedules:
     """A registry that runs named schedules as `scheduled_driver` and `scheduled_run` tasks of one group.
 
     When the group stops, no new runs start, and active runs continue until the work deadline. A finished schedule keeps
-    its name and counters until `remove` or `clear_completed`. Dropping the registry does not stop its schedules.
+    its name and counters until `remove`. Dropping the registry does not stop its schedules.
     """
 
-    __slots__ = ("__weakref__", "_capacity", "_entries", "_group")
+    __slots__ = ("_capacity", "_entries", "_group")
 
     def __init__(self, group: TaskGroup, *, capacity: int = CAPACITY) -> None:
         if capacity < 1:
@@ -65,15 +55,10 @@ class Schedules:
         """The task group that owns the drivers and runs."""
         return self._group
 
-    def add(self, schedule: Schedule, *, operation: Operation | None = None) -> Registered:
+    def add(self, schedule: Schedule) -> Registered:
         """Register and start `schedule`. If its name is taken, do nothing and return "already_present".
 
-        With `operation`, runs are children of the driver instead of tasks of the group. They are cancelled with the
-        driver when the operation is cancelled or expires, or the group stops.
-
-        Raises `GroupClosed`, `GroupPoisoned`, `OperationalError` if the registry is full or the operation is closed, or
-        `ContractViolation` if the schedule is running or the operation belongs to another group. Nothing is registered
-        then.
+        Raises `GroupClosed`, `GroupPoisoned`, `TooManySchedules` or `ScheduleInUse`, registering nothing.
         """
         name = schedule.name
         if name in self._entries:
@@ -86,11 +71,7 @@ class Schedules:
                 "clear_completed(), or increase its capacity."
             )
         label = f"scheduled-driver:{name}"
-        if operation is None:
-            driver = self._group.spawn(schedule.run, self._group, name=label, kind="scheduled_driver")
-        else:
-            of_driver = operation.with_kind("scheduled_driver")
-            driver = self._group.spawn_operation(of_driver, schedule.run, name=label)
+        driver = self._group.spawn(schedule.run, self._group, name=label, kind="scheduled_driver")
         schedule.driver_ = driver
         self._entries[name] = _Registration(schedule, driver)
         return "scheduled"
@@ -121,54 +102,6 @@ class Schedules:
             del self._entries[name]
         return True
 
-    def clear_completed(self) -> int:
-        """Unregister all schedules and return their number.
-
-        Raises `OperationalError`, changing nothing, if any driver or run is still active.
-        """
-        active = [name for name, entry in self._entries.items() if not entry.is_over()]
-        if active:
-            names = ", ".join(map(repr, active[:MAX_NAMES_IN_ERROR]))
-            more = ", ..." if len(active) > MAX_NAMES_IN_ERROR else ""
-            raise OperationalError(
-                f"Cannot clear the schedules of {self._group.path!r}: {len(active)} still active ({names}{more}). "
-                "Call remove() for each, or wait until they stop."
-            )
-        cleared = len(self._entries)
-        self._entries.clear()
-        return cleared
-
     def snapshot(self) -> tuple[ScheduleSnapshot, ...]:
         """Return a snapshot of each schedule, in registration order."""
         return tuple(entry.schedule.snapshot() for entry in self._entries.values())
-
-    def observer(self, names: Iterable[str]) -> ScheduleObserver:
-        """Return a read-only view of the named schedules. It does not keep the registry alive."""
-        return ScheduleObserver(self, names)
-
-
-@final
-class ScheduleObserver:
-    """A read-only view of named schedules, for diagnostics. Created by `Schedules.observer`."""
-
-    __slots__ = ("_names", "_schedules")
-
-    def __init__(self, schedules: Schedules, names: Iterable[str]) -> None:
-        self._schedules = weakref.ref(schedules)
-        self._names = tuple(dict.fromkeys(names))
-
-    @property
-    def names(self) -> tuple[str, ...]:
-        """The observed names, without duplicates."""
-        return self._names
-
-    def snapshot(self) -> tuple[ScheduleSnapshot, ...]:
-        """Return snapshots of the schedules that exist, in `names` order.
-
-        Empty if the registry was garbage collected.
-        """
-        schedules = self._schedules()
-        if schedules is None:
-            return ()
-        found = (schedules.find(name) for name in self._names)
-        return tuple(schedule.snapshot() for schedule in found if schedule is not None)

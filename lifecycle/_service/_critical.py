@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Literal, TypeVar, TypeVarTuple, final
 import attrs
 import trio
 
-from lifecycle._errors import ContractViolation, OperationalError, monitor_misplaced
+from lifecycle._errors import monitor_misplaced
 from lifecycle._tasks._task import TaskHandle, WatchedTask
 from lifecycle._util._callables import name_of, resolved
 from lifecycle._util._error_observers import report_caught
@@ -26,8 +26,6 @@ Ts = TypeVarTuple("Ts")
 CriticalKind = Literal["panicked", "exited_unexpectedly", "unrecoverable"]
 """The kind of failure: an unhandled exception, a service that returned early, or a manually recorded failure."""
 
-MAX_SUBSCRIBERS = 64
-"""Maximum subscribers per `CriticalFailures`."""
 
 _log = get_logger("tenure.lifecycle")
 
@@ -56,13 +54,12 @@ class CriticalFailures:
     A failure is recorded before the task's waiters wake.
     """
 
-    __slots__ = ("_arrived", "_monitors", "_pending", "_sequence", "_subscribers", "_watched")
+    __slots__ = ("_arrived", "_monitors", "_pending", "_sequence", "_watched")
 
     def __init__(self) -> None:
         self._pending: CriticalFailure | None = None
         self._sequence = 0
         self._arrived: trio.Event | None = None
-        self._subscribers: dict[trio.MemorySendChannel[CriticalFailure], None] = {}
         self._watched: dict[TaskGroup, int] = {}
         self._monitors: dict[TaskGroup, int] = {}
 
@@ -97,14 +94,6 @@ class CriticalFailures:
         if self._arrived is not None:
             self._arrived.set()
             self._arrived = None
-        for subscriber in tuple(self._subscribers):
-            try:
-                subscriber.send_nowait(failure)
-            except trio.WouldBlock:
-                pass  # only the notification is dropped; `pending` counts the failure
-            except trio.BrokenResourceError:
-                del self._subscribers[subscriber]
-                subscriber.close()
 
     def take(self) -> CriticalFailure | None:
         """Remove and return the pending failure, or None. The caller is responsible for handling it."""
@@ -119,26 +108,6 @@ class CriticalFailures:
                 self._arrived = trio.Event()
             await self._arrived.wait()
         return self._pending
-
-    def subscribe(self, capacity: int) -> trio.MemoryReceiveChannel[CriticalFailure]:
-        """Return a channel that receives each failure. Close it to unsubscribe.
-
-        Notifications are dropped while `capacity` are buffered; `pending` is authoritative. Raises `ContractViolation`
-        if `capacity` is below 1, and `OperationalError` beyond 64 subscribers.
-        """
-        if capacity < 1:
-            raise ContractViolation(f"Subscription capacity must be at least 1 (got {capacity})")
-        for subscriber in tuple(self._subscribers):
-            if not subscriber.statistics().open_receive_channels:
-                del self._subscribers[subscriber]
-                subscriber.close()
-        if len(self._subscribers) >= MAX_SUBSCRIBERS:
-            raise OperationalError(
-                f"Too many subscribers to critical failures (limit {MAX_SUBSCRIBERS}). Close unused channels."
-            )
-        send, receive = trio.open_memory_channel[CriticalFailure](capacity)
-        self._subscribers[send] = None
-        return receive
 
     # -- the tasks and their monitors, which never share a group
 

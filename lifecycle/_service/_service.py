@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import logging
 from collections import deque
-from contextlib import ExitStack
 from datetime import timedelta
 from math import inf
 from types import MappingProxyType
@@ -14,9 +13,6 @@ import attrs
 import trio
 
 from lifecycle._errors import ContractViolation
-from lifecycle._runtime._config import RuntimeConfig
-from lifecycle._runtime._signals import take_signals
-from lifecycle._runtime._watchdog import DeadlineWatchdog
 from lifecycle._util._callables import synchronous
 from lifecycle._util._durations import to_optional_seconds
 from lifecycle._util._error_observers import report_caught
@@ -27,7 +23,7 @@ from ._state import ServiceStates
 from ._tasks import ServiceTasks
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable, Mapping
+    from collections.abc import Callable, Mapping
 
     from lifecycle._runtime._context import ServiceContext
     from lifecycle._runtime._coordinator import RuntimeHandle
@@ -293,33 +289,6 @@ class ServiceLifecycle:
         await self._requested.wait()
         assert self._request is not None
         return self._request
-
-    async def wait_for_shutdown_signal(self) -> ShutdownRequest:
-        """Wait for SIGINT, SIGTERM or any other shutdown request, and return the request.
-
-        If the runtime handles signals, it continues to, and a second signal forces shutdown. Otherwise handlers are
-        installed for the duration of this call, and the first signal requests a shutdown with reason "signal". Raises
-        `ContractViolation` outside the main thread. This is a checkpoint; cancellation affects only the wait.
-        """
-        taken = self._runtime is not None and self._runtime.config.signals
-        if taken or self._request is not None:
-            return await self.wait_for_shutdown()
-        config = RuntimeConfig("service") if self._runtime is None else self._runtime.config
-        within = self._settings.shutdown_within or config.shutdown_within
-        watchdog = DeadlineWatchdog(f"Runtime {config.name!r}", within, config.overrun_status)
-        with ExitStack() as stack:
-            signals = take_signals(stack, config.name, None if config.on_overrun == "wait" else watchdog)
-            async with trio.open_nursery() as nursery:
-                nursery.start_soon(self._drain_by, signals)
-                request = await self.wait_for_shutdown()
-                nursery.cancel_scope.cancel()
-        return request
-
-    async def _drain_by(self, signals: AsyncIterator[int]) -> None:
-        await anext(signals)
-        self.shutdown_after_delay_("signal")
-        async for _ in signals:
-            self.request_shutdown("signal")
 
     # -- critical failures
 

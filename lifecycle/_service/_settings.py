@@ -1,14 +1,13 @@
-"""Service lifecycle settings and their environment variables."""
+"""Service lifecycle settings."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 
 import attrs
 
 from lifecycle._errors import ConfigInvalid
 from lifecycle._util._durations import to_optional_seconds, to_seconds
-from lifecycle._util._parse import parse_duration, unquoted
 from lifecycle._util._validation import describe_number, is_number
 
 MIN_STALE, MAX_STALE = 2.0, 300.0
@@ -32,36 +31,6 @@ class ServiceSettings:
         mistakes = tuple(_validation_errors(self))
         if mistakes:
             raise ConfigInvalid(mistakes)
-
-    @classmethod
-    def from_environment(cls, environ: Mapping[str, str]) -> ServiceSettings:
-        """Read TENURE_LIVENESS_STALE_SECONDS and TENURE_SHUTDOWN_TIMEOUT_SECONDS from `environ`.
-
-        Missing or blank variables use the defaults. Raises `ConfigInvalid`, which names the variables but not their
-        values.
-        """
-        mistakes: list[str] = []
-        stale = _seconds(environ, "TENURE_LIVENESS_STALE_SECONDS", MIN_STALE, MAX_STALE, mistakes)
-        within = _seconds(environ, "TENURE_SHUTDOWN_TIMEOUT_SECONDS", MIN_SHUTDOWN, MAX_SHUTDOWN, mistakes)
-        if mistakes:
-            raise ConfigInvalid(tuple(mistakes))
-        return cls(stale_after=30.0 if stale is None else stale, shutdown_within=within)
-
-
-def _seconds(
-    environ: Mapping[str, str], name: str, minimum: float, maximum: float, mistakes: list[str]
-) -> float | None:
-    text = unquoted(environ.get(name, ""))
-    if not text:
-        return None
-    problem = f"{name} must be a number of seconds from {minimum:g} to {maximum:g}"
-    try:
-        if minimum <= (value := parse_duration(text)) <= maximum:
-            return value
-    except ValueError as error:
-        problem += f": {error}"
-    mistakes.append(problem)
-    return None
 
 
 def _validation_errors(settings: ServiceSettings) -> Iterator[str]:

@@ -99,10 +99,6 @@ class ShutdownDeadline:
         """Return whether work has timed out. A `kill` does not count as a timeout."""
         return now >= self._end or (now >= self._work and not self._killed)
 
-    def is_past_end(self, now: float) -> bool:
-        """Return whether the final deadline has passed."""
-        return now >= self._end
-
     def freeze(self, now: float, within: float, reason: str) -> bool:
         """Set the reason and a final deadline `within` seconds from `now`. Return True on the first call.
 

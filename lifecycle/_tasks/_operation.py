@@ -13,10 +13,7 @@ import attrs
 import trio
 
 from lifecycle._errors import ContractViolation, operation_closed
-from lifecycle._util._callables import synchronous
 from lifecycle._util._durations import to_seconds
-from lifecycle._util._error_observers import report_caught
-from lifecycle._util._logs import get_logger, place
 
 from ._task import StopMode, TaskHandle, TaskKind, enclosing_tasks
 
@@ -35,8 +32,6 @@ OperationOutcome = Literal["completed", "cancelled", "deadline_exceeded", "owner
 
 CONFIRM_WITHIN = 1.0
 """Extra seconds that `Operation.wait` allows for aborted tasks to exit."""
-
-_log = get_logger("tenure.lifecycle")
 
 
 @attrs.frozen
@@ -72,19 +67,17 @@ class OperationEnd:
 
 @final
 class _OperationState:
-    """State shared by all `with_kind` views of an operation."""
+    """The state that an operation shares with its tasks."""
 
-    __slots__ = ("accepting", "active", "attempted", "cancelled", "counts", "deadline", "idle", "observer", "owner")
+    __slots__ = ("accepting", "active", "cancelled", "counts", "deadline", "idle", "owner")
 
     def __init__(self, deadline: float) -> None:
         self.deadline = deadline
         self.accepting = True
         self.cancelled = False
-        self.attempted = False
         self.owner: TaskGroup | None = None
         self.active: dict[_OperationHandle[Any], None] = {}
         self.counts: dict[OperationOutcome, int] = {}
-        self.observer: Callable[[TaskKind, OperationOutcome], object] | None = None
         self.idle: trio.Event | None = None
 
 
@@ -114,9 +107,6 @@ class _OperationHandle(TaskHandle[T]):
         """Cancel the task because its operation was cancelled."""
         self._scope.cancel()
 
-    def move_deadline(self, deadline: float) -> None:
-        self._scope.deadline = min(self._scope.deadline, deadline)
-
     def classify(self, returned: bool) -> tuple[Outcome, bool]:
         outcome, timed_out = super().classify(returned)
         if outcome == "aborted":
@@ -131,13 +121,6 @@ class _OperationHandle(TaskHandle[T]):
         if state.idle is not None and not state.active:
             state.idle.set()  # set() does not yield, so the group counts this task before waiters resume
             state.idle = None
-        if state.observer is not None:
-            try:
-                state.observer(self.kind, how)
-            except Exception as error:  # the task must still be counted
-                report_caught(error, "an operation observer")
-                text = "the observer of the operation (%s) failed at the end of task %s"
-                _log.exception(text, self.kind, self.path, extra=place(self.group.path))
         return outcome
 
     def _operation_outcome(self) -> OperationOutcome:
@@ -177,12 +160,6 @@ class Operation:
         gate = "cancelled" if self.cancelled else "open" if self._state.accepting else "closed"
         return f"<Operation {self.kind} {gate}, {self.active} active>"
 
-    def with_kind(self, kind: TaskKind) -> Operation:
-        """Return a view with another task label. It shares the cancellation, deadline, tasks and outcomes."""
-        other = Operation(kind=kind)
-        other._state = self._state
-        return other
-
     @property
     def deadline(self) -> float:
         """The time at which its tasks are cancelled, on Trio's clock, or `inf`."""
@@ -203,16 +180,6 @@ class Operation:
         """The outcomes of the finished tasks."""
         return OperationOutcomes(**self._state.counts)
 
-    def observe(self, callback: Callable[[TaskKind, OperationOutcome], object]) -> None:
-        """Call `callback(kind, outcome)` from each task as it finishes. Its exceptions are logged.
-
-        Raises `ContractViolation` if there is already an observer or a spawn has been attempted.
-        """
-        if self._state.observer is not None or self._state.attempted:
-            why = "already has tasks" if self._state.observer is None else "already has an observer"
-            raise ContractViolation(f"The operation ({self.kind}) {why}. Call observe() once, before the first task.")
-        self._state.observer = synchronous(callback, "callback")
-
     # -- shutdown
 
     def close_admission(self) -> None:
@@ -226,16 +193,6 @@ class Operation:
         state.cancelled = True
         for task in tuple(state.active):
             task.end_operation()
-
-    def tighten(self, deadline: float) -> bool:
-        """Move the deadline earlier, including for running tasks. Return whether it moved."""
-        state = self._state
-        if not deadline < state.deadline:
-            return False
-        state.deadline = deadline
-        for task in tuple(state.active):
-            task.move_deadline(deadline)
-        return True
 
     # -- waits: each takes the owner, which must be the group that the operation is bound to
 
@@ -264,19 +221,6 @@ class Operation:
             return True
         self._abort_all()
         return False
-
-    async def cancel_and_wait(self, owner: TaskGroup, within: float | timedelta) -> bool:
-        """Call `cancel`, then `wait`."""
-        within = to_seconds(within)
-        self._check_owner(owner)
-        self.cancel()
-        return await self.wait(owner, within)
-
-    async def cancel_and_wait_until(self, owner: TaskGroup, deadline: float) -> bool:
-        """Call `cancel`, then `wait_until`."""
-        self._check_owner(owner)
-        self.cancel()
-        return await self.wait_until(owner, deadline)
 
     async def close_and_wait(
         self, owner: TaskGroup, graceful: float | timedelta, confirmation: float | timedelta
@@ -335,7 +279,6 @@ class Operation:
     ) -> TaskHandle[T]:
         """See `TaskGroup.spawn_operation`."""
         state = self._state
-        state.attempted = True
         group.check_open()
         self._check_owner(group)
         if not state.accepting:

@@ -240,10 +240,6 @@ async def test_async_function_is_refused_where_nothing_can_await_it(kind, autoju
         group.close("stop")
         with pytest.raises(TypeError, match="callback must not return a coroutine"):
             group.at_stop(fn)
-        queue = lifecycle.BudgetedQueue(lifecycle.Budget.root("queue"))
-        queue.try_push("item")
-        with pytest.raises(TypeError, match="wanted must not return a coroutine"):
-            queue.retain(fn)
         with pytest.raises(InvalidSetting, match="must not return a coroutine"):
             async with open_entities(system, fn, store="embedded:"):
                 pass

@@ -23,7 +23,6 @@ async def tasks(context: ServiceContext) -> None:
     wrong: TaskHandle[str] = group.spawn(count, 1, "x")  # BAD
     narrow: TaskHandle[float] = context.spawner.spawn(count, 1, "x")  # BAD: no way to the group
     name: str = await context.spawner.spawn_cancellable(count, 1, "x").join()  # BAD
-    await group.wait_task("count", 1)  # BAD: no task
     await group.start_soon(count, 1, "x").join()  # BAD: it has no handle
     context.spawner.close()  # BAD: no right to that
     print(text, wrong, narrow, name)
@@ -34,8 +33,6 @@ async def operations(context: ServiceContext, operation: Operation) -> None:
     context.spawner.spawn_operation(operation, count)  # BAD
     await operation.wait(1.0)  # BAD: whose
     await operation.close_and_wait(context, 1.0, 2.0)  # BAD: a context, not a group
-    operation.observe(lambda outcome: None)  # BAD: the kind comes first
-    operation.with_kind("hobby")  # BAD
     if (await operation.close_and_wait(context.group, 1.0, 2.0)).status == "aborted":  # BAD: no such status
         operation.cancel()
 

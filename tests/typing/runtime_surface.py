@@ -27,10 +27,8 @@ from lifecycle import (
     StopToken,
     TargetConflict,
     TaskHandle,
-    TaskKind,
     bounded_catch_up,
 )
-from lifecycle._tasks._operation import OperationOutcome
 
 
 async def count(first: int, second: str) -> float:
@@ -56,16 +54,10 @@ async def tasks(context: ServiceContext) -> None:
     group.start_soon(count, 1, "x", kind="worker")
     assert_type(await handle.wait(), Outcome)
     assert_type(group.abort(handle), bool)
-    assert_type(await group.abort_and_wait(handle, within=1), bool)
     assert_type(context.spawner.spawn_operation(operation, count, 1, "x"), SpawnedTask[float])
     assert_type(await context.spawner.spawn(count, 1, "x").join(), float)
     assert_type(context.spawner.token(), StopToken)
-    operation.with_kind("worker").observe(heard)
-    assert_type(await operation.cancel_and_wait(group, within=1), bool)
-
-
-def heard(kind: TaskKind, outcome: OperationOutcome) -> None:
-    print(kind, outcome == "owner_cancelled")
+    assert_type(await operation.wait(group, within=1), bool)
 
 
 async def lanes(context: ServiceContext) -> None:

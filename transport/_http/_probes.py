@@ -6,8 +6,6 @@ import os
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, final
 
-from lifecycle._util._parse import unquoted
-
 from ._request import json_body
 from ._server import HttpServer
 from ._settings import HttpSettings
@@ -82,18 +80,3 @@ class ProbeServer(HttpServer):
     def handlers_(lifecycle: ServiceLifecycle) -> ProbeHandlers:
         """Return the probe handlers, for serving them on another server such as the dashboard."""
         return ProbeHandlers(lifecycle)
-
-    @classmethod
-    def from_environment(
-        cls, lifecycle: ServiceLifecycle, environ: Mapping[str, str], *, pages: Mapping[str, HttpPage] | None = None
-    ) -> ProbeServer | None:
-        """Create a server from environment variables, or return None if `TENURE_HEALTH_BIND` is unset or blank.
-
-        `TENURE_HEALTH_BIND` is an address such as `127.0.0.1:8080`, and `TENURE_ADMIN_TOKEN_FILE` is the token's path.
-        Raises `HttpSettingsInvalid` for an invalid address.
-        """
-        address = unquoted(environ.get("TENURE_HEALTH_BIND", ""))
-        if not address:
-            return None
-        token = unquoted(environ.get("TENURE_ADMIN_TOKEN_FILE", "")) or None
-        return cls(lifecycle, HttpSettings.at(address), admin_token_file=token, pages=pages)

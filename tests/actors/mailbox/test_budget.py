@@ -143,7 +143,7 @@ async def test_send_and_ask_wait_for_the_budget_in_order(system: System) -> None
         release.set()
         await wait_all_tasks_blocked()
         assert log == []
-        permit.split(1, 4).release() if permit.count > 1 else permit.release()
+        permit.release()
     assert log == [5, 4, 1]
     assert nothing_left(root)
 

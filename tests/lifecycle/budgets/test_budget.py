@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gc
 import threading
+from contextlib import suppress
 from math import inf, nan
 from typing import TYPE_CHECKING, Any
 
@@ -213,7 +214,7 @@ def test_limits_always_hold_and_usage_returns_to_zero(data: st.DataObject) -> No
                 assert shot.current_bytes - shot.control_bytes <= node.limits.bytes - reserve.bytes
 
     for _ in range(draw(st.integers(1, 40))):
-        match draw(st.sampled_from(["reserve", "release", "rebind", "promote", "split", "time"])):
+        match draw(st.sampled_from(["reserve", "release", "resize", "time"])):
             case "reserve":
                 where = draw(st.sampled_from(nodes))
                 share = where.try_reserve(
@@ -225,22 +226,14 @@ def test_limits_always_hold_and_usage_returns_to_zero(data: st.DataObject) -> No
                 clock.now += draw(st.floats(0, 3))
             case step if holds:
                 place = draw(st.integers(0, len(holds) - 1))
-                share, where = holds[place]
+                share, _ = holds[place]
                 if step == "release":
                     del holds[place]
                     share.release()
                     share.release()
-                elif step == "rebind":
-                    target = draw(st.sampled_from(nodes))
-                    try:
-                        share.rebind(target)
-                        holds[place] = (share, target)
-                    except BudgetExhausted:
-                        assert share.path == where.path
-                elif step == "promote":
-                    share.promote()
-                elif share.count > 1:
-                    holds.append((share.split(1, draw(st.integers(0, share.bytes))), where))
+                else:
+                    with suppress(BudgetExhausted):
+                        share.resize(draw(st.integers(0, 5)))
             case _:
                 pass  # nothing is held yet
         check()
@@ -323,13 +316,12 @@ async def test_rates_use_the_trio_clock_by_default(autojump_clock: trio.testing.
 
 
 @pytest.mark.row("runtime:R92")
-def test_control_has_reserved_tokens_and_promotion_refunds_the_data_token() -> None:
+def test_control_has_reserved_tokens() -> None:
     clock = Clock()
     budget = Budget.root("root", rate=Rate(10, 3), control_reserve=Reserve(rate=Rate(5, 1)), clock=clock)
     permits = [budget.reserve(), budget.reserve()]
     assert budget.try_reserve() is None  # the third token is for control
-    permits[0].promote()
-    with budget.reserve():  # uses the refunded data token and the last overall token
+    with budget.reserve(control=True):
         assert budget.try_reserve(control=True) is None
     for permit in permits:
         permit.release()
@@ -355,103 +347,6 @@ def test_backward_clock_jump_adds_no_tokens() -> None:
 # -- promote, rebind, split
 
 
-@pytest.mark.row("runtime:R93")
-def test_promotion_frees_data_capacity_and_preserves_totals() -> None:
-    root = Budget.root("root", count=3, bytes=30, control_reserve=Reserve(count=1, bytes=10))
-    leaf = root.child("leaf")
-    permits = [leaf.reserve(10), leaf.reserve(10)]
-    assert leaf.try_reserve() is None
-    permits[0].promote()
-    permits[0].promote()
-    assert permits[0].control
-    assert held(root) == held(leaf) == (2, 20)
-    assert root.snapshot().control_count == 1
-    with leaf.reserve(10):
-        assert held(root) == (3, 30)
-    for permit in permits:
-        permit.release()
-    assert state(root, leaf) == [(0, 0, 0, 3)] * 2
-
-
-@pytest.mark.row("runtime:R93")
-def test_rebind_is_atomic_and_keeps_common_ancestors_charged() -> None:
-    clock = Clock()
-    root = Budget.root("root", count=1, bytes=100, rate=Rate(1, 1), clock=clock)
-    both = root.child("both", count=1)
-    one, other = both.child("one"), both.child("other")
-    deep = other.child("deep", bytes=50)
-    permit = one.reserve(60)
-    above = state(root, both)  # full, so a release or second charge would be visible
-    permit.rebind(other)
-    assert (permit.path, held(one), held(other)) == ("root/both/other", (0, 0), (1, 60))
-    assert state(root, both) == above
-    before = state(root, both, one, other, deep)
-    with pytest.raises(BudgetExhausted) as caught:
-        permit.rebind(deep)
-    assert (caught.value.path, caught.value.exhausted) == (deep.path, deep.path)
-    assert state(root, both, one, other, deep) == before
-    assert (permit.path, permit.held) == ("root/both/other", True)
-    permit.rebind(root)  # up
-    assert (held(both), held(other), state(root)) == ((0, 0), (0, 0), above[:1])
-    permit.rebind(one)  # moving down requires admission at the lower levels
-    assert (held(both), state(root)) == ((1, 60), above[:1])
-    permit.rebind(one)
-    permit.release()
-    assert held(root) == held(both) == held(one) == (0, 0)
-
-
-@pytest.mark.row("runtime:R93")
-def test_rebind_preserves_the_control_flag_and_rejects_another_tree() -> None:
-    root = Budget.root("root", count=2, control_reserve=Reserve(count=1))
-    one = root.child("one")
-    other = root.child("other", count=1, control_reserve=Reserve(count=1))
-    foreign = Budget.root("root").child("one")
-    permit = one.reserve(7, control=True)
-    with pytest.raises(InvalidArgument, match="another tree"):
-        permit.rebind(foreign)
-    assert (permit.path, held(one), held(foreign)) == ("root/one", (1, 7), (0, 0))
-    permit.rebind(other)
-    assert other.snapshot().control_count == 1
-    permit.release()
-    assert state(root, one, other) == [(0, 0, 0, 1)] * 3
-
-
-@pytest.mark.row("runtime:R93")
-async def test_rebind_and_promotion_are_atomic_for_other_waiters() -> None:
-    root = Budget.root("root", count=2, bytes=20, control_reserve=Reserve(count=1))
-    both = root.child("both", bytes=10)
-    one, other = both.child("one"), both.child("other", bytes=10)
-    small = both.child("small", bytes=5)
-    got: list[str] = []
-
-    async def acquire(budget: Budget, control: bool) -> None:
-        with await budget.acquire(1, control=control):
-            got.append(budget.name)
-
-    with one.reserve(10) as permit:
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(acquire, both, False)
-            nursery.start_soon(acquire, other, True)
-            await wait_all_tasks_blocked()
-            above = state(root, both)
-            for goal in (other, one, both, one, other):
-                permit.rebind(goal)
-                await wait_all_tasks_blocked()
-                assert (state(root, both), got) == (above, [])
-            with pytest.raises(BudgetExhausted):
-                permit.rebind(small)
-            await wait_all_tasks_blocked()
-            assert (permit.held, permit.path, held(small), got) == (True, other.path, (0, 0), [])
-            assert state(root, both) == above
-            permit.promote()
-            await wait_all_tasks_blocked()
-            assert (held(root), held(both), got) == ((1, 10), (1, 10), [])
-            permit.release()
-            await wait_all_tasks_blocked()
-            assert sorted(got) == ["both", "other"]
-    assert held(root) == (0, 0)
-
-
 @pytest.mark.parametrize("control", [False, True])
 def test_permit_resize_is_atomic_across_levels(control: bool) -> None:
     root = Budget.root("root", count=1, bytes=100, rate=Rate(0.001, 1), clock=Clock())
@@ -473,7 +368,7 @@ def test_permit_resize_is_atomic_across_levels(control: bool) -> None:
     assert leaf.snapshot().rejected_count == 1
     permit.release()
     assert held(root) == held(leaf) == (0, 0)
-    with pytest.raises(ContractViolation, match="already released or moved"):
+    with pytest.raises(ContractViolation, match="already released"):
         permit.resize(1)
 
 
@@ -495,28 +390,13 @@ async def test_shrinking_a_permit_wakes_waiters() -> None:
         other.release()
 
 
-def test_a_split_permit_is_released_in_parts() -> None:
-    budget = Budget.root("root", count=5, bytes=50)
-    whole = budget.reserve(50, count=5)
-    part = whole.split(2, 20)
-    assert held(budget) == (5, 50)
-    assert (whole.count, whole.bytes, part.count, part.bytes) == (3, 30, 2, 20)
-    part.release()
-    assert held(budget) == (3, 30)
-    for count, nbytes in [(3, 0), (0, 0), (1, 31), (1, -1)]:
-        with pytest.raises(ContractViolation, match="already released or moved"):
-            whole.split(count, nbytes)
-    whole.release()
-    assert state(budget) == [(0, 0, 0, 5)]
-
-
 def test_released_permit_allows_only_another_release() -> None:
     budget = Budget.root("root")
     permit = budget.reserve(3)
     permit.release()
     permit.release()
-    for use in (permit.promote, lambda: permit.rebind(budget), lambda: permit.split(1), lambda: permit.path):
-        with pytest.raises(ContractViolation, match="already released or moved"):
+    for use in (lambda: permit.resize(1), lambda: permit.path):
+        with pytest.raises(ContractViolation, match="already released"):
             use()
     assert held(budget) == (0, 0)
     assert "released" in repr(permit)

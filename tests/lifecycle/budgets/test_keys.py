@@ -41,20 +41,13 @@ def test_closed_key_rejects_every_admission_method() -> None:
             assert (caught.value.path, caught.value.closed) == (budget.path, "root/tenant")
         assert budget.try_reserve() is None
         with pytest.raises(BudgetClosed):
-            foreign.rebind(budget)
-        with pytest.raises(BudgetClosed):
             budget.child("new")
         with pytest.raises(BudgetClosed):
             budget.key("new")
-    assert foreign.path == "root/outside"
     assert held(escaped) == held(below) == (1, 7)
-    # Existing permits can still be rebound, inside or outside the key, and released.
-    permit.rebind(escaped)
-    permit.rebind(below)
-    permit.rebind(outside)
+    permit.release()  # A closed key still takes its permits back.
     assert held(escaped) == held(below) == (0, 0)
-    for share in (permit, foreign):
-        share.release()
+    foreign.release()
     assert held(root) == (0, 0)
     assert not root.snapshot().closed
     root.reserve().release()
@@ -97,7 +90,8 @@ async def test_retire_waits_for_held_permits_and_is_idempotent(autojump_clock: t
     root = Budget.root("root")
     key = root.key("tenant")
     first = key.budget.reserve(5)
-    second = key.budget.child("below").reserve(3, count=2)
+    below = key.budget.child("below")
+    second, third = below.reserve(3), below.reserve()
     first.release()
     assert await key.retire(trio.current_time() + 1) == KeyRetirement(False, 2, 3)
     assert trio.current_time() == pytest.approx(1)
@@ -115,7 +109,7 @@ async def test_retire_waits_for_held_permits_and_is_idempotent(autojump_clock: t
     async with trio.open_nursery() as nursery:
         nursery.start_soon(retire)
         await wait_all_tasks_blocked()
-        second.split(1).release()
+        third.release()
         await wait_all_tasks_blocked()
         assert retired == []
         second.release()
@@ -138,8 +132,6 @@ async def test_a_stale_generation_neither_charges_nor_releases_a_newer_one() -> 
     assert held(new.budget) == (1, 0)
     with pytest.raises(BudgetClosed):
         escaped.reserve()
-    with pytest.raises(BudgetClosed):
-        permit.rebind(escaped)
     with pytest.raises(OperationalError, match="is already registered"):
         root.key("tenant")
     assert [budget.path for budget in root.walk()] == ["root", "root/tenant"]

@@ -134,34 +134,26 @@ async def test_control_is_not_starved_by_smaller_data_requests() -> None:
 
 
 async def test_waiter_keeps_its_arrival_order_when_changing_queues() -> None:
-    root = Budget.root("root", count=2)
+    root = Budget.root("root", bytes=4)
     one, other = root.child("one", count=1), root.child("other")
     first = one.reserve()
+    order: list[str] = []
+
+    async def acquire(budget: Budget) -> None:
+        with await budget.acquire(4):
+            order.append(budget.name)
+
     async with trio.open_nursery() as nursery:
-        waiters = Waiters(nursery)
-        await waiters.start("a", one)  # blocked on its own budget
-        second = other.reserve()
-        await waiters.start("b", other)  # blocked on the root
-        first.rebind(other)  # frees capacity in the first budget, but not in the root
+        nursery.start_soon(acquire, one)  # blocked on its own budget
         await wait_all_tasks_blocked()
-        assert waiters.order == []
+        second = other.reserve(4)
+        nursery.start_soon(acquire, other)  # blocked on the root
+        await wait_all_tasks_blocked()
+        first.release()  # frees capacity in the first budget, but no bytes in the root
+        await wait_all_tasks_blocked()
+        assert order == []
         second.release()
-        await wait_all_tasks_blocked()
-        assert waiters.order == ["a"]
-        first.release()
-        await wait_all_tasks_blocked()
-        assert waiters.order == ["a", "b"]
-
-
-async def test_promotion_unblocks_data_waiters() -> None:
-    root = Budget.root("root", count=2, control_reserve=Reserve(count=1))
-    permit = root.reserve()
-    async with trio.open_nursery() as nursery:
-        waiters = Waiters(nursery)
-        await waiters.start("data", root)
-        permit.promote()
-        await wait_all_tasks_blocked()
-        assert waiters.order == ["data"]
+    assert order == ["one", "other"]
 
 
 async def test_rate_limited_waiters_are_served_on_time_in_fifo_order(autojump_clock: MockClock) -> None:
@@ -292,18 +284,6 @@ async def test_cancellation_racing_a_release_charges_nothing() -> None:
         await wait_all_tasks_blocked()
         assert waiters.order == ["second"]
     assert root.snapshot().admitted_count == 2
-
-
-async def test_rebind_frees_capacity_in_the_source_budget() -> None:
-    root = Budget.root("root")
-    one, other = root.child("one", count=1), root.child("other")
-    permit = one.reserve()
-    async with trio.open_nursery() as nursery:
-        waiters = Waiters(nursery)
-        await waiters.start("a", one)
-        permit.rebind(other)
-        await wait_all_tasks_blocked()
-        assert waiters.order == ["a"]
 
 
 async def test_all_waiters_are_served_under_churn(autojump_clock: MockClock) -> None:

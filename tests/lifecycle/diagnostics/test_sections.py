@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import threading
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import attrs
@@ -61,7 +62,9 @@ async def test_task_outcomes_are_summed_over_the_subtree() -> None:
         below = part.component("below")
         for group in (part.group, below.group, below.group):
             await group.spawn(nothing).wait()
-        await below.group.abort_and_wait(below.group.spawn(forever), within=5)
+        aborted = below.group.spawn(forever)
+        aborted.cancel()
+        await aborted.wait()
         assert part.diagnostics().tasks.ended.nonzero() == {"completed": 3, "aborted": 1}
         await below.group.shutdown(within=5)
         assert part.diagnostics().tasks.ended.nonzero() == {"completed": 3, "aborted": 1}
@@ -291,7 +294,7 @@ async def test_schedule_section_uses_the_smallest_scope_covering_its_registries(
         assert scope() == scope(own) == "local"
         assert scope(below) == scope(own, below) == "subtree"
         assert scope(beside) == scope(own, beside) == "process"
-        assert scope(own, own.observer(["x"])) == "process"  # an observer does not expose the scope of its registry
+        assert scope(own, SimpleNamespace(snapshot=tuple)) == "process"  # a source without a group
 
 
 @pytest.mark.actor_system(unread_failures=ValueError)

@@ -167,7 +167,7 @@ async def test_capacity_freed_by_a_policy_goes_to_waiters(autojump_clock: MockCl
         assert root.snapshot().waiting == 0
 
 
-@given(st.lists(st.one_of(st.sampled_from(["pop", "retain", "clear"]), st.text("abc", min_size=1, max_size=3))))
+@given(st.lists(st.one_of(st.sampled_from(["pop", "clear"]), st.text("abc", min_size=1, max_size=3))))
 def test_coalesce_matches_an_ordered_dict_model(steps: list[str]) -> None:
     budget = Budget.root("root", count=3, clock=Clock())
     queue = queue_of(budget, coalesce(key_of))
@@ -176,9 +176,6 @@ def test_coalesce_matches_an_ordered_dict_model(steps: list[str]) -> None:
         if step == "pop":
             item = queue.try_recv()
             assert item == (model.pop(next(iter(model))) if model else None)
-        elif step == "retain":
-            queue.retain(lambda item: len(item) < 3)
-            model = {key: item for key, item in model.items() if len(item) < 3}
         elif step == "clear":
             queue.clear()
             model.clear()

@@ -22,7 +22,6 @@ from lifecycle import (
     Rate,
     Rejected,
     Reserve,
-    Wait,
     close_slow_consumer,
     coalesce,
     coalesce_latest,
@@ -39,7 +38,7 @@ def key_of(item: str) -> str:
 
 
 POLICIES: list[Any] = [
-    "reject", "wait", Wait(rate=False), coalesce(key_of), coalesce_latest(), drop_stale(10), close_slow_consumer(10),
+    "reject", "wait", coalesce(key_of), coalesce_latest(), drop_stale(10), close_slow_consumer(10),
 ]  # fmt: skip
 
 
@@ -186,13 +185,13 @@ async def test_recv_releases_the_charge_and_recv_budgeted_retains_it(waits: bool
     queue.try_push("x")
     item = queue.try_recv_budgeted()
     assert item is not None
-    item.permit.promote()
-    assert item.into_item() == "x"
+    assert item.item == "x"
+    item.close()
     assert state(budget) == [(0, 0, 0, 3)]
 
 
 @pytest.mark.row("runtime:R104")
-def test_into_parts_transfers_the_charge() -> None:
+def test_received_item_has_its_permit_and_push_time() -> None:
     clock = Clock()
     root = Budget.root("root", clock=clock)
     budget = root.child("queue")
@@ -203,14 +202,9 @@ def test_into_parts_transfers_the_charge() -> None:
     assert taken is not None
     assert taken.enqueued_at == 100
     with taken:
-        item, permit, since = taken.into_parts()
-    assert (item, since, permit.bytes, permit.control, permit.path) == ("abc", 100, 3, True, "root/queue")
-    taken.close()
-    assert taken.into_item() == "abc"
-    assert held(budget) == (1, 3)
-    permit.rebind(root)
-    assert (held(budget), held(root)) == ((0, 0), (1, 3))
-    permit.release()
+        permit = taken.permit
+        assert (taken.item, permit.bytes, permit.control, permit.path) == ("abc", 3, True, "root/queue")
+        assert held(budget) == (1, 3)
     assert held(root) == (0, 0)
 
 
@@ -239,79 +233,19 @@ async def test_item_delivered_directly_to_a_receiver_is_charged(keeps: bool) -> 
     assert held(budget) == (0, 0)
 
 
-@pytest.mark.row("runtime:R105")
 @pytest.mark.parametrize("policy", POLICIES)
-def test_budgeted_push_charges_common_ancestors_once(policy: Any) -> None:
-    root = Budget.root("root", count=1, bytes=100, clock=Clock())
-    source = root.child("source")
-    budget = root.child("queue", bytes=50)
-    queue = queue_of(budget, policy)
-    permit = source.reserve(40)
-    before = state(root)
-    with permit:
-        assert queue.try_push_budgeted("abc", permit) == Pushed("enqueued")
-        assert not permit.held
-        assert state(root) == before
-    assert (held(source), held(budget), state(root)) == ((0, 0), (1, 40), before)
-    taken = queue.try_recv_budgeted()
-    assert taken is not None
-    item, moved, _ = taken.into_parts()
-    assert (item, moved.count, moved.bytes) == ("abc", 1, 40)
-    moved.rebind(source)  # the permit can be rebound again
-    assert (held(source), held(budget), state(root)) == ((1, 40), (0, 0), before)
-    moved.release()
-
-
-@pytest.mark.row("runtime:R105")
-@pytest.mark.parametrize("policy", POLICIES)
-def test_foreign_or_rejected_permit_is_unchanged(policy: Any) -> None:
+def test_closed_budget_drops_no_items_even_if_the_queue_is_full_and_stale(policy: Any) -> None:
     clock = Clock()
     root = Budget.root("root", clock=clock)
     key = root.key("tenant", count=4)
     budget = key.budget.child("queue", count=2)
     queue = queue_of(budget, policy)
     queue.try_push("kept")
-    foreign = Budget.root("root").reserve(3)
-    with pytest.raises(InvalidArgument, match="in another tree"):
-        queue.try_push_budgeted("abc", foreign)
-    assert (foreign.held, foreign.path, foreign.count, foreign.bytes) == (True, "root", 1, 3)
-    permit = root.reserve(3, count=3)  # more than can ever fit
-    refusal = rejected(queue.try_push_budgeted("abc", permit))
-    assert refusal.item == "abc"
-    assert isinstance(refusal.error, BudgetExhausted)
-    assert (refusal.error.exhausted, refusal.error.never_fits) == (budget.path, True)
-    assert (permit.held, permit.path, permit.count) == (True, "root", 3)
-    # A closed budget drops no items under any policy, even if the queue is full and stale.
     with budget.reserve():
         key.close()
         clock.now += 100
-        refusal = rejected(queue.try_push_budgeted("key", permit))
-        assert isinstance(refusal.error, BudgetClosed)
         assert isinstance(rejected(queue.try_push("key")).error, BudgetClosed)
-    assert (permit.held, len(queue), queue.closed, queue.snapshot().dropped_count) == (True, 1, False, 0)
-    permit.release()
-    with pytest.raises(ContractViolation, match="already released or moved"):
-        queue.try_push_budgeted("abc", permit)
-
-
-def test_a_budgeted_push_follows_the_policy() -> None:
-    clock = Clock()
-    root = Budget.root("root", clock=clock)
-    newest = queue_of(root.child("newest", count=2), coalesce_latest())
-    newest.try_push("a")
-    newest.try_push("b")
-    assert newest.try_push_budgeted("c", root.reserve(1, count=2)) == Pushed("coalesced", 2)
-    assert held(root) == (2, 1)
-    assert pop_all(newest) == ["c"]
-    assert held(root) == (0, 0)
-    keyed = queue_of(root.child("keyed", bytes=4), coalesce(key_of))
-    keyed.try_push("a1")
-    assert keyed.try_push_budgeted("a2", root.reserve(4)) == Pushed("coalesced", 1)
-    permit = root.reserve(5)
-    assert not keyed.try_push_budgeted("a3", permit)
-    assert permit.held
-    permit.release()
-    assert (pop_all(keyed), held(root)) == (["a2"], (0, 0))
+    assert (len(queue), queue.closed, queue.snapshot().dropped_count) == (1, False, 0)
 
 
 # -- closing
@@ -333,9 +267,6 @@ async def test_after_close_consumers_drain_then_get_none_and_pushes_are_refused(
     with pytest.raises(QueueClosed) as caught:
         await queue.push("e")
     assert caught.value.item == "e"
-    with budget.reserve() as permit:
-        assert isinstance(rejected(queue.try_push_budgeted("e", permit)).error, QueueClosed)
-        assert permit.held
     assert await queue.recv() == "a"
     taken = await queue.recv_budgeted()
     assert taken is not None
@@ -455,26 +386,6 @@ async def test_consumer_error_releases_the_charge_of_its_item() -> None:
 
 
 # -- retain, clear, snapshot
-
-
-@pytest.mark.parametrize("policy", POLICIES)
-def test_retain_keeps_the_order_and_releases_what_it_removes(policy: Any) -> None:
-    budget = Budget.root("root", clock=Clock())
-    queue = queue_of(budget, policy)
-    for item in ("a1", "b2", "c3", "d4"):
-        queue.try_push(item)
-    assert queue.try_recv() == "a1"
-    assert queue.retain(lambda item: item != "c3") == 1
-    assert held(budget) == (2, 4)
-    assert queue.retain(lambda _: True) == 0
-    if queue.snapshot().policy == "coalesce":
-        assert queue.try_push("d5") == Pushed("coalesced", 1)
-        assert queue.try_push("c6") == Pushed()
-        assert pop_all(queue) == ["b2", "d5", "c6"]
-    else:
-        assert pop_all(queue) == ["b2", "d4"]
-    assert queue.snapshot().dropped_count == budget.snapshot().dropped_count == 1
-    assert held(budget) == (0, 0)
 
 
 def test_clear_drops_all_items() -> None:

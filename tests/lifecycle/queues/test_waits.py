@@ -20,7 +20,6 @@ from lifecycle import (
     QueueClosed,
     Rate,
     Reserve,
-    Wait,
     WaitExpired,
 )
 from tests.lifecycle._budgets import held
@@ -51,11 +50,11 @@ class Pushers:
 
 
 @pytest.mark.row("runtime:R100")
-@pytest.mark.parametrize("how", ["own", "own bytes", "sibling", "ancestor", "charge", "retain", "clear", "lost"])
+@pytest.mark.parametrize("how", ["own", "own bytes", "sibling", "ancestor", "charge", "clear", "lost"])
 async def test_any_release_that_frees_capacity_wakes_a_blocked_push(how: str) -> None:
     root = Budget.root("root", count=3)
     middle = root.child("middle", count=2)
-    by_count = how in ("own", "charge", "retain", "clear")
+    by_count = how in ("own", "charge", "clear")
     queue = queue_of(middle.child("queue", count=1 if by_count else 2, bytes=4), "wait")
     sibling = queue_of(middle.child("sibling"))
     item = "xy" if how == "own bytes" else "x"
@@ -67,8 +66,10 @@ async def test_any_release_that_frees_capacity_wakes_a_blocked_push(how: str) ->
     elif how == "sibling":
         sibling.try_push("a")
         sibling.try_push("b")
+    elif how == "ancestor":
+        permits += [root.reserve(), root.reserve(count=2)]
     else:
-        permits.append(root.reserve(count=3) if how == "ancestor" else middle.reserve(count=2))
+        permits.append(middle.reserve(count=2))
     async with trio.open_nursery() as nursery:
         pushers = Pushers(nursery)
         await pushers.start(queue, item)
@@ -82,14 +83,12 @@ async def test_any_release_that_frees_capacity_wakes_a_blocked_push(how: str) ->
             assert pushers.outcomes == {}
             assert taken is not None
             taken.close()
-        elif how == "retain":
-            queue.retain(lambda _: False)
         elif how == "clear":
             queue.clear()
         elif how == "sibling":
             assert sibling.try_recv() == "a"
         elif how == "ancestor":
-            permits[0].split(1).release()
+            permits[0].release()
         else:
             permits.clear()
             assert middle.snapshot().leaked_count == 2
@@ -123,7 +122,7 @@ async def test_close_wakes_a_blocked_push_and_returns_its_item() -> None:
 
 
 @pytest.mark.row("runtime:R100")
-async def test_oversized_and_throttled_pushes_fail_immediately() -> None:
+async def test_oversized_pushes_fail_immediately() -> None:
     root = Budget.root("root", bytes=10, control_reserve=Reserve(bytes=4))
     queue = queue_of(root.child("queue", bytes=8), "wait")
     queue.try_push("a")
@@ -136,35 +135,6 @@ async def test_oversized_and_throttled_pushes_fail_immediately() -> None:
         await queue.push("123456789", control=True)
     assert caught.value.exhausted == "root/queue"
     assert (queue.snapshot().wait_count, queue.snapshot().rejected_count) == (0, 3)
-    impatient = queue_of(Budget.root("root", rate=Rate(1, 1)), Wait(rate=False))
-    await impatient.push("a")
-    item = "b"
-    with pytest.raises(BudgetExhausted) as caught:
-        await impatient.push(item)
-    assert caught.value.item is item
-    assert (caught.value.dimension, caught.value.never_fits) == ("rate", False)
-    shot = impatient.snapshot()
-    assert (shot.throttled_count, shot.rejected_count, shot.wait_count, shot.waiters) == (1, 1, 0, 0)
-
-
-@pytest.mark.row("runtime:R100")
-async def test_push_that_waited_for_capacity_fails_without_a_rate_token(autojump_clock: MockClock) -> None:
-    root = Budget.root("root", count=2, rate=Rate(1, 2))
-    queue = queue_of(root, Wait(rate=False))
-    queue.try_push("a")
-    queue.try_push("b")
-    async with trio.open_nursery() as nursery:
-        pushers = Pushers(nursery)
-        await pushers.start(queue, "c")
-        await pushers.start(queue, "d")
-        assert pushers.outcomes == {}
-        assert queue.try_recv() == "a"
-        await wait_all_tasks_blocked()
-    for item in ("c", "d"):
-        error = pushers.outcomes[item]
-        assert isinstance(error, BudgetExhausted)
-        assert (error.item, error.dimension) == (item, "rate")
-    assert root.snapshot().throttled_count == 2
 
 
 @pytest.mark.row("runtime:R100")
@@ -204,15 +174,13 @@ async def test_cancelled_push_is_neither_accepted_nor_counted(autojump_clock: Mo
 
 
 @pytest.mark.row("runtime:R100")
-@pytest.mark.parametrize("why", ["never fits", "rate", "expired", "closed", "key closed", "key closes", "closes"])
+@pytest.mark.parametrize("why", ["never fits", "expired", "closed", "key closed", "key closes", "closes"])
 async def test_failed_blocking_push_returns_the_same_item(autojump_clock: MockClock, why: str) -> None:
     root = Budget.root("root", count=3)
     key = root.key("tenant")
-    limits: dict[str, Any] = {"rate": Rate(0.001, 1)} if why == "rate" else {"count": 1}
-    policy: Any = Wait(rate=False) if why == "rate" else "wait"
     nbytes = iter([1, 99 if why == "never fits" else 1])
     queue: BudgetedQueue[object] = BudgetedQueue(
-        key.budget.child("queue", bytes=9, **limits), policy=policy, size=lambda _: next(nbytes)
+        key.budget.child("queue", bytes=9, count=1), policy="wait", size=lambda _: next(nbytes)
     )
     assert await queue.push(object())
     if why == "closed":
@@ -339,7 +307,7 @@ async def test_consumer_wakes_while_a_producer_is_blocked(keeps: bool) -> None:
             assert queue.try_push("small")
             await wait_all_tasks_blocked()
             assert len(got) == 1  # the consumer, not the producer
-            assert (got[0].into_item() if keeps else got[0]) == "small"
+            assert (got[0].item if keeps else got[0]) == "small"
             assert pushers.outcomes == {}
             nursery.start_soon(consume)
             await wait_all_tasks_blocked()

@@ -4,17 +4,13 @@ from __future__ import annotations
 
 import json
 import signal
-import threading
-from itertools import product
 from pathlib import Path
 
 import pytest
-import trio
 
-from lifecycle import ContractViolation, ServiceLifecycle, ShutdownReport, open_runtime
+from lifecycle import ShutdownReport
 from lifecycle._runtime._signals import SignalPolicy
-from tests._scale import sample, scaled
-from tests._subprocess import TIMEOUT
+from tests._scale import scaled
 from tests.lifecycle._program import final_report
 
 
@@ -144,78 +140,6 @@ def test_second_signal_ends_a_process_with_an_uncancellable_task(program) -> Non
     assert status == 70
     assert out == ""
     assert "/ignore_cancel" in err
-
-
-@pytest.mark.row("runtime:R128")
-@pytest.mark.parametrize(("signum", "taken"), sample(product([signal.SIGINT, signal.SIGTERM], [True, False]), 2))
-def test_waiting_for_a_signal_returns_its_shutdown_request(program, signum: signal.Signals, taken: bool) -> None:
-    child = program(
-        f"""
-        from lifecycle import ServiceLifecycle
-        async def main(context):
-            service = ServiceLifecycle()
-            await service.start(context)
-            service.mark_ready()
-            async with trio.open_nursery() as nursery:
-                nursery.start_soon(after, service)
-                say("ready")
-                request = await service.wait_for_shutdown_signal()
-                say(request.reason, service.is_ready)
-        async def after(service):
-            await trio.testing.wait_all_tasks_blocked()
-            say("waiting")
-        import trio.testing
-        run(main, signals={taken})
-        """
-    )
-    child.expect("ready")
-    child.expect("waiting")
-    child.signal(signum)
-    child.expect("signal False")
-    report = final_report(child)
-    assert (report.reason, report.is_healthy()) == ("signal", True)
-
-
-@pytest.mark.row("runtime:R128")
-def test_signal_handlers_are_installed_only_during_the_wait(program) -> None:
-    child = program(
-        """
-        import signal
-        from lifecycle import ServiceLifecycle
-        async def main(context):
-            service = ServiceLifecycle()
-            before = signal.getsignal(signal.SIGTERM)
-            with trio.move_on_after(0.01):
-                await service.wait_for_shutdown_signal()
-            say(service.state, signal.getsignal(signal.SIGTERM) is before)
-        run(main, signals=False)
-        """
-    )
-    child.expect("starting True")
-    assert final_report(child).reason == "finished"
-
-
-@pytest.mark.row("runtime:R128")
-def test_waiting_for_an_unavailable_signal_raises_without_requesting_shutdown() -> None:
-    raised: list[BaseException] = []
-    requests: list[object] = []
-
-    async def main() -> None:
-        service = ServiceLifecycle()
-        async with open_runtime() as context:
-            await service.start(context)
-            with pytest.raises(ContractViolation, match="cannot handle signals outside the main thread") as refused:
-                await service.wait_for_shutdown_signal()
-            raised.append(refused.value)
-            requests.append(service.shutdown_request)
-
-    thread = threading.Thread(target=trio.run, args=(main,))
-    thread.start()
-    thread.join(TIMEOUT)
-    assert not thread.is_alive()
-    (error,) = raised
-    assert isinstance(error.__cause__, RuntimeError)
-    assert requests == [None]
 
 
 def test_keyboard_interrupt_propagates_after_shutdown_when_signals_are_off(program) -> None:

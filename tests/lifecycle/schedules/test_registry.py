@@ -17,7 +17,6 @@ from lifecycle import (
     GroupClosed,
     GroupPoisoned,
     InvalidSchedule,
-    Operation,
     OperationalError,
     Schedule,
     ScheduleControl,
@@ -109,36 +108,29 @@ async def test_closed_group_registers_no_schedule() -> None:
         with pytest.raises(GroupPoisoned):
             schedules.add(Schedule("job", fails, FixedRate(1)))
         assert len(schedules) == 0
-    async with registry() as schedules:
-        operation = Operation()
-        operation.cancel()
-        schedule = Schedule("job", Job(), FixedRate(1))
-        with pytest.raises(OperationalError, match=r"The operation .* accepts no new tasks"):
-            schedules.add(schedule, operation=operation)
-        assert len(schedules) == 0
-        assert schedules.add(schedule) == "scheduled"  # it can still be used
 
 
 @pytest.mark.row("runtime:R69")
-async def test_rolled_back_schedule_is_hidden_from_observers_and_frees_capacity(autojump_clock: MockClock) -> None:
+async def test_rejected_schedule_can_be_added_to_another_registry(autojump_clock: MockClock) -> None:
     async with open_component() as part:
-        schedules = Schedules(part.group, capacity=1)
-        observer = schedules.observer(["job"])
-        operation = Operation()
-        operation.close_admission()
+        closed = part.schedules("closed", capacity=1)
+        closed.group.close()
         schedule = Schedule("job", trio.lowlevel.checkpoint, FixedRate(1))
         for _ in range(3):
-            with pytest.raises(Exception, match="closed"):
-                schedules.add(schedule, operation=operation)
-            assert (len(schedules), observer.snapshot(), part.group.task_count) == (0, (), 0)
-            assert schedule.state == "idle"
-        assert schedules.add(schedule) == "scheduled"
-        part.group.close()
-        await part.group.wait_over()
-        late = Schedules(part.group)
-        with pytest.raises(GroupClosed):
-            late.add(Schedule("job", trio.lowlevel.checkpoint, FixedRate(1)))
-        assert (late.snapshot(), late.clear_completed()) == ((), 0)
+            with pytest.raises(GroupClosed):
+                closed.add(schedule)
+            assert (len(closed), closed.group.task_count, schedule.state) == (0, 0, "idle")
+        assert part.schedules("open").add(schedule) == "scheduled"
+
+
+@virtual
+async def test_dropping_the_registry_stops_no_schedule() -> None:
+    async with registry() as schedules:
+        job = Job()
+        Schedules(schedules.group).add(Schedule("job", job, FixedRate(10)))
+        gc.collect()
+        await trio.sleep(15)
+        assert job.starts == [0, 10]
 
 
 @pytest.mark.row("runtime:R68")
@@ -153,121 +145,6 @@ async def test_job_requested_stop_ends_the_driver_and_keeps_counters() -> None:
         assert schedules.group.task_count == 0
         (snapshot,) = schedules.snapshot()
         assert (snapshot.runs, snapshot.state) == (1, "idle")
-
-
-@pytest.mark.row("runtime:R70")
-@virtual
-async def test_completed_schedules_are_cleared_after_driver_and_runs_exit() -> None:
-    async with registry() as schedules:
-        one, two = Schedule("one", Job(), FixedRate(10)), Schedule("two", Job(30), FixedRate(10))
-        schedules.add(one)
-        schedules.add(two)
-        await trio.sleep(5)
-        one.stop()
-        await trio.sleep(1)
-        with pytest.raises(OperationalError, match="'two'") as raised:
-            schedules.clear_completed()
-        assert ": 1 still active ('two')" in str(raised.value)
-        assert names(schedules) == ["one", "two"]
-        two.stop()
-        await trio.sleep(1)
-        with pytest.raises(OperationalError, match="Cannot clear the schedules"):  # its run is in flight
-            schedules.clear_completed()
-        await trio.sleep(30)
-        assert schedules.clear_completed() == 2
-        assert (schedules.snapshot(), schedules.clear_completed()) == ((), 0)
-        assert schedules.add(Schedule("one", Job(), FixedRate(1))) == "scheduled"
-
-
-@pytest.mark.row("runtime:R70")
-@virtual
-async def test_schedule_is_active_while_a_run_outlives_its_driver(caplog: pytest.LogCaptureFixture) -> None:
-    async def first_sleeps() -> None:
-        if trio.current_time() > began:
-            raise ValueError("planted")
-        await trio.sleep(30)
-
-    async with registry() as schedules:
-        began = trio.current_time()
-        schedules.add(Schedule("job", first_sleeps, FixedRate(10), max_active=2, on_failure="raise"))
-        await trio.sleep(15)
-        assert kinds(schedules.group) == ["scheduled_run scheduled-run:job"]
-        with pytest.raises(OperationalError, match="Cannot clear the schedules"):
-            schedules.clear_completed()
-        await trio.sleep(20)
-        assert schedules.clear_completed() == 1
-
-
-@pytest.mark.row("runtime:R70")
-@virtual
-async def test_error_truncates_a_long_list_of_schedule_names() -> None:
-    async with registry() as schedules:
-        for number in range(8):
-            schedules.add(Schedule(f"job {number}", Job(), FixedRate(1)))
-        with pytest.raises(OperationalError, match=r": 8 still active.*'job 4', \.\.\.") as raised:
-            schedules.clear_completed()
-        assert str(raised.value).count("'job ") == 5
-
-
-@pytest.mark.row("runtime:R71")
-@pytest.mark.parametrize("how", ["cancel", "deadline"])
-@virtual
-async def test_operation_cancels_its_schedule_without_stopping_the_group(how: str) -> None:
-    async with registry() as schedules:
-        job = Job(50)
-        operation = Operation(trio.current_time() + 15 if how == "deadline" else float("inf"))
-        schedules.add(Schedule("job", job, FixedRate(10)), operation=operation)
-        schedules.add(Schedule("other", Job(), FixedRate(10)))
-        await trio.sleep(15)
-        assert operation.active >= 1
-        if how == "cancel":
-            operation.cancel()
-        await trio.sleep(1)
-        assert (job.starts, job.ends, operation.active) == ([0], [15], 0)
-        snapshot = schedules.snapshot()[0]
-        assert (snapshot.active, snapshot.runs, snapshot.failures, snapshot.cancelled) == (0, 0, 1, 1)
-        assert kinds(schedules.group) == ["scheduled_driver scheduled-driver:other"]
-        assert schedules.group.state == "open"
-        await trio.sleep(10)
-        assert schedules.snapshot()[1].runs == 3
-        assert len(job.starts) == 1
-
-
-@virtual
-async def test_group_stop_cancels_a_schedule_owned_by_an_operation() -> None:
-    async with registry() as schedules:
-        job = Job(50)
-        operation = Operation()
-        schedules.add(Schedule("job", job, FixedRate(10)), operation=operation)
-        await trio.sleep(5)
-        report = await schedules.group.shutdown(20)
-        assert report.is_healthy()
-        assert (job.ends, operation.outcomes.owner_cancelled) == ([5], 1)
-
-
-@pytest.mark.row("runtime:R72")
-@virtual
-async def test_observer_is_limited_to_its_names_and_does_not_retain_the_registry() -> None:
-    async with registry() as schedules:
-        group = schedules.group
-        for name in ("a", "b", "c"):
-            schedules.add(Schedule(name, Job(), FixedRate(10)))
-        given = ["c", "missing", "a", "c"]
-        observer = schedules.observer(given)
-        given.append("b")
-        assert observer.names == ("c", "missing", "a")
-        assert [snapshot.name for snapshot in observer.snapshot()] == ["c", "a"]
-        schedules.add(Schedule("missing", Job(), FixedRate(10)))
-        assert [snapshot.name for snapshot in observer.snapshot()] == ["c", "missing", "a"]
-        await trio.sleep(15)
-        assert observer.snapshot()[0].runs == 2
-        await schedules.remove("a")
-        assert [snapshot.name for snapshot in observer.snapshot()] == ["c", "missing"]
-        del schedules
-        gc.collect()
-        assert observer.snapshot() == ()
-        assert group.task_count == 3  # dropping it stops nothing
-        group.close()
 
 
 @virtual

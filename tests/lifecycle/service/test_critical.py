@@ -15,7 +15,6 @@ from lifecycle import (
     CriticalFailure,
     CriticalFailures,
     GroupPoisoned,
-    OperationalError,
     RecoveryPolicy,
     RuntimeConfig,
     ServiceContext,
@@ -172,7 +171,6 @@ async def test_a_failure_is_recorded_before_a_waiter_of_its_task_is_woken(
 async def test_the_first_failure_is_kept_and_later_ones_are_counted(autojump_clock: trio.testing.MockClock) -> None:
     failures = CriticalFailures()
     assert failures.take() is None
-    notices = failures.subscribe(1)
     failures.record("/a")
     await trio.sleep(2)
     failures.record("/b", "exited_unexpectedly")
@@ -180,35 +178,11 @@ async def test_the_first_failure_is_kept_and_later_ones_are_counted(autojump_clo
     assert pending is not None
     assert (pending.task, pending.kind, pending.at, pending.sequence) == ("/a", "unrecoverable", 0.0, 1)
     assert (pending.occurrences, failures.occurrences, failures.sequence) == (2, 2, 2)
-    # The channel was full at the second failure, so only that notification is lost.
-    assert notices.receive_nowait().task == "/a"
-    with pytest.raises(trio.WouldBlock):
-        notices.receive_nowait()
     assert failures.take() is pending
     assert failures.take() is None
     failures.record("/c")
-    assert notices.receive_nowait().task == "/c"
     assert failures.pending is not None
     assert (failures.pending.task, failures.pending.occurrences, failures.pending.sequence) == ("/c", 1, 3)
-    notices.close()
-
-
-async def test_subscriptions_need_capacity_and_are_removed_when_closed() -> None:
-    failures = CriticalFailures()
-    with pytest.raises(ContractViolation):
-        failures.subscribe(0)
-    channels = [failures.subscribe(1) for _ in range(64)]
-    with pytest.raises(OperationalError, match="Too many subscribers") as refused:
-        failures.subscribe(1)
-    assert "(limit 64)" in str(refused.value)
-    channels[0].close()
-    last = failures.subscribe(2)
-    channels[1].close()
-    failures.record("/a")
-    assert last.receive_nowait().task == "/a"
-    for channel in (*channels, last):
-        channel.close()
-    failures.record("/b")
 
 
 async def test_wait_returns_a_pending_failure_without_consuming_it(

@@ -343,8 +343,6 @@ async def test_wait_for_shutdown_returns_on_and_after_a_request(
     assert found == [request, request]
     with trio.testing.assert_checkpoints():
         assert await service.wait_for_shutdown() is request
-    with trio.testing.assert_checkpoints():
-        assert await service.wait_for_shutdown_signal() is request
 
 
 # -- readiness
@@ -767,19 +765,6 @@ async def test_transitions_from_64_racing_threads_are_serialized() -> None:
 def test_out_of_range_setting_error_names_the_setting(field: str, value: float) -> None:
     with pytest.raises(ConfigInvalid, match=field):
         ServiceSettings(**{field: value})
-
-
-def test_settings_load_from_the_environment_and_report_all_errors() -> None:
-    assert ServiceSettings.from_environment({}) == ServiceSettings()
-    assert ServiceSettings.from_environment({"TENURE_LIVENESS_STALE_SECONDS": " "}) == ServiceSettings()
-    given_ = {"TENURE_LIVENESS_STALE_SECONDS": "2", "TENURE_SHUTDOWN_TIMEOUT_SECONDS": "300"}
-    assert ServiceSettings.from_environment(given_) == ServiceSettings(stale_after=2, shutdown_within=300)
-    wrong = {"TENURE_LIVENESS_STALE_SECONDS": "hunter2", "TENURE_SHUTDOWN_TIMEOUT_SECONDS": "0"}
-    with pytest.raises(ConfigInvalid) as refused:
-        ServiceSettings.from_environment(wrong)
-    assert len(refused.value.mistakes) == 2
-    assert "TENURE_SHUTDOWN_TIMEOUT_SECONDS" in str(refused.value)
-    assert "hunter2" not in str(refused.value)
 
 
 async def test_the_report_does_not_blame_the_heartbeat_or_a_server_for_waiting(autojump_clock: MockClock) -> None:

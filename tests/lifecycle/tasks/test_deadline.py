@@ -71,7 +71,6 @@ def test_kill_cancels_work_immediately_and_preserves_cleanup_time() -> None:
     deadline.freeze(0.0, 10.0, "signal")
     assert deadline.kill(2.0)
     assert (deadline.work, deadline.end) == (2.0, 10.0)
-    assert not deadline.is_past_end(2.0)
 
 
 def test_kill_is_not_a_timeout_before_the_final_deadline() -> None:

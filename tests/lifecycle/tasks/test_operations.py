@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import itertools
-import logging
 import random
 from collections.abc import Awaitable, Callable
 from math import inf, nan
@@ -26,7 +25,6 @@ from lifecycle import (
     TaskDidNotComplete,
     TaskGroup,
     TaskHandle,
-    TaskKind,
     open_runtime,
 )
 from lifecycle._tasks._operation import OperationOutcomes
@@ -308,8 +306,6 @@ async def test_wait_with_the_wrong_owner_leaves_the_operation_open() -> None:
         waits: list[Callable[[], Awaitable[object]]] = [
             lambda: operation.wait(two, 1),
             lambda: operation.wait_until(two, trio.current_time()),
-            lambda: operation.cancel_and_wait(two, 1),
-            lambda: operation.cancel_and_wait_until(two, trio.current_time()),
             lambda: operation.close_and_wait(two, trio.current_time(), trio.current_time()),
         ]
         for wait in waits:
@@ -318,7 +314,8 @@ async def test_wait_with_the_wrong_owner_leaves_the_operation_open() -> None:
         assert not operation.cancelled
         second = one.spawn_operation(operation, forever)  # admission is open
         assert (operation.active, two.task_count) == (2, 0)
-        assert await operation.cancel_and_wait(one, 1)
+        operation.cancel()
+        assert await operation.wait(one, 1)
         assert (operation_task.outcome, second.outcome) == ("cancelled", "cancelled")
 
 
@@ -335,7 +332,6 @@ async def test_rejected_submission_does_not_bind_an_owner() -> None:
 
 @pytest.mark.row("runtime:R44")
 async def test_rejected_submissions_change_no_counters(autojump_clock: trio.testing.MockClock) -> None:
-    seen: list[object] = []
     async with open_runtime() as context:
         group = context.component("part").group
         refused: list[tuple[Operation, str]] = [
@@ -346,7 +342,6 @@ async def test_rejected_submissions_change_no_counters(autojump_clock: trio.test
         refused[0][0].close_admission()
         refused[1][0].cancel()
         for operation, why in refused:
-            operation.observe(lambda kind, outcome: seen.append((kind, outcome)))
             for start in (group.spawn_operation, group.spawn_draining_operation):
                 with pytest.raises(OperationalError, match=r"The operation .* accepts no new tasks") as caught:
                     start(operation, forever)
@@ -359,19 +354,16 @@ async def test_rejected_submissions_change_no_counters(autojump_clock: trio.test
         with pytest.raises(GroupClosed):
             closed.spawn_operation(operation, forever)
         assert operation.outcomes.total == operation.active == 0
-        assert (group.task_count, group.outcomes.total, seen) == (0, 0, [])
+        assert (group.task_count, group.outcomes.total) == (0, 0)
 
 
 @pytest.mark.row("runtime:R44")
 async def test_submissions_rejected_by_a_poisoned_or_foreign_group_change_no_counters(
     autojump_clock: MockClock,
 ) -> None:
-    seen: list[object] = []
     async with open_component() as part:
         other = part.component("other").group
         operation, late = Operation(), Operation()
-        for each in (operation, late):
-            each.observe(lambda kind, outcome: seen.append((kind, outcome)))
         task = part.group.spawn_operation(operation, trio.sleep, 1)
         for start in (other.spawn_operation, other.spawn_draining_operation):
             with pytest.raises(ContractViolation, match="belongs to group"):
@@ -387,52 +379,11 @@ async def test_submissions_rejected_by_a_poisoned_or_foreign_group_change_no_cou
         assert operation.outcomes == OperationOutcomes(completed=1)
         assert late.outcomes == OperationOutcomes()
         assert other.outcomes == Outcomes()
-    assert seen == [("operation", "completed")]
 
 
 async def test_nan_deadline_is_rejected() -> None:
     with pytest.raises(ContractViolation):
         Operation(nan)
-
-
-@pytest.mark.row("runtime:R45")
-async def test_relabeled_operation_shares_its_state(autojump_clock: trio.testing.MockClock) -> None:
-    seen: list[tuple[TaskKind, str]] = []
-    async with open_runtime() as context:
-        group = context.component("part").group
-        one = Operation(trio.current_time() + 9, "worker")
-        one.observe(lambda kind, outcome: seen.append((kind, outcome)))
-        two = one.with_kind("blocking")
-        assert (one.kind, two.kind, two.deadline) == ("worker", "blocking", one.deadline)
-        tasks = [group.spawn_operation(one, forever), group.spawn_operation(two, trio.sleep, 1)]
-        assert [task.kind for task in tasks] == ["worker", "blocking"]
-        assert one.active == two.active == 2
-        await tasks[1].wait()
-        assert one.outcomes == two.outcomes == OperationOutcomes(completed=1)
-        assert two.tighten(trio.current_time() + 5)
-        assert one.deadline == two.deadline
-        two.cancel()
-        assert one.cancelled
-        assert await tasks[0].wait() == "cancelled"
-        with pytest.raises(OperationalError, match=r"The operation .* accepts no new tasks"):
-            group.spawn_operation(one, forever)
-    assert seen == [("blocking", "completed"), ("worker", "cancelled")]
-
-
-async def test_deadline_tightens_for_running_tasks_and_never_extends(
-    autojump_clock: trio.testing.MockClock,
-) -> None:
-    async with open_runtime() as context:
-        group = context.component("part").group
-        operation = Operation(trio.current_time() + 10)
-        task = group.spawn_operation(operation, forever)
-        assert not operation.tighten(trio.current_time() + 11)
-        assert not operation.tighten(nan)
-        assert operation.tighten(trio.current_time() + 2)
-        begun = trio.current_time()
-        assert await task.wait() == "cancelled"
-        assert trio.current_time() - begun == 2
-    assert operation.outcomes == OperationOutcomes(deadline_exceeded=1)
 
 
 # -- outcome counts
@@ -443,16 +394,10 @@ async def test_deadline_tightens_for_running_tasks_and_never_extends(
 async def test_outcome_counts_sum_to_accepted_tasks(seed: int, autojump_clock: trio.testing.MockClock) -> None:
     rng = random.Random(seed)
     accepted = 0
-    counts: dict[str, int] = {}
     async with open_runtime() as context:
         group = context.component("part").group
         operation = Operation(trio.current_time() + rng.uniform(2, 6))
 
-        def count(_: TaskKind, outcome: str) -> None:
-            counts[outcome] = counts.get(outcome, 0) + 1
-            assert operation.outcomes.total == sum(counts.values())
-
-        operation.observe(count)
         tasks: list[TaskHandle[None]] = []
         for _ in range(200):
             style = rng.choice([group.spawn_operation, group.spawn_draining_operation])
@@ -472,7 +417,6 @@ async def test_outcome_counts_sum_to_accepted_tasks(seed: int, autojump_clock: t
             group.cancel()
         await operation.wait(group, 20)
         assert operation.outcomes.total == accepted == group.outcomes.total
-        assert sum(counts.values()) == accepted
     assert accepted > 5
 
 
@@ -493,25 +437,6 @@ async def test_a_task_that_ends_in_its_first_step_or_raises_is_counted_once() ->
             assert operation.outcomes == OperationOutcomes(completed=1, panicked=1)
             assert group.state == "poisoned"
             assert group.outcomes.panicked == 1
-
-
-@pytest.mark.actor_system(unread_failures=RuntimeError)
-async def test_observer_error_is_logged_and_the_task_still_finishes(
-    caplog: pytest.LogCaptureFixture,
-) -> None:
-    def observe(kind: TaskKind, outcome: str) -> None:
-        raise RuntimeError("planted")
-
-    async with open_runtime() as context:
-        group = context.component("part").group
-        operation = Operation()
-        operation.observe(observe)
-        task = group.spawn_operation(operation, trio.lowlevel.checkpoint)
-        assert await operation.wait(group, 60)
-        assert await task.wait() == "completed"
-        assert (group.state, group.task_count) == ("open", 0)
-    (record,) = [record for record in caplog.records if record.levelno >= logging.ERROR]
-    assert "/part/checkpoint" in record.getMessage()
 
 
 @pytest.mark.row("runtime:R50")
@@ -535,9 +460,11 @@ async def test_all_waits_return_after_task_records_are_removed() -> None:
         two, tasks = begin(trio.lowlevel.checkpoint)
         assert await after(two, tasks, two.wait_until(group, later)) is True
         three, tasks = begin(forever)
-        assert await after(three, tasks, three.cancel_and_wait(group, 60)) is True
+        three.cancel()
+        assert await after(three, tasks, three.wait(group, 60)) is True
         four, tasks = begin(forever)
-        assert await after(four, tasks, four.cancel_and_wait_until(group, later)) is True
+        four.cancel()
+        assert await after(four, tasks, four.wait_until(group, later)) is True
         five, tasks = begin(forever)
         now = trio.current_time()
         assert await after(five, tasks, five.close_and_wait(group, now, later)) == OperationEnd("abort_confirmed")
@@ -606,12 +533,12 @@ async def test_wait_continues_when_a_finishing_task_spawns_another(
         group = await in_group(context)
         operation = Operation()
 
-        def observe(kind: TaskKind, outcome: str) -> None:
-            if operation.outcomes.total < 3:
-                group.spawn_operation(operation, trio.sleep, 1)
+        async def spawn_next(left: int) -> None:
+            await trio.sleep(1)
+            if left:
+                group.spawn_operation(operation, spawn_next, left - 1)
 
-        operation.observe(observe)
-        group.spawn_operation(operation, trio.sleep, 1)
+        group.spawn_operation(operation, spawn_next, 2)
         assert await operation.wait(group, 60)
         assert operation.outcomes == OperationOutcomes(completed=3)
         assert trio.current_time() == 3
@@ -637,18 +564,20 @@ async def test_wait_returns_at_its_deadline_with_the_task_still_listed(
         assert trio.current_time() == end
         assert group.contains(stuck)
         assert operation.active == 1
-        assert await operation.cancel_and_wait_until(group, end + 60)
+        operation.cancel()
+        assert await operation.wait_until(group, end + 60)
         assert stuck.outcome == "aborted"
 
 
-async def test_cancel_and_wait_closes_cancels_and_waits(autojump_clock: trio.testing.MockClock) -> None:
+async def test_cancel_ends_only_the_tasks_of_the_operation(autojump_clock: trio.testing.MockClock) -> None:
     async with open_runtime() as context:
         group = await in_group(context)
         operation = Operation()
         others = group.spawn_service(forever)
         tasks = [group.spawn_operation(operation, forever) for _ in range(3)]
         begun = trio.current_time()
-        assert await operation.cancel_and_wait(group, 5)
+        operation.cancel()
+        assert await operation.wait(group, 5)
         assert trio.current_time() == begun
         assert [task.outcome for task in tasks] == ["cancelled"] * 3
         assert operation.outcomes == OperationOutcomes(cancelled=3)
@@ -718,37 +647,3 @@ async def test_cancelled_wait_leaves_the_operation_unchanged(autojump_clock: tri
 
 
 # -- the observer
-
-
-@pytest.mark.row("runtime:R52")
-async def test_observer_must_be_attached_once_before_the_first_submission() -> None:
-    async with open_runtime() as context:
-        group = await in_group(context)
-        seen: list[object] = []
-        operation = Operation()
-        operation.observe(lambda kind, outcome: seen.append((kind, outcome)))
-        with pytest.raises(ContractViolation, match=r"Call observe\(\) once") as caught:
-            operation.observe(print)
-        assert "already has an observer" in str(caught.value)
-        await group.spawn_operation(operation, trio.lowlevel.checkpoint).wait()
-        assert seen == [("operation", "completed")]
-
-        used = Operation()
-        group.spawn_operation(used, trio.lowlevel.checkpoint)
-        with pytest.raises(ContractViolation, match=r"Call observe\(\) once") as caught:
-            used.observe(print)
-        assert "already has tasks" in str(caught.value)
-
-        tried = Operation()
-        tried.close_admission()
-        with pytest.raises(OperationalError, match=r"The operation .* accepts no new tasks"):
-            group.spawn_operation(tried, forever)
-        with pytest.raises(ContractViolation, match=r"Call observe\(\) once"):
-            tried.with_kind("worker").observe(print)
-
-        closed, refused = context.component("closed").group, Operation()
-        closed.close()
-        with pytest.raises(GroupClosed):
-            closed.spawn_operation(refused, forever)
-        with pytest.raises(ContractViolation, match=r"Call observe\(\) once"):
-            refused.observe(print)

@@ -236,7 +236,7 @@ async def test_task_is_released_and_unregistered_before_waiters_wake() -> None:
 @pytest.mark.row("runtime:R23")
 @pytest.mark.parametrize("end", ["completed", "aborted", "panicked"])
 @pytest.mark.parametrize("style", ["plain", "cancellable", "operation"])
-async def test_wait_task_returns_after_permits_are_freed_and_the_record_is_gone(end: str, style: str) -> None:
+async def test_wait_returns_after_permits_are_freed_and_the_record_is_gone(end: str, style: str) -> None:
     async with open_component() as part:
         group, budget, done = part.group, part.budget.child("mine", count=1), trio.Event()
 
@@ -255,7 +255,7 @@ async def test_wait_task_returns_after_permits_are_freed_and_the_record_is_gone(
         seen: list[object] = []
 
         async def look() -> None:
-            assert await group.wait_task(task, 60)
+            await task.wait()
             seen.append((budget.snapshot().current_count, group.contains(task), group.task_count, operation.active))
             seen.append((task.outcome, group.outcomes.total))
 
@@ -286,13 +286,11 @@ async def test_the_record_of_a_task_is_kept_while_it_cleans_up(autojump_clock: t
         assert group.abort(task)
         await trio.testing.wait_all_tasks_blocked()
         assert group.contains(task)
-        for within in (0, -1):
-            assert not await group.wait_task(task, within)
-            assert not await group.abort_and_wait(task, within)
+        assert not task.ended
         now = group.shutdown_now()
         assert now.totals() == Outcomes(leaked=1, timed_out=1)
         assert [left.path for left in now.remaining] == ["/part/cleans_up"]
-        assert await group.wait_task(task, 60)
+        await task.wait()
         assert not group.contains(task)
         assert task.outcome == "aborted"
         assert (await group.shutdown(1)).totals() == Outcomes(aborted=1)  # better than the one before
@@ -303,17 +301,12 @@ async def test_group_does_not_recognize_a_task_of_another_group(autojump_clock: 
     async with open_runtime() as context:
         one, two = context.component("same").group, context.component("same").group
         task = two.spawn(forever)
-        begun = trio.current_time()
         assert not one.contains(task)
         assert not one.abort(task)
-        assert not await one.wait_task(task, 60)
-        assert not await one.abort_and_wait(task, 60)
-        assert trio.current_time() == begun
         assert two.contains(task)
         assert task.outcome is None
         task.cancel()
         await task.wait()
-        assert not await one.wait_task(task, 60)  # still unknown to this group after it finishes
 
 
 @pytest.mark.row("runtime:R27")
@@ -322,18 +315,9 @@ async def test_a_task_that_has_ended_needs_no_wait_and_cannot_be_aborted() -> No
         group = context.component("part").group
         task = group.spawn(answer, 1)
         await task.wait()
-        assert await group.wait_task(task, 0)
-        assert not await group.abort_and_wait(task, 60)
+        assert await task.wait() == "completed"
         assert not group.abort(task)
         assert group.outcomes == Outcomes(completed=1)
-
-
-async def test_abort_and_wait_returns_after_the_coroutine_exits() -> None:
-    async with open_runtime() as context:
-        group = context.component("part").group
-        task = group.spawn(forever)
-        assert await group.abort_and_wait(task, 60)
-        assert task.outcome == "aborted"
 
 
 # -- cancel and close

@@ -5,7 +5,6 @@ from __future__ import annotations
 import random
 from typing import TYPE_CHECKING, Literal
 
-import attrs
 import pytest
 import trio
 import trio.testing
@@ -24,7 +23,7 @@ from lifecycle import (
 from tests._scale import scaled
 
 if TYPE_CHECKING:
-    from lifecycle import ServiceContext, TaskGroup, TaskHandle, TaskKind
+    from lifecycle import ServiceContext, TaskGroup, TaskHandle
 
 Style = Literal["soon", "plain", "service", "cancellable", "operation", "draining"]
 Body = Literal[
@@ -32,7 +31,7 @@ Body = Literal[
 ]
 Act = Literal[
     "component", "wait", "cancel task", "abort", "cancel group", "close", "kill", "shutdown", "shutdown now",
-    "cancel operation", "tighten", "close operation", "wait operation",
+    "cancel operation", "close operation", "wait operation",
 ]  # fmt: skip
 Step = tuple[Literal["start"], Style, Body, int] | tuple[Literal["act"], Act, int]
 
@@ -42,7 +41,7 @@ BODIES: tuple[Body, ...] = (
 )  # fmt: skip
 ACTS: tuple[Act, ...] = (
     "component", "wait", "cancel task", "abort", "cancel group", "close", "kill", "shutdown", "shutdown now",
-    "cancel operation", "tighten", "close operation", "wait operation",
+    "cancel operation", "close operation", "wait operation",
 )  # fmt: skip
 
 steps = st.lists(
@@ -90,21 +89,14 @@ class Model:
         self.handles: list[TaskHandle[int]] = []
         self.accepted = 0
         self.accepted_by: dict[int, int] = {}
-        self.observed: dict[int, int] = {}
         for _ in range(3):
             self.add_operation()
 
     def add_operation(self) -> None:
         number = len(self.operations)
 
-        def observe(_: TaskKind, outcome: str) -> None:
-            self.observed[number] += 1
-            assert outcome in {field.name for field in attrs.fields(type(operation.outcomes))}
-            assert operation.outcomes.total == self.observed[number]
-
         operation = Operation(trio.current_time() + 5 + number)
-        operation.observe(observe)
-        self.accepted_by[number] = self.observed[number] = 0
+        self.accepted_by[number] = 0
         self.operations.append(operation)
 
     def start(self, style: Style, body: Body, number: int) -> None:
@@ -145,7 +137,9 @@ class Model:
         elif act == "abort" and handle is not None:
             ended = handle.ended
             assert handle.group.contains(handle) is not ended
-            assert await handle.group.abort_and_wait(handle, number) is (not ended and handle.ended)
+            assert handle.group.abort(handle) is not ended
+            with trio.move_on_after(number):
+                await handle.wait()
         elif act == "cancel group":
             context.group.cancel()
         elif act == "close":
@@ -158,8 +152,6 @@ class Model:
             self.contexts[-1].group.shutdown_now()
         elif act == "cancel operation":
             operation.cancel()
-        elif act == "tighten":
-            operation.tighten(trio.current_time() + number)
         elif act == "close operation":
             operation.close_admission()
         elif act == "wait operation":

@@ -16,7 +16,7 @@ import trio.testing
 from actors.testing import eventually
 from lifecycle import RuntimeConfig, ServiceContext, ServiceLifecycle, open_runtime
 from tests.transport.http._client import Reply, ask, connect, read_all, request, talk
-from transport import AdminTokenRefused, HttpSettings, HttpSettingsInvalid, ListenFailed, ProbeServer, TransportError
+from transport import AdminTokenRefused, HttpSettings, ListenFailed, ProbeServer, TransportError
 
 QUIET = RuntimeConfig(signals=False, shutdown_within=10)
 TOKEN = "correct-horse-battery"
@@ -301,23 +301,6 @@ async def test_probes_default_to_loopback(token: Path, caplog: pytest.LogCapture
         await probe.bind()
         probe.close()
     assert "is sent unencrypted" in caplog.text
-
-
-async def test_probe_server_from_environment(token: Path) -> None:
-    service = ServiceLifecycle()
-    assert ProbeServer.from_environment(service, {}) is None
-    assert ProbeServer.from_environment(service, {"TENURE_HEALTH_BIND": " "}) is None
-    environ = {"TENURE_HEALTH_BIND": "127.0.0.1:0", "TENURE_ADMIN_TOKEN_FILE": str(token)}
-    page = {"/hello": lambda: (200, "text/plain", b"hello")}
-    probe = ProbeServer.from_environment(service, environ, pages=page)
-    assert probe is not None
-    async with open_runtime(QUIET) as context:
-        await service.start(context, probe)
-        assert (await ask(probe, "GET", "/hello")).body == b"hello"
-        assert (await ask(probe, "POST", "/drainz")).status == 401
-    for address in ("8080", "name.invalid:8080", "127.0.0.1:", "127.0.0.1:x", "127.0.0.1:99999", ":80", "::1"):
-        with pytest.raises(HttpSettingsInvalid):
-            ProbeServer.from_environment(service, {"TENURE_HEALTH_BIND": address})
 
 
 # -- shutdown
