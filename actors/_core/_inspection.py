@@ -35,7 +35,7 @@ SAMPLE_BATCH: Final = 100
 MAX_ACTORS = 100_000
 
 _FRAMEWORK_FRAMES = tuple(
-    os.path.join("actors", "_core", name) for name in (f"_runner{os.sep}", "_body.py:", "_loop.py:")
+    os.path.join(os.path.dirname(__file__), name) for name in (f"_runner{os.sep}", "_body.py:", "_loop.py:")
 )
 """Files whose frames appear in every actor's stack and are omitted from dumps."""
 
