@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, Protocol, TypeVar
+from typing import TYPE_CHECKING, Final, TypeVar
 
 import trio
 
@@ -13,33 +13,13 @@ from ._supervision._backoff import Backoff
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
-    from random import Random
 
-    from leases import CoordinationStore
-    from lifecycle._util._rate_limited_log import RateLimitedLog
-    from lifecycle._util._wall_clock import WallClock
+    from ._store_context import StoreContext
 
 T = TypeVar("T")
 
 BACKOFF: Final = Backoff(0.02, max=1.0, jitter=0.5)
 _CHANNEL_BACKOFF: Final = Backoff(0.02, max=2.0, jitter=0.5)
-
-
-class StoreContext(Protocol):
-    """A process's store, with the clock, randomness and log of its work there. An app's `cluster` is its name."""
-
-    @property
-    def control(self) -> CoordinationStore: ...
-    @property
-    def clock(self) -> WallClock: ...
-    @property
-    def random(self) -> Random: ...
-    @property
-    def warnings(self) -> RateLimitedLog: ...
-    @property
-    def cluster(self) -> str: ...
-    @property
-    def instance(self) -> str: ...
 
 
 class CallRetry:

@@ -10,6 +10,7 @@ import attrs
 import trio
 
 from actors import ActorMetrics
+from actors._queue_metrics import QueueMetrics
 from lifecycle import DiagnosticsSources, GroupClosed, GroupPoisoned, RuntimeMetrics
 from lifecycle._metrics._collector import MetricsHandler
 from lifecycle._metrics._discovery import observer_variable
@@ -80,9 +81,7 @@ class _Components:
 
                     stack.enter_context(self.merged.including(LeaseMetrics(component)))
                 case "channels":
-                    from actors.mq import ChannelMetrics
-
-                    stack.enter_context(self.merged.including(ChannelMetrics(component)))
+                    stack.enter_context(self.merged.including(QueueMetrics(component)))
                 case "entities":
                     from actors.entities import EntityMetrics
 

@@ -15,7 +15,6 @@ from actors._workers._handler import JobHandler
 from actors._workers._process import Attempt
 from actors.app._current import CURRENT, JobAttempt, call_as
 from actors.app._info import utc_time
-from actors.mq import PayloadDamaged
 from lifecycle import leaves
 from lifecycle._util._error_observers import report_caught
 from lifecycle._util._event_loop import ASYNCIO_ON_TRIO
@@ -273,8 +272,10 @@ def leave_for_another(run: WorkerRun, label: str, error: UnknownFields | OtherFu
 
 
 def arguments_of(data: bytes) -> dict[str, bytes]:
-    """Return the arguments in a job's row. Raises `PayloadDamaged`."""
+    """Return the arguments in a job's row. Raises `ValueError`."""
     try:
         return _decode(data)
     except msgspec.MsgspecError as error:
-        raise PayloadDamaged(f"it is not a job; only enqueue() may write to a job's queue ({error})") from None
+        raise ValueError(
+            f"Cannot read the stored arguments: it is not a job; only enqueue() may write to a job's queue ({error})"
+        ) from None

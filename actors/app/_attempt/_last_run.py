@@ -24,7 +24,7 @@ from lifecycle._util._struct import Struct
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
 
-    from actors._store_retry import StoreContext
+    from actors._store_context import StoreContext
     from leases import CoordinationStore
 
     from ._outcome import Outcome

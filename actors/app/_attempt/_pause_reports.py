@@ -17,7 +17,7 @@ from leases import LeasesError
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from actors._store_retry import StoreContext
+    from actors._store_context import StoreContext
     from actors._workers._pause import Pause
     from leases import CoordinationStore
 

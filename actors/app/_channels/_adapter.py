@@ -4,113 +4,103 @@ from __future__ import annotations
 
 from contextlib import suppress
 from math import inf
-from typing import TYPE_CHECKING, Final, NamedTuple, final
+from typing import TYPE_CHECKING, Final, final
 
-from actors.mq import ChannelNotFound, FailedMessage, NoMessage
-from actors.mq._job_queues._admin import channel_letters, finish_import, purge_channel, redrive_channel
+from actors.mq import ConsumerPresent, FailedMessage, NoMessage
+from actors.mq._job_queues._admin import channel_letters, purge_channel, redrive_channel
 from actors.mq._job_queues._conversion import ID_HEADER
+from actors.mq._open import borrowing
+from actors.mq._payload._codec import SECRET_HEADER
+from actors.mq._stats._inspector import ChannelInspector
+
+from ._values import FIRST_LETTER, ChannelCounts, Letter, LettersInUse
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from actors._job_table._protocol import JobStore
-    from actors.app._queues import JobRequest
-    from actors.mq import ChannelClient, ChannelSnapshot
+    from actors._store_context import StoreContext
+    from actors.mq import ChannelSnapshot
 
 _PAGE: Final = 200
-FIRST_LETTER: Final = (0, "")
-"""The position before all dead letters."""
-
-
-class ChannelCounts(NamedTuple):
-    """The jobs in one channel. All that are unfinished and not running count as waiting."""
-
-    waiting: int = 0
-    running: int = 0
-    failed: int = 0
-    finished: int = 0
-    oldest: float | None = None
-    """The most seconds for which a job that is waiting or running has been due."""
-    workers: tuple[str, ...] = ()
 
 
 @final
 class ChannelJobs:
-    """The jobs in the channels of the app that is the cluster of `client`. All methods raise store errors.
+    """The jobs in the channels of an app's cluster. All methods raise store errors.
 
     Jobs move only from a channel to the table, so a caller that handles the channel first misses none.
     """
 
-    def __init__(self, client: ChannelClient) -> None:
-        self.stores = client.stores
-        self._client = client
-        self._inspector = client.stores.directory.inspector
+    def __init__(self, stores: StoreContext) -> None:
+        self._stores = stores
+        self._inspector = ChannelInspector(stores.control, stores.cluster, stores.clock.now)
 
     async def counts(self, concurrency: Mapping[str, int]) -> dict[str, ChannelCounts]:
         """Return all channels by name. `concurrency` has that of the known jobs. Each channel takes about ten calls."""
         found = await self._inspector.channels()
         return {each.name: _counts(each, concurrency.get(each.name, inf)) for each in found if each.name is not None}
 
-    async def unfinished(self, queue: str) -> tuple[int, float | None]:
-        """Return the number of a channel's unfinished jobs, and `ChannelCounts.oldest`."""
-        with suppress(ChannelNotFound):
-            found = await self._inspector.channel(queue)
-            return found.messages, found.oldest
-        return 0, None
-
-    async def revision(self) -> int:
-        """Return the store's revision. The position of a later dead letter begins with a higher one."""
-        return (await self.stores.control.range(f"apps/{self.stores.cluster}/", limit=1, keys_only=True)).revision
-
-    async def letters(
-        self, queue: str, limit: int, after: tuple[int, str]
-    ) -> list[tuple[tuple[int, str], FailedMessage]]:
-        """Return a page of a channel's failed jobs with their positions, oldest first. The last page is empty."""
+    async def letters(self, queue: str, limit: int, after: tuple[int, str]) -> list[Letter]:
+        """Return a page of a channel's failed jobs, oldest first. The last page is empty."""
         last = FailedMessage("", None, {}, None, None, "", after)
-        page, _ = await channel_letters(self.stores, await self._inspector.named(queue), limit, last)
-        return [(each.position_, each) for each in page if isinstance(each.position_, tuple)]
+        async with borrowing(self._stores) as context:
+            page, _ = await channel_letters(context, await self._inspector.named(queue), limit, last)
+        return [*map(_letter, page)]
 
-    async def letters_with_id(self, queue: str, id: str) -> list[FailedMessage]:
+    async def letters_with_id(self, queue: str, id: str) -> list[Letter]:
         """Return the dead letters that have this job id or message id. A crash can leave several.
 
         A channel has no index, so all of its dead letters are read.
         """
-        found, after = list[FailedMessage](), FIRST_LETTER
+        found, after = list[Letter](), FIRST_LETTER
         while page := await self.letters(queue, _PAGE, after):
-            found += [letter for _, letter in page if id in (letter.id, letter.headers.get(ID_HEADER))]
-            after = page[-1][0]
+            found += [letter for letter in page if id in (letter.id, letter.job_id)]
+            after = page[-1].position
         return found
 
-    async def change(self, queue: str, letters: Sequence[str], *, retry: bool) -> tuple[int, bool]:
-        """Retry or else discard dead letters by their ids. Return their number, and whether one did not fit.
+    async def change(self, queue: str, letters: Sequence[Letter], *, retry: bool) -> tuple[int, bool]:
+        """Retry or else discard dead letters. Return their number, and whether one did not fit.
 
-        Raises `ConsumerPresent` while another process reads the dead letters.
+        Raises `LettersInUse`.
         """
-        count, action = 0, redrive_channel if retry else purge_channel
-        channel = await self._inspector.named(queue) if letters else None
+        count, channel = 0, await self._inspector.named(queue) if letters else None
         for letter in letters:
             with suppress(NoMessage):
-                if (changed := await action(self.stores, channel, letter)) == 0 and retry:
+                if (changed := await self._change(channel, letter.id, retry=retry)) == 0 and retry:
                     return count, True
                 count += changed or 0
         return count, False
 
-    async def change_all(self, queue: str, table: JobStore | None, *, retry: bool) -> tuple[int, bool]:
-        """Like `change`, for all. It also releases the rows that an interrupted import holds in `table`."""
-        channel, count, is_full = await self._inspector.named(queue), 0, False
-        if channel is not None:
-            revision = await self.revision()
-            count = await (redrive_channel if retry else purge_channel)(self.stores, channel, None) or 0
-            is_full = retry and any(first <= revision for (first, _), _ in await self.letters(queue, 1, FIRST_LETTER))
-        if table is not None:
-            await finish_import(self.stores, table, queue)
-        return count, is_full
+    async def change_all(self, queue: str, revision: int, *, retry: bool) -> tuple[int, bool]:
+        """Like `change`, for all. A letter that is left did not fit, unless it has failed since `revision`."""
+        if (channel := await self._inspector.named(queue)) is None:
+            return 0, False
+        count = await self._change(channel, None, retry=retry) or 0
+        left = await self.letters(queue, 1, FIRST_LETTER) if retry else []
+        return count, any(letter.position[0] <= revision for letter in left)
 
-    async def put(self, request: JobRequest, capacity: int) -> None:
-        """Store one job through a producer of its own. Raises channel errors too."""
-        from ._queues import put_once
+    async def _change(self, channel: int | None, letter_id: str | None, *, retry: bool) -> int | None:
+        try:
+            async with borrowing(self._stores) as context:
+                return await (redrive_channel if retry else purge_channel)(context, channel, letter_id)
+        except ConsumerPresent as error:
+            raise LettersInUse(str(error)) from error
 
-        await put_once(self._client, request, capacity)
+
+def _letter(message: FailedMessage) -> Letter:
+    assert isinstance(message.position_, tuple)
+    info = message.fate
+    return Letter(
+        position=message.position_,
+        id=message.id,
+        job_id=str(message.headers.get(ID_HEADER, message.id)),
+        put_at=message.put_at,
+        payload=message.payload,
+        secret=str(message.headers.get(SECRET_HEADER, "")),
+        error=message.problem or ("" if info is None else info.error or info.reason),
+        location="" if info is None else info.location,
+        failures=0 if info is None else info.deliveries,
+    )
 
 
 def _counts(channel: ChannelSnapshot, concurrency: float) -> ChannelCounts:

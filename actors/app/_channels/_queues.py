@@ -10,7 +10,7 @@ import threading
 import time
 from collections import defaultdict
 from concurrent.futures import Future
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from contextvars import Context
 from functools import partial
 from math import inf
@@ -29,7 +29,7 @@ from actors.app._queues import (
     refusal_on_etcd,
 )
 from actors.app._registry._definition import CRON_PREFIX
-from actors.mq import ChannelError, ChannelSettings, ClientClosed, PutInterrupted, open_channels
+from actors.mq import ChannelError, ChannelNotFound, ChannelSettings, ClientClosed, PutInterrupted, open_channels
 from actors.mq._job_queues._conversion import ID_HEADER, ORIGIN_HEADER, TIME_HEADER, TRACE_HEADER
 from actors.mq._payload._codec import SECRET_HEADER
 from leases import LeasesError, StoreUnavailable
@@ -40,8 +40,9 @@ from lifecycle._util._logs import get_logger
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from actors._store_context import StoreContext
     from actors.app._queues import JobRequest
-    from actors.app._registry._definition import Registry
+    from actors.app._registry._definition import JobDefinition, Registry
     from actors.mq import ChannelClient, ChannelOptions, Producer
 
 IDLE_TIMEOUT: Final = 60.0
@@ -55,9 +56,9 @@ _lock = threading.Lock()
 _senders: Final[dict[tuple[Registry, str], _Sender]] = {}
 
 
-def channel_options(client: ChannelClient, channel: str, capacity: int) -> ChannelOptions:
+def channel_options(stores: StoreContext, channel: str, capacity: int) -> ChannelOptions:
     """Return the settings of a job's channel. A schedule's has one consumer at a time, so its runs cannot overlap."""
-    is_schedule, ttl = channel.startswith(CRON_PREFIX), failover_time(client.stores.control)
+    is_schedule, ttl = channel.startswith(CRON_PREFIX), failover_time(stores.control)
     return {"kind": "mpsc" if is_schedule else "mpmc", "ttl": ttl, "retention": inf, "capacity": capacity}
 
 
@@ -66,7 +67,8 @@ class ChannelQueues(JobQueues):
     """The producers of an app's channels. Each is opened when it is first needed, and again if it has closed."""
 
     def __init__(self, client: ChannelClient, registry: Registry) -> None:
-        super().__init__(client)
+        super().__init__(client.stores)
+        self._client = client
         self._registry = registry
         self._producers: dict[str, Producer] = {}
         self._opening = defaultdict[str, trio.Lock](trio.Lock)
@@ -78,7 +80,7 @@ class ChannelQueues(JobQueues):
             with trio.move_on_after(ENQUEUE_TIMEOUT) as scope:
                 await self._producer(job.channel)
             if scope.cancelled_caught:
-                uid, problem = self.client.stores.control.uid, f"no reply within {ENQUEUE_TIMEOUT:g} s"
+                uid, problem = self.stores.control.uid, f"no reply within {ENQUEUE_TIMEOUT:g} s"
                 raise self._open_errors.get(job.channel) or StoreUnavailable(uid, "open", problem)
 
     async def enqueue(self, request: JobRequest, within: float = ENQUEUE_TIMEOUT) -> None:
@@ -88,7 +90,7 @@ class ChannelQueues(JobQueues):
         with trio.move_on_after(within):
             try:
                 producer = await self._producer(request.channel)
-                headers, delay = _schedule(request, self.client.stores.clock.now())
+                headers, delay = _schedule(request, self.stores.clock.now())
                 await producer.put(request.arguments, headers=headers, delay=delay, priority=request.priority)
                 return
             except trio.Cancelled as cancelled:
@@ -96,13 +98,19 @@ class ChannelQueues(JobQueues):
                 raise
             except (ChannelError, LeasesError) as error:
                 raise request.failure(str(error), may_be_stored=_is_in_doubt(error.__cause__)) from error
-        retry = EnqueueRetry([request], self._registry, self.client.stores.control.uid)
+        retry = EnqueueRetry([request], self._registry, self.stores.control.uid)
         retry.may_be_stored, retry.error = _is_in_doubt(cause), self._open_errors.get(request.channel)
         retry.is_full = producer is not None and producer.is_full_ and not retry.may_be_stored
         raise retry.timed_out() from retry.error
 
     async def enqueue_all(self, requests: Sequence[JobRequest]) -> list[str]:
         raise refusal_on_etcd(requests[0])
+
+    async def unfinished(self, job: JobDefinition) -> tuple[int, float | None]:
+        with suppress(ChannelNotFound):
+            found = await self._client.channel(job.channel)
+            return found.messages, found.oldest
+        return 0, None
 
     async def _producer(self, channel: str) -> Producer:
         """Return an open producer, retrying through outages. Raises channel errors and permanent store errors."""
@@ -118,25 +126,25 @@ class ChannelQueues(JobQueues):
                     if error.is_permanent_:
                         raise
                     self._open_errors[channel] = error
-                    retry = retry or StoreRetry(self.client.stores, repr(channel), "enqueue jobs")
+                    retry = retry or StoreRetry(self.stores, repr(channel), "enqueue jobs")
                     await retry.wait(error)
         if retry is not None:
             retry.reset()
         return producer
 
     async def _open(self, channel: str) -> Producer:
-        options = channel_options(self.client, channel, self._registry.capacity(channel))
+        options = channel_options(self.stores, channel, self._registry.capacity(channel))
         try:
-            return await self.client.open_tolerant_producer_(channel, ChannelSettings.of(options))
+            return await self._client.open_tolerant_producer_(channel, ChannelSettings.of(options))
         except ActorError as error:
             if isinstance(error, ChannelError):
                 raise
-            raise ClientClosed(self.client.stores.instance) from error  # The system is shutting down.
+            raise ClientClosed(self.stores.instance) from error  # The system is shutting down.
 
 
 async def put_once(client: ChannelClient, request: JobRequest, capacity: int) -> None:
     """Store one job without a running app. Raises channel and store errors."""
-    settings = ChannelSettings.of(channel_options(client, request.channel, capacity))
+    settings = ChannelSettings.of(channel_options(client.stores, request.channel, capacity))
     async with aclosing(await client.open_tolerant_producer_(request.channel, settings)) as producer:
         headers, delay = _schedule(request, client.stores.clock.now())
         await producer.put(request.arguments, headers=headers, delay=delay, priority=request.priority)

@@ -39,7 +39,7 @@ class JobWorker(AttemptWorker[Message], ChannelWorker):
     _receives_crashed: ClassVar[bool] = True
 
     def __init__(self, client: ChannelClient, job: JobDefinition, runner: Runner) -> None:
-        options = channel_options(client, job.channel, job.capacity)
+        options = channel_options(client.stores, job.channel, job.capacity)
         options["max_deliveries"] = job.retries + 1
         super().__init__(
             client,

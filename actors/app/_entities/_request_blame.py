@@ -26,7 +26,7 @@ from lifecycle._util._environment import id_random
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Generator
 
-    from actors._store_retry import StoreContext
+    from actors._store_context import StoreContext
     from actors.entities._for_app import StoredRequest
 
 # Both in seconds.

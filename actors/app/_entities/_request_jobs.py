@@ -34,7 +34,7 @@ from ._request_blame import BlameRecords
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from actors._store_retry import StoreContext
+    from actors._store_context import StoreContext
     from actors.app._client._route import RunningApp
 
 CONCURRENCY: Final = 1000

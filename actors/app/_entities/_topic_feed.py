@@ -63,7 +63,7 @@ class TopicFeed:
         self._app = app
         self._outbox = registry.topic_outbox
         self._other_topics = [each.encode() for each in registry.topics if each != name]
-        self._context = app.queues.client.stores
+        self._context = app.queues.stores
         self._subscribers: dict[bytes, dict[Subscriber, _Start]] = {}
         self._joining: dict[Subscriber, trio.Event] = {}
         self._interrupt = trio.CancelScope()

@@ -29,7 +29,7 @@ from leases import NO_LEASE, Compare, LeasesError, NewerFormat, Put, RecordDamag
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from actors._store_retry import StoreContext
+    from actors._store_context import StoreContext
     from actors.entities._for_app import FencedWrite, StoredMessage
     from leases import KeyValue
 

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Final, final
 import msgspec
 import trio
 
+from actors._errors import ActorError
 from actors._job_table._control import START
 from actors.app._queues import JobRequest
-from actors.mq import PayloadDamaged
 from leases import LeasesError
 
 if TYPE_CHECKING:
@@ -44,10 +44,12 @@ class TurnJobs:
         try:
             request = msgspec.msgpack.decode(data, type=JobRequest)
         except msgspec.MsgspecError as error:
-            raise PayloadDamaged(f"it is not a job ({error})") from error
+            raise ActorError(f"Cannot read a stored payload: it is not a job ({error})") from error
         if request.format not in OUTBOX_FORMATS:
-            raise PayloadDamaged(f"the job has format {request.format}, which needs a newer Tenure", request.format)
-        return request.row(self._registry, self._enqueuer.client.stores.clock.now())
+            raise ActorError(
+                f"Cannot read a stored payload: the job has format {request.format}, which needs a newer Tenure"
+            )
+        return request.row(self._registry, self._enqueuer.stores.clock.now())
 
     def admit_in_memory(self, jobs: Sequence[NewJob], /) -> None:
         self._jobs.admit_in_memory(jobs)

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from ._browser import Changed as Changed, JobBrowser as JobBrowser, NotChanged as NotChanged
     from ._metrics import METRICS as METRICS, JobMetrics as JobMetrics
     from ._selection import JobSelection as JobSelection
-    from ._status import ChannelJobs as ChannelJobs, JobMonitor as JobMonitor, JobStatus as JobStatus
+    from ._status import JobMonitor as JobMonitor, JobStatus as JobStatus
     from ._view import LISTED_BYTES as LISTED_BYTES, Call as Call, JobView as JobView, Omitted as Omitted
 else:
     from lifecycle._util._lazy import export_lazily

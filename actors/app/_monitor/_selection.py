@@ -18,9 +18,9 @@ import msgspec
 import trio
 
 from actors._job_table._control import OLDEST, START, UNFINISHED_STATES, WHOLE, JobDetails, Position
-from actors.app._channels._adapter import FIRST_LETTER
+from actors._job_table._transfers import finish_import
+from actors.app._channels._values import FIRST_LETTER, Letter, LettersInUse
 from actors.app._queues import is_held
-from actors.mq import ConsumerPresent, FailedMessage
 from lifecycle._util._struct import Struct, replace
 
 from ._view import LISTED_BYTES, JobView, Search
@@ -83,7 +83,7 @@ class Cursor(Struct, frozen=True, array_like=True):
 class _Page(NamedTuple):
     job: JobStatus
     rows: Sequence[JobDetails] = ()
-    letters: Sequence[FailedMessage] | None = ()
+    letters: Sequence[Letter] | None = ()
     """None stands for all dead letters of its channel."""
 
 
@@ -201,18 +201,21 @@ class JobSelection:
                     self.count += await self._change_rows(action, page.job, page.rows)
                 elif page.letters is None or page.letters:
                     self.count += await self._change_letters(action, page.job, page.letters)
-            except ConsumerPresent:
+            except LettersInUse:
                 self._leave(self._browser.busy(page.job))
             if trio.current_time() >= until and (page.rows or self._search):
                 return False
         return True
 
-    async def _change_letters(self, action: Action, job: JobStatus, letters: Sequence[FailedMessage] | None) -> int:
-        channels, is_retry = self._monitor.channels, action == "retry"
-        if letters is None:
-            count, is_full = await channels.change_all(job.channel, await self._monitor.table(), retry=is_retry)
-        else:
-            count, is_full = await channels.change(job.channel, [each.id for each in letters], retry=is_retry)
+    async def _change_letters(self, action: Action, job: JobStatus, letters: Sequence[Letter] | None) -> int:
+        monitor, is_retry, count, is_full = self._monitor, action == "retry", 0, False
+        channels = await monitor.channels()
+        if channels is not None and letters is not None:
+            count, is_full = await channels.change(job.channel, letters, retry=is_retry)
+        elif channels is not None:
+            count, is_full = await channels.change_all(job.channel, await monitor.revision(), retry=is_retry)
+        if letters is None and (table := await monitor.table()) is not None:
+            await finish_import(monitor.stores.control, table, monitor.name, job.channel)
         if is_full:
             self.problems.append(self._browser.full(job, has_channel=True))
             self._advance(letter=None)
@@ -253,7 +256,7 @@ class JobSelection:
             if self._state != "failed":
                 await self._browser.control("Selecting jobs that have not failed")
             table = await self._monitor.table()
-            self._cursor = Cursor(0.0 if table is None else await table.now(), await self._monitor.channels.revision())
+            self._cursor = Cursor(0.0 if table is None else await table.now(), await self._monitor.revision())
         return self._cursor
 
     def _advance(self, **changes: object) -> None:
@@ -287,15 +290,16 @@ class JobSelection:
 
     async def _letters(
         self, action: Action | None, job: JobStatus, after: tuple[int, str], revision: int
-    ) -> list[FailedMessage] | None:
+    ) -> list[Letter] | None:
         if action is not None and self._search is None:  # A channel moves whole batches much faster.
             self._advance(letter=None)
             return None
-        found, definition, last = list[FailedMessage](), self._monitor.definition(job.channel), None
-        for position, letter in await self._monitor.channels.letters(job.channel, _LETTER_STEP, after):
-            if position[0] > revision or (action is not None and len(found) == _LETTERS_TO_CHANGE):
+        found, definition, last = list[Letter](), self._monitor.definition(job.channel), None
+        channels = await self._monitor.channels()
+        for letter in await channels.letters(job.channel, _LETTER_STEP, after) if channels else ():
+            if letter.position[0] > revision or (action is not None and len(found) == _LETTERS_TO_CHANGE):
                 break
-            self.searched, last = self.searched + 1, position
+            self.searched, last = self.searched + 1, letter.position
             if self._search is None or self._search.matches(JobView.of_letter(letter, job.name, definition)):
                 found.append(letter)
         self._advance(letter=last)

@@ -18,8 +18,6 @@ from actors._job_table._ends import Recipient
 from actors._job_table._values import MAX_ATTEMPT_RECORDS, AttemptRecord
 from actors.app._info import attempts_of, shown_argument, stored_arguments, stored_id
 from actors.app._registry._definition import SECRET_RESULT
-from actors.mq._job_queues._conversion import ID_HEADER
-from actors.mq._payload._codec import SECRET_HEADER
 from lifecycle._util._plain_values import plain
 from lifecycle._util._struct import replace
 from lifecycle._util._text import printable
@@ -29,8 +27,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from actors._job_table._control import JobState
+    from actors.app._channels._values import Letter
     from actors.app._registry._definition import JobDefinition
-    from actors.mq import FailedMessage
 
 LISTED_BYTES: Final = 8192
 """A listing reads this much of each job's arguments."""
@@ -79,7 +77,7 @@ class JobView:
     attempts: tuple[AttemptRecord, ...]
     failures: int
     """Those since it was enqueued or retried. `attempts` has at most ten, and also earlier ones."""
-    source: JobDetails | FailedMessage = attrs.field(repr=False)
+    source: JobDetails | Letter = attrs.field(repr=False)
     """Its row, or its dead letter in a channel."""
     definition: JobDefinition | None = attrs.field(repr=False)
     time: float | None = None
@@ -117,17 +115,15 @@ class JobView:
         )
 
     @staticmethod
-    def of_letter(letter: FailedMessage, name: str, definition: JobDefinition | None) -> JobView:
+    def of_letter(letter: Letter, name: str, definition: JobDefinition | None) -> JobView:
         """Describe a failed job in a channel."""
-        info = letter.fate
-        error = letter.problem or ("" if info is None else info.error or info.reason)
         return JobView(
-            id=str(letter.headers.get(ID_HEADER, letter.id)),
+            id=letter.job_id,
             name=name,
             state="failed",
             enqueued_at=letter.put_at,
-            attempts=(AttemptRecord(error=error, location="" if info is None else info.location),),
-            failures=0 if info is None else info.deliveries,
+            attempts=(AttemptRecord(error=letter.error, location=letter.location),),
+            failures=letter.failures,
             source=letter,
             definition=definition,
         )
@@ -193,7 +189,7 @@ class JobView:
             secret, data = source.job.secret, source.job.arguments
             stored = stored_arguments(source.job) if len(data) == source.size else _leading_arguments(data)
         else:
-            secret, stored = str(source.headers.get(SECRET_HEADER, "")), source.payload
+            secret, stored = source.secret, source.payload
         items = stored.items() if stored.__class__ is dict else ()
         return {name: shown_argument(name, value, secret, codec) if name else value for name, value in items}
 

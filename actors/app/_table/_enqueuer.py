@@ -12,7 +12,8 @@ from typing import TYPE_CHECKING, Final, final
 
 import trio
 
-from actors._job_table._values import Inserted
+from actors._job_table._open import open_job_store
+from actors._job_table._values import Inserted, QueueDeclaration
 from actors.app._queues import ENQUEUE_TIMEOUT, EnqueueRetry, JobQueues
 from leases import LeasesError
 
@@ -23,9 +24,9 @@ if TYPE_CHECKING:
 
     from actors._job_table._protocol import JobStore
     from actors._job_table._values import NewJob
+    from actors._store_context import StoreContext
     from actors.app._queues import JobRequest
-    from actors.app._registry._definition import Registry
-    from actors.mq import ChannelClient
+    from actors.app._registry._definition import JobDefinition, Registry
 
 
 MAX_BATCH: Final = 500
@@ -47,32 +48,28 @@ class _Entry:
 
 @final
 class Enqueuer(JobQueues):
-    """The queues of an app in the job table. `on_stored` gets the hints for this process's own fetcher."""
+    """The queues of an app in the job table. `on_stored` gets the hints for this process's own fetcher.
 
-    def __init__(self, client: ChannelClient, jobs: JobStore, registry: Registry) -> None:
-        super().__init__(client)
+    `jobs` is None if the app has started without jobs on a store without tables. A job can still be registered later.
+    """
+
+    def __init__(self, stores: StoreContext, jobs: JobStore | None, registry: Registry) -> None:
+        super().__init__(stores)
         self.on_stored: Callable[[str | None], None] = lambda _: None
         self._jobs = jobs
         self._registry = registry
-        self.counters: Counters = Counters(client)
-        self._stores = client.stores
-        self._uid = client.stores.control.uid
+        self.counters: Counters = Counters()
+        self._uid = stores.control.uid
         self._pending: dict[_Entry, None] = {}
         self._sending: trio.Event | None = None
         self._sender_deadline = 0.0
         self._has_company = False
         self._turns = defaultdict[str, trio.Lock](trio.Lock)
         """Only one caller at a time polls a full queue, and later ones wait behind it."""
-        # The client renews leases during a shutdown only while it has an endpoint.
-        with client.children.register(self._close).opening():
-            pass
-
-    async def _close(self) -> None:
-        """Do nothing: the engine stops before the client closes."""
 
     async def enqueue(self, request: JobRequest, within: float = ENQUEUE_TIMEOUT) -> None:
         retry, counts = EnqueueRetry([request], self._registry, self._uid), self.counters.of(request.channel)
-        row = request.row(self._registry, self._stores.clock.now() if request.delay else 0.0)
+        row = request.row(self._registry, self.stores.clock.now() if request.delay else 0.0)
         entry, turn = _Entry(row, retry, trio.current_time() + within), self._turns[request.channel]
         counts.enqueueing += 1
         try:
@@ -88,7 +85,7 @@ class Enqueuer(JobQueues):
                     return
                 retry.refused(request.channel)
                 async with turn:
-                    await retry.run(partial(self._insert_alone, request), trio.sleep, self._stores.random)
+                    await retry.run(partial(self._insert_alone, request), trio.sleep, self.stores.random)
                     return
         finally:
             self._pending.pop(entry, None)
@@ -100,18 +97,32 @@ class Enqueuer(JobQueues):
         counts.enqueueing += 1
         try:
             with trio.move_on_after(ENQUEUE_TIMEOUT):
-                return await retry.run(partial(self._insert_all, requests), trio.sleep, self._stores.random)
+                return await retry.run(partial(self._insert_all, requests), trio.sleep, self.stores.random)
         finally:
             counts.enqueueing -= 1
         raise retry.timed_out() from retry.error
 
+    async def unfinished(self, job: JobDefinition) -> tuple[int, float | None]:
+        jobs = self._jobs or await self._create_table()
+        for queue in await jobs.queues(job.channel):
+            return queue.unfinished, queue.oldest
+        # An operator has deleted the queue. An insert would create it without its limit on running jobs.
+        await jobs.declare([QueueDeclaration(job.channel, job.capacity, job.concurrency, is_served=True)])
+        return 0, None
+
+    async def _create_table(self) -> JobStore:
+        self._jobs = await open_job_store(self.stores.control, self._registry.name)
+        assert self._jobs is not None
+        return self._jobs
+
     async def _insert_alone(self, request: JobRequest) -> Inserted:
-        is_refused = await self._insert([request.row(self._registry, self._stores.clock.now())])
+        is_refused = await self._insert([request.row(self._registry, self.stores.clock.now())])
         return Inserted([], request.channel) if is_refused else Inserted([request.id])
 
     async def _insert_all(self, requests: Sequence[JobRequest]) -> Inserted:
-        now = self._stores.clock.now()
-        inserted = await self._jobs.insert_all(rows := [each.row(self._registry, now) for each in requests])
+        now = self.stores.clock.now()
+        jobs = self._jobs or await self._create_table()
+        inserted = await jobs.insert_all(rows := [each.row(self._registry, now) for each in requests])
         if not inserted.full_queue:
             self._report(row for row, id in zip(rows, inserted.ids, strict=True) if row.id == id)
         return inserted
@@ -124,7 +135,7 @@ class Enqueuer(JobQueues):
             if not isinstance(result, LeasesError):
                 return bool(result)
             entry.retry.failed(result)
-            await trio.sleep(entry.retry.next_delay(self._stores.random))
+            await trio.sleep(entry.retry.next_delay(self.stores.random))
 
     async def _send_with_others(self, entry: _Entry) -> None:
         self._pending[entry] = None
@@ -161,7 +172,8 @@ class Enqueuer(JobQueues):
             each.retry.may_be_stored, each.result = doubt, failure or each.row.id not in refused
 
     async def _insert(self, rows: Sequence[NewJob]) -> Collection[str]:
-        refused = await self._jobs.insert(rows)
+        jobs = self._jobs or await self._create_table()
+        refused = await jobs.insert(rows)
         self._report([row for row in rows if row.id not in refused] if refused else rows)
         return refused
 

@@ -14,7 +14,7 @@ from lifecycle._util._logs import get_logger
 
 if TYPE_CHECKING:
     from actors._job_table._protocol import JobStore, WorkerSession
-    from actors._store_retry import StoreContext
+    from actors._store_context import StoreContext
 
     from ._fetcher import Fetcher
     from ._metrics import Counters

@@ -1,15 +1,15 @@
-"""Count a process's jobs, and present them as its producers and consumers in the `tenure_channels_*` metrics."""
+"""Count a process's jobs for its heartbeat, and for the `tenure_channels_*` metrics."""
 
 from __future__ import annotations
 
 from contextlib import suppress
-from math import inf
+from math import ceil, inf
 from typing import TYPE_CHECKING, Final, final
 
 import attrs
 import trio
 
-from actors.mq import ConsumerSnapshot, FeedSnapshot, ProducerSnapshot
+from actors._queue_metrics import ChannelCounters
 from leases import LeasesError
 
 if TYPE_CHECKING:
@@ -17,7 +17,6 @@ if TYPE_CHECKING:
 
     from actors._job_table._protocol import JobStore
     from actors._job_table._values import QueueRecord
-    from actors.mq import ChannelClient
 
 # All in seconds.
 BACKLOG_DELAY: Final = 1.0
@@ -31,6 +30,7 @@ class QueueCounts:
     """The totals of one queue in this process, and from `enqueueing` on its current numbers."""
 
     queue: str
+    is_served: bool = False
     put: int = 0
     put_bytes: int = 0
     got: int = 0
@@ -41,19 +41,11 @@ class QueueCounts:
     claims: int = 0
 
 
-@attrs.define(eq=False)
-class _Endpoint:
-    snapshot: Callable[[], ProducerSnapshot | ConsumerSnapshot]
-    is_closed: bool = False
-    on_closed: Callable[[], None] = lambda: None
-
-
 @final
 class Counters:
     """The counts of all queues of a running app."""
 
-    def __init__(self, client: ChannelClient) -> None:
-        self._figures = client.figures
+    def __init__(self) -> None:
         self._queues: dict[str, QueueCounts] = {}
         self._unreported: dict[str, int] = {}
         self._has_finished = trio.Event()
@@ -62,18 +54,10 @@ class Counters:
         self._scraped_at = -inf
 
     def of(self, queue: str) -> QueueCounts:
-        """Return the counts of a queue, which has a producer in the metrics from now on."""
+        """Return the counts of a queue, which is in the metrics from now on."""
         if (counts := self._queues.get(queue)) is None:
-            self._queues[queue] = counts = new = QueueCounts(queue)
-            self._figures.follow(
-                _Endpoint(lambda: ProducerSnapshot(0, queue, new.put, new.put_bytes, new.enqueueing, None))
-            )
+            self._queues[queue] = counts = QueueCounts(queue)
         return counts
-
-    def add_consumer(self, queue: str) -> None:
-        """Report that this process serves a queue."""
-        counts = self.of(queue)
-        self._figures.follow(_Endpoint(lambda: self._consumer(counts)))
 
     def finished(self, counts: QueueCounts, *, has_succeeded: bool) -> None:
         """Count a job that has succeeded or failed permanently."""
@@ -111,26 +95,30 @@ class Counters:
                 await trio.sleep(min(SCRAPED_WITHIN, max(BACKLOG_INTERVAL, 100 * (trio.current_time() - began))))
             self._backlogs, self._backlogs_wanted = {}, trio.Event()
 
-    def _consumer(self, counts: QueueCounts) -> ConsumerSnapshot:
-        """Its backlog is an equal share of the waiting jobs, so that the sum over all workers is the whole queue."""
-        backlog, size, oldest = counts.claims, 0, None
-        if trio.lowlevel.in_trio_run():
+    def channels(self) -> dict[str, ChannelCounters]:
+        """Return the values for a scrape, by queue."""
+        if trio.lowlevel.in_trio_run() and any(each.is_served for each in self._queues.values()):
             self._scraped_at = trio.current_time()
             self.note_backlog()
-        if (record := self._backlogs.get(counts.queue)) is not None:
-            backlog += -(-(record.waiting + record.scheduled) // max(1, len(record.workers)))
-            size, oldest = record.size // max(1, len(record.workers)), record.oldest
-        feed = FeedSnapshot("", backlog, size, counts.claims, oldest)
-        return ConsumerSnapshot(
-            channel=0,
-            name=counts.queue,
+        return {queue: self._values(counts) for queue, counts in self._queues.items()}
+
+    def _values(self, counts: QueueCounts) -> ChannelCounters:
+        values = ChannelCounters(
+            put=counts.put,
+            put_size=counts.put_bytes,
             got=counts.got,
-            acked=counts.succeeded,
+            done=counts.succeeded,
             failed=counts.failed,
-            expired=0,
             dead=counts.dead,
+            waiting=counts.enqueueing,
+            messages=counts.claims,
             in_hand=counts.claims,
-            feeds=(feed,),
-            set_aside={},
-            closed=None,
+            producers=1,
+            consumers=int(counts.is_served),
         )
+        if counts.is_served and (record := self._backlogs.get(counts.queue)) is not None:
+            # Each worker reports an equal share of the waiting jobs, so that their sum is the whole queue.
+            workers = max(1, len(record.workers))
+            values.messages += ceil((record.waiting + record.scheduled) / workers)
+            values.size, values.oldest = record.size // workers, max(0.0, record.oldest or 0.0)
+        return values

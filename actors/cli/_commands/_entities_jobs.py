@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING
 
 import trio
 
-from actors.app._monitor import ChannelJobs, JobBrowser, JobMonitor
-from actors.mq import open_channels
+from actors.app._monitor import JobBrowser, JobMonitor
+from actors.app._store import open_app_store
 from leases import LeasesError
 
 if TYPE_CHECKING:
@@ -31,8 +31,8 @@ def describe_jobs(
 
 async def _read(store: StoreArgument, app: str, ids: Sequence[str]) -> dict[str, dict[str, object]]:
     definitions = store.app.registry_.jobs if store.app is not None and store.app.name == app else {}
-    async with open_channels(store.url, cluster=app) as client:
-        jobs = await JobBrowser(JobMonitor(ChannelJobs(client), definitions)).summaries(ids)
+    async with open_app_store(store.url, app) as opened:
+        jobs = await JobBrowser(JobMonitor(opened, definitions)).summaries(ids)
     return {
         job.id: {**job.fields(), "error": job.error or None, "reason": job.reason and job.reason._asdict()}
         for job in jobs

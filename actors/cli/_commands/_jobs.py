@@ -68,10 +68,9 @@ def run(arguments: list[str]) -> int:
 
     import trio
 
-    from actors import InvalidSetting
+    from actors import ActorError, InvalidSetting
     from actors._existing_store import missing_store
     from actors.app._framework import Framework
-    from actors.mq import ChannelError
     from leases import LeaseContractViolation, LeasesError
 
     from ._entry_point import load_app
@@ -91,5 +90,5 @@ def run(arguments: list[str]) -> int:
         return trio.run((ChangeCommand if is_change else ListCommand)(app=app, url=url, **vars(options)).run)
     except (InvalidSetting, LeaseContractViolation) as error:
         return fail("jobs", str(error), 2)
-    except (ChannelError, LeasesError) as error:
+    except (ActorError, LeasesError) as error:
         return fail("jobs", str(error), 1)

@@ -13,16 +13,15 @@ import attrs
 
 from actors.app._framework import Framework
 from actors.app._monitor import (
-    ChannelJobs,
     JobBrowser,
     JobMonitor,
     JobSelection,
     JobStatus,
     JobView,
 )
+from actors.app._store import open_app_store
 from actors.cli._format import printable
 from actors.cli._help import UsageError
-from actors.mq import open_channels
 from lifecycle._util._redact import redact
 
 from ._jobs_text import counted
@@ -60,8 +59,8 @@ class JobsCommand(ABC):
 
     async def run(self) -> int:
         """Print the result and return the exit status. Raises `UsageError`, and channel and store errors."""
-        async with open_channels(self.url, cluster=self.app.name) as client:
-            monitor = JobMonitor(ChannelJobs(client), self.app.registry_.jobs)
+        async with open_app_store(self.url, self.app.name) as store:
+            monitor = JobMonitor(store, self.app.registry_.jobs)
             job = None if self.name is None else await self.named(monitor, self.name)
             return await self.execute(monitor, job)
 

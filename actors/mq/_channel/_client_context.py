@@ -3,52 +3,42 @@
 from __future__ import annotations
 
 from functools import cached_property
-from random import Random
 from typing import TYPE_CHECKING
 from weakref import WeakValueDictionary
 
 import attrs
 
+from actors._store_context import StoreContext
 from actors.mq._job_queues._directory import ChannelDirectory
-from lifecycle._util._rate_limited_log import RateLimitedLog
 
 from ._limits import TransactionLimits
 from ._members import HAS_READY_KEY
 
 if TYPE_CHECKING:
     from actors.mq._producer._group_commit import GroupCommitter
-    from leases import CoordinationStore, LeaseManager, PayloadStore, WatchHub
-    from lifecycle._util._wall_clock import WallClock
+    from leases import PayloadStore
 
     from ._crash_detection import PeerMonitor, ReadyLease
 
 
-@attrs.frozen
-class ClientContext:
-    """A client's stores, lease manager, watch hub and identity.
+@attrs.frozen(kw_only=True)
+class ClientContext(StoreContext):
+    """A store context, with what only channels need.
 
     `control` holds ownership and batches, and `payloads` holds large messages. A message of up to `inline` bytes stays
     in `control`, unless its batch exceeds `inline_batch` bytes (None: no limit).
     """
 
-    control: CoordinationStore
     payloads: PayloadStore
-    manager: LeaseManager
-    hub: WatchHub
-    clock: WallClock
-    cluster: str
-    instance: str
-    inline: int = 4096
-    inline_batch: int | None = None
+    inline: int
+    inline_batch: int | None
     committers: WeakValueDictionary[int, GroupCommitter] = attrs.field(
         factory=lambda: WeakValueDictionary[int, "GroupCommitter"]()
     )
     """The group committers that this client's producers share, by the channel's lease."""
-    random: Random = attrs.field(factory=Random)
-    warnings: RateLimitedLog = attrs.field(factory=lambda: RateLimitedLog("tenure.mq"))
-    peer_monitor: PeerMonitor | None = None
-    """Crash detection on SQLite. It is also the `hub`."""
-    ready_lease: ReadyLease | None = None
+    peer_monitor: PeerMonitor | None
+    """Crash detection on SQLite. A client's is also its `hub`."""
+    ready_lease: ReadyLease | None
     """Crash detection on any other store that processes share."""
 
     @cached_property

@@ -23,10 +23,10 @@ import msgspec
 import trio
 
 from actors._job_table._open import open_job_store
+from actors._job_table._transfers import imported_rows, unexported_rows
 from actors._job_table._values import UNFINISHED, WORKER_TTL, QueueDeclaration, State
 from actors.mq._channel._keys import name_key
 from actors.mq._job_queues._conversion import QUEUE_ID_BASE, copy_marker_key
-from actors.mq._job_queues._transfers import imported_rows, unexported_rows
 from leases import NO_LEASE, Compare, Delete, Put, RecordDamaged
 from lifecycle._util._struct import Struct, replace
 

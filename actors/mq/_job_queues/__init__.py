@@ -5,5 +5,4 @@ have a real channel of its name, with messages and dead letters that no process 
 appear as one channel.
 
 `_directory` finds and reads queues, `_admin` changes them, and `_conversion` turns rows into the values of channels.
-`_transfers` reads how far the move of a queue's jobs has come.
 """

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
+from actors._job_table._transfers import finish_import, sources
 from actors._job_table._values import State, StoredJob
 from actors.mq import _admin
 from actors.mq._channel._keys import DEAD, ChannelKeys
@@ -18,12 +19,10 @@ from actors.mq._errors import ChannelDiffers, ChannelNotFound, NoMessage
 from actors.mq._stats._failed_messages import list_dead_letters
 
 from ._conversion import STORED_SETTINGS, copy_marker_key, failed_message, queue_settings, stored_settings
-from ._transfers import imported_rows, sources
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from actors._job_table._protocol import JobStore
     from actors.mq._channel._client_context import ClientContext
     from actors.mq._stats._failed_messages import FailedMessage
 
@@ -93,7 +92,7 @@ async def purge(context: ClientContext, queue: Queue, *, dead_letters: bool, let
         raise NoMessage(queue.name, letter_id)
     count = await purge_channel(context, queue.channel, letter_id, dead_letters=dead_letters)
     if letter_id is None:
-        await finish_import(context, queue.table, queue.name)
+        await finish_import(context.control, queue.table, context.cluster, queue.name)
         return count + await queue.table.discard(queue.name, failed=dead_letters)
     if not count:
         raise NoMessage(queue.name, letter_id)
@@ -106,7 +105,7 @@ async def redrive(context: ClientContext, queue: Queue, letter_id: str | None) -
         return await queue.table.retry(queue.name, job.id) if await queue.table.control.has_room(queue.name) else 0
     count = await redrive_channel(context, queue.channel, letter_id)
     if letter_id is None:
-        await finish_import(context, queue.table, queue.name)
+        await finish_import(context.control, queue.table, context.cluster, queue.name)
         return (count or 0) + await queue.table.retry(queue.name)
     if count is None:
         raise NoMessage(queue.name, letter_id)
@@ -129,12 +128,6 @@ async def redrive_channel(context: ClientContext, channel: int | None, letter_id
         with suppress(ChannelNotFound):
             return await _admin.redrive(context, channel, letter_id)
     return None
-
-
-async def finish_import(context: ClientContext, table: JobStore, queue: str) -> None:
-    """Release the jobs that have left the channel and are still held, which a call for all jobs would miss."""
-    if rows := await imported_rows(context.control, table, context.cluster, queue):
-        await table.release_held([held.job.id for held in rows], rows[0].token)
 
 
 async def _has_letters(context: ClientContext, channel: int) -> bool:

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Protocol
 
 import attrs
 
+from actors._queue_metrics import ChannelCounters
 from lifecycle._metrics._label_limit import LabelLimiter
 
 from ._local import ProducerSnapshot
@@ -23,53 +24,6 @@ class CountedEndpoint(Protocol):
     on_closed: Callable[[], None]
 
     def snapshot(self) -> ProducerSnapshot | ConsumerSnapshot: ...
-
-
-@attrs.define
-class ChannelCounters:
-    """One channel's counters, followed from `waiting` on by its gauges. Sizes are in bytes and ages in seconds."""
-
-    put: int = 0
-    put_size: int = 0
-    got: int = 0
-    done: int = 0
-    failed: int = 0
-    expired: int = 0
-    dead: int = 0
-    waiting: int = 0
-    messages: int = 0
-    size: int = 0
-    in_hand: int = 0
-    oldest: float = 0.0
-    producers: int = 0
-    consumers: int = 0
-    dropped: int = 0
-
-    def add(self, seen: ProducerSnapshot | ConsumerSnapshot) -> None:
-        """Add an endpoint's counters."""
-        if isinstance(seen, ProducerSnapshot):
-            self.put += seen.put
-            self.put_size += seen.size
-            return
-        self.got += seen.got
-        self.done += seen.acked
-        self.failed += seen.failed
-        self.expired += seen.expired
-        self.dead += seen.dead
-
-    def add_present(self, seen: ProducerSnapshot | ConsumerSnapshot) -> None:
-        """Add an open endpoint's counters and gauges."""
-        self.add(seen)
-        if isinstance(seen, ProducerSnapshot):
-            self.producers += 1
-            self.waiting += seen.waiting
-            return
-        self.consumers += 1
-        self.in_hand += seen.in_hand
-        for feed in seen.feeds:
-            self.messages += feed.messages
-            self.size += feed.size
-            self.oldest = max(self.oldest, feed.oldest or 0.0)
 
 
 class ClientCounters:
@@ -96,11 +50,39 @@ class ClientCounters:
         found = {label: attrs.evolve(past) for label, past in self._past.items()}
         for engine in self._engines:
             seen = engine.snapshot()
-            found.setdefault(self.label_of(seen.channel, seen.name), ChannelCounters()).add_present(seen)
+            _add_present(found.setdefault(self.label_of(seen.channel, seen.name), ChannelCounters()), seen)
         return found
 
     def _ended(self, engine: CountedEndpoint) -> None:
         del self._engines[engine]
         engine.on_closed = lambda: None  # close() may be called again
         seen = engine.snapshot()
-        self._past.setdefault(self.label_of(seen.channel, seen.name), ChannelCounters()).add(seen)
+        _add(self._past.setdefault(self.label_of(seen.channel, seen.name), ChannelCounters()), seen)
+
+
+def _add(sums: ChannelCounters, seen: ProducerSnapshot | ConsumerSnapshot) -> None:
+    """Add an endpoint's counters."""
+    if isinstance(seen, ProducerSnapshot):
+        sums.put += seen.put
+        sums.put_size += seen.size
+        return
+    sums.got += seen.got
+    sums.done += seen.acked
+    sums.failed += seen.failed
+    sums.expired += seen.expired
+    sums.dead += seen.dead
+
+
+def _add_present(sums: ChannelCounters, seen: ProducerSnapshot | ConsumerSnapshot) -> None:
+    """Add an open endpoint's counters and gauges."""
+    _add(sums, seen)
+    if isinstance(seen, ProducerSnapshot):
+        sums.producers += 1
+        sums.waiting += seen.waiting
+        return
+    sums.consumers += 1
+    sums.in_hand += seen.in_hand
+    for feed in seen.feeds:
+        sums.messages += feed.messages
+        sums.size += feed.size
+        sums.oldest = max(sums.oldest, feed.oldest or 0.0)

@@ -1,35 +1,26 @@
-"""Find the channels and sub-channels that have something to transfer. All functions raise store errors."""
+"""Find out what a channel has to transfer. All functions raise store errors."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from actors.mq._channel._keys import ChannelKeys, name_key
+from actors.mq._channel._keys import ChannelKeys
 from actors.mq._channel._records import Meta, read
 from actors.mq._channel._settings import settings_of
 from actors.mq._stats._revision_reader import LAST
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from actors.mq._channel._client_context import ClientContext
+    from actors._store_context import StoreContext
     from actors.mq._channel._settings import ChannelSettings
 
 
-async def channel_ids(context: ClientContext, names: Iterable[str]) -> dict[str, int]:
-    """Return the id of each of these channels that exists, by name."""
-    by_key = {name_key(context.cluster, name): name for name in names}
-    items = (await context.control.range(name_key(context.cluster, ""))).items
-    return {by_key[item.key]: int(item.value) for item in items if item.key in by_key and item.value.isdigit()}
-
-
-async def stored_settings(context: ClientContext, channel: int) -> ChannelSettings | None:
+async def stored_settings(context: StoreContext, channel: int) -> ChannelSettings | None:
     """Return a channel's settings, or None if it is gone."""
     item = await context.control.get(ChannelKeys.of(context.cluster, channel).meta)
     return None if item is None else settings_of(read(Meta, context.control.uid, item))
 
 
-async def subs_with_messages(context: ClientContext, channel: int) -> list[str]:
+async def subs_with_messages(context: StoreContext, channel: int) -> list[str]:
     """Return the sub-channels that have a stored batch. It reads one key of each, however long its log is."""
     keys, subs, after = ChannelKeys.of(context.cluster, channel), list[str](), ""
     while items := (await context.control.range(keys.logs, limit=1, after=after, keys_only=True)).items:

@@ -63,7 +63,7 @@ async def test_the_tab_shows_counts_and_flags_an_unserved_backlog(autojump_clock
         await shop.export.enqueue()
         await fail(shop, "a", "b")
         update = await watch(client)
-    assert [name for name, _ in update["head"]["tabs"]] == ["actors", "jobs", "channels", "leases"]
+    assert [name for name, _ in update["head"]["tabs"]] == ["actors", "jobs", "leases"]
     charge, export = rows(update["part"])
     assert [charge[name] for name in ("Job", "State", "Waiting", "Failed", "Processes")] == ["charge", "idle", 0, 2, 1]
     assert (export["State"], export["Waiting"], export["Processes"]) == ("not served", 1, 0)

@@ -2,14 +2,25 @@
 
 from __future__ import annotations
 
+from contextlib import asynccontextmanager, nullcontext
+
 import pytest
 import trio
 
+from actors._queue_metrics import QueueMetrics
 from actors.app import App, Retry
-from actors.mq import ChannelMetrics
+from lifecycle._metrics._discovery import observer_variable
 from tests._prometheus import numbers_of
 
 from ._support import SIMULATED
+
+
+@asynccontextmanager
+async def measured(app):
+    components = {}
+    observer_variable().set(lambda kind, component: nullcontext(components.setdefault(kind, component)))
+    async with app.open():
+        yield QueueMetrics(components["channels"])
 
 
 @pytest.mark.actor_system(unread_failures=ValueError)
@@ -24,8 +35,7 @@ async def test_outcomes_and_backlog(simulation, store):
         if outcome == "failure":
             raise ValueError
 
-    async with app.open():
-        metrics = ChannelMetrics(app.route_.running().queues.client)
+    async with measured(app) as metrics:
         for outcome in "success", "success", "success", "failure":
             await work.enqueue(outcome)
         await trio.sleep(20)
@@ -51,8 +61,7 @@ async def test_a_retry_counts_as_a_failure_and_a_snooze_does_not(simulation, sto
         if requests:
             raise requests.pop()
 
-    async with app.open():
-        metrics = ChannelMetrics(app.route_.running().queues.client)
+    async with measured(app) as metrics:
         await work.enqueue()
         await trio.sleep(20)
         numbers = numbers_of(metrics.render()[1], "tenure_channels_")

@@ -9,7 +9,8 @@ import pytest
 import trio
 
 from actors.app import App
-from actors.app._monitor import ChannelJobs, JobMonitor
+from actors.app._monitor import JobMonitor
+from actors.app._store import AppStore
 from leases import NO_LEASE, open_store
 from tests._polling import until
 from tests._releases import extract_release
@@ -37,7 +38,7 @@ async def test_neither_a_pause_nor_a_hang_nor_an_expiry_changes_the_last_run(aut
         return (await monitor.jobs())[0].schedule
 
     async with app.open():
-        monitor = JobMonitor(ChannelJobs(app.route_.running().queues.client), app.registry_.jobs)
+        monitor = JobMonitor(AppStore(app.route_.running().queues.stores, None), app.registry_.jobs)
         browser, job = monitor.browser(), await monitor.named("backup")
         await browser.set_paused(job, is_paused=True)
         assert ((await schedule()).last_run, (await schedule()).last_outcome) == (None, None)

@@ -53,6 +53,12 @@ async def imported_rows(store: CoordinationStore, table: JobStore, app: str, que
     return [held for held in await table.held(sources(queue)[0]) if held.token == token] if token else []
 
 
+async def finish_import(store: CoordinationStore, table: JobStore, app: str, queue: str) -> None:
+    """Release the jobs that have left the channel and are still held, which a call for all jobs would miss."""
+    if rows := await imported_rows(store, table, app, queue):
+        await table.release_held([held.job.id for held in rows], rows[0].token)
+
+
 async def unexported_rows(store: CoordinationStore, table: JobStore, app: str, queue: str) -> list[HeldJob]:
     """Return the held rows whose messages have not reached the channel. A running transfer may still write them."""
     rows = await table.held(sources(queue)[1])

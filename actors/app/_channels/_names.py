@@ -1,0 +1,16 @@
+"""Find out whether an app has channels, without importing `actors.mq`."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+from urllib.parse import unquote
+
+if TYPE_CHECKING:
+    from actors._store_context import StoreContext
+
+
+async def channel_ids(stores: StoreContext) -> dict[str, int]:
+    """Return the id of each named channel in the app's cluster, with one call. Raises store errors."""
+    prefix = f"names/{stores.cluster}/"  # as in `name_key` of `actors.mq`
+    items = (await stores.control.range(prefix)).items
+    return {unquote(item.key.removeprefix(prefix)): int(item.value) for item in items if item.value.isdigit()}
