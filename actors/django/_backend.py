@@ -13,6 +13,7 @@ from django.core.exceptions import ImproperlyConfigured
 from django.utils import timezone
 
 from actors.app._info import job_info, stored_id
+from actors.app._internals import route_of
 from transport.wire._values import check_size
 
 from ._api import BaseTaskBackend, InvalidTask, exceptions, signals
@@ -124,7 +125,7 @@ class TaskBackend(BaseTaskBackend):
         extras = {"backend": self.alias != "default" and self.alias, "priority": int(task.priority), "run_after": after}
         extras["queue"] = task.queue_name not in jobs and task.queue_name
         job = job.options(priority=int(task.priority), at=after)
-        extras, tester = {name: x for name, x in extras.items() if x}, self.app.route_.override
+        extras, tester = {name: x for name, x in extras.items() if x}, route_of(self.app).override
         with nullcontext() if tester is None else tester.deferring_jobs():  # This signal precedes the task's others.
             id = job.enqueue_sync(*stored_call(task.module_path, args, kwargs), now, **extras)
             result = new_result(task, id, args, kwargs, now)
@@ -141,10 +142,10 @@ class TaskBackend(BaseTaskBackend):
         and the store's errors.
         """
         id = stored_id(str(result_id))
-        found = self.app.route_.find_blocking("get_result", id) if id.isprintable() else None
+        found = route_of(self.app).find_blocking("get_result", id) if id.isprintable() else None
         if found is None or not found.job.arguments or not found.job.queue.startswith(JOB_PREFIX):
             raise exceptions.TaskResultDoesNotExist(result_id)
-        if (job := self.app.registry_.jobs.get(found.job.queue)) is None:
+        if (job := route_of(self.app).registry.jobs.get(found.job.queue)) is None:
             raise exceptions.TaskResultDoesNotExist(result_id)
         has_value = found.state == "succeeded" and found.result
         value = job.result.codec.decode(found.result) if has_value and job.result is not None else None

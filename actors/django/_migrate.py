@@ -12,6 +12,7 @@ from django.core.management import CommandError
 from django.db import DEFAULT_DB_ALIAS
 
 from actors import cli
+from actors.app._internals import required_partitions, route_of
 from actors.app._registry._imports import APPS
 from lifecycle._util._parse import environment_variable, is_postgres_url
 
@@ -30,11 +31,11 @@ def create_tables(*, using: str, verbosity: int = 1, stdout: Any = None, **_: ob
     is_default = using == DEFAULT_DB_ALIAS or is_same_database(using, DEFAULT_DB_ALIAS)
     urls = {url, store_of(DEFAULT_DB_ALIAS) if is_default else url}
     known = [each.app for each in (*configured_apps().values(), *module_apps())]
-    users: list[App] = [app for app in [*APPS.values()] if app.route_.settings.default_store() in urls]
+    users: list[App] = [app for app in [*APPS.values()] if route_of(app).settings.default_store() in urls]
     # Without `TASKS`, the app is in a module that may not have been imported.
     may_be_used = is_default and not known and _may_be_default(url, urls)
     if may_be_used or any(app in users for app in known):
-        counts = sorted({count for app in users if (count := app.partitions_())})
+        counts = sorted({count for app in users if (count := required_partitions(app))})
         with redirect_stdout(io.StringIO()) as output:
             if cli.main(["migrate", url, *(f"--partitions={count}" for count in counts[:1])]):
                 raise CommandError("Cannot create or upgrade Tenure's tables; see the error above.")

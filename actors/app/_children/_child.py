@@ -136,7 +136,7 @@ def load(setup: Setup, log_fd: int, calls_fd: int) -> Contents | ErrorReport:
     _State.logs = RecordSender(log_fd, setup.logs)
     if (app := APPS.get(setup.key)) is None:
         return Contents({}, [])
-    route: Route = app.route_
+    route: Route = app._route
     registry, url = route.registry, setup.store
     if route.settings.store is None and environment_variable("TENURE_STORE") is None:
         url = Framework.current.store_in_child(url)

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 import trio
 
+from actors.app._internals import route_of
 from actors.app._monitor import JobBrowser, JobMonitor
 from actors.app._store import open_app_store
 from leases import LeasesError
@@ -30,7 +31,7 @@ def describe_jobs(
 
 
 async def _read(store: StoreArgument, app: str, ids: Sequence[str]) -> dict[str, dict[str, object]]:
-    definitions = store.app.registry_.jobs if store.app is not None and store.app.name == app else {}
+    definitions = route_of(store.app).registry.jobs if store.app is not None and store.app.name == app else {}
     async with open_app_store(store.url, app) as opened:
         jobs = await JobBrowser(JobMonitor(opened, definitions)).summaries(ids)
     return {

@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from actors import System, Tracer
     from actors.aio import AdminApp
     from actors.app import App
+    from actors.app._registry._definition import Registry
 
 SIGNATURE_HINT = "expected an `async def` that takes a `System` or a `ServiceContext`"
 
@@ -88,16 +89,7 @@ def load_entry_point(target: str, jobs: str | None = None, *, has_log_level: boo
     module_name, _, name = target.partition(":")
     function = _load(target, "MODULE:APP or MODULE:FUNCTION, such as shop.main:app")
     if _is_app(function):
-        main = _serving(target, function, jobs, has_log_level)
-        return EntryPoint(
-            function.name,
-            main,
-            False,
-            function.shutdown_within_,
-            function.tracer_(),
-            function.given_admin_,
-            is_app=True,
-        )
+        return _app_entry_point(target, function, jobs, has_log_level)
     if not wraps_async(function, guess=True) and not is_lambda(function):
         raise InvalidEntryPoint(target, f"{name} is not an App or an async function; {_hint(module_name)}")
     if [*signature_of(function).parameters] == ["scope", "receive", "send"]:
@@ -121,9 +113,10 @@ def load_app(target: str, expected: str = "MODULE:APP, such as shop.main:app") -
 def shared_store(target: str, app: App) -> str:
     """Return the URL of an app's store. Raises `InvalidEntryPoint` if it has none that another process can open."""
     from actors import InvalidSetting
+    from actors.app._internals import route_of
 
     try:
-        url = app.store_()
+        url = route_of(app).configured_url()
     except InvalidSetting as error:
         raise InvalidEntryPoint(target, str(error)) from error
     if backend_of(url) == "memory":
@@ -141,14 +134,15 @@ def _hint(module_name: str, default: str = SIGNATURE_HINT) -> str:
     return f"try {apps[0]}" if apps else default
 
 
-def _serving(target: str, app: App, jobs: str | None, has_log_level: bool) -> Callable[[System], Awaitable[None]]:
+def _app_entry_point(target: str, app: App, jobs: str | None, has_log_level: bool) -> EntryPoint:
     from actors import InvalidSetting
     from actors._existing_store import missing_store
+    from actors.app._internals import prepare_run, route_of
     from leases import LeasesError, StoreUrlInvalid
 
-    is_new = False
+    route, is_new = route_of(app), False
     try:
-        serve = app.prepare_(jobs, lambda: log_start(app, jobs, is_new=is_new, has_log_level=has_log_level))
+        serve = prepare_run(app, jobs, lambda: log_start(app, jobs, is_new=is_new, has_log_level=has_log_level))
     except InvalidSetting as error:
         raise InvalidEntryPoint(target, str(error)) from error
 
@@ -156,7 +150,7 @@ def _serving(target: str, app: App, jobs: str | None, has_log_level: bool) -> Ca
         nonlocal is_new
         async with AsyncExitStack() as stack:
             try:
-                is_new = await missing_store(app.store_()) is not None
+                is_new = await missing_store(route.configured_url()) is not None
                 await stack.enter_async_context(serve(system))
             except (InvalidSetting, StoreUrlInvalid) as error:
                 raise UsageError(f"{target}: {error}") from error
@@ -164,7 +158,8 @@ def _serving(target: str, app: App, jobs: str | None, has_log_level: bool) -> Ca
                 raise StoreFailed(f"{target}: {error}") from error
             await system.wait_stopped()
 
-    return main
+    settings, tracer = route.settings, route.registry.hooks.tracing.tracer()
+    return EntryPoint(app.name, main, False, settings.shutdown_within, tracer, settings.admin, is_app=True)
 
 
 def _load(target: str, expected: str) -> Any:
@@ -227,12 +222,13 @@ def log_start(app: App, jobs: str | None, *, is_new: bool, has_log_level: bool) 
         has_log_level: Whether the command was given a log level, which alone can suppress the line.
     """
     from actors.app._framework import Framework
+    from actors.app._internals import route_of, selected_jobs
 
-    store = describe_store(app.store_())
+    store = describe_store(route_of(app).configured_url())
     notes = ["in memory"] if store.startswith("embedded:") else []
     notes += ["from TENURE_STORE"] if environment_variable("TENURE_STORE") else []
     shown = f"{store} ({', '.join(notes)})" if notes else store
-    served = ", ".join(_served(app, app.served_(jobs)))
+    served = ", ".join(_served(route_of(app).registry, selected_jobs(app, jobs)))
     line = printable(f"App {app.name} {'created' if is_new else 'opened'} the store {shown} and serves {served}")
     log = get_logger("tenure.cli")
     if has_log_level or log.isEnabledFor(logging.INFO):
@@ -243,9 +239,8 @@ def log_start(app: App, jobs: str | None, *, is_new: bool, has_log_level: bool) 
         get_logger("tenure.app").warning("%s", warning)
 
 
-def _served(app: App, selected: frozenset[str] | None) -> Iterator[str]:
+def _served(registry: Registry, selected: frozenset[str] | None) -> Iterator[str]:
     """Describe each kind of work."""
-    registry = app.registry_
     served, actors = registry.served_jobs(selected), list(registry.served_actors(selected))
     schedules = sum(job.cron is not None for job in registry.jobs.values())
     entities = [name_of(cls) for cls in registry.entities]

@@ -71,6 +71,7 @@ def run(arguments: list[str]) -> int:
     from actors import ActorError, InvalidSetting
     from actors._existing_store import missing_store
     from actors.app._framework import Framework
+    from actors.app._internals import route_of
     from leases import LeaseContractViolation, LeasesError
 
     from ._entry_point import load_app
@@ -80,7 +81,7 @@ def run(arguments: list[str]) -> int:
 
     app = load_app(options.target)
     try:
-        url = app.store_(store_url(options.store))
+        url = store_url(options.store) or route_of(app).configured_url()
         # Errors are printed below; do not log them as well.
         logging.getLogger("tenure").setLevel(logging.CRITICAL)
         if backend_of(url) == "memory":

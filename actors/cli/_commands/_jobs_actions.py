@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final, final
 
 from actors._job_table._control import JOB_STATES
 from actors.app._info import stored_id
+from actors.app._internals import route_of
 from actors.app._monitor import (
     JobBrowser,
     JobMonitor,
@@ -123,7 +124,7 @@ class ChangeCommand(JobsCommand):
 
     async def _change_one(self, monitor: JobMonitor, only: JobStatus | None, action: Action, id: str) -> Changed:
         """Raises `NotChanged`, with the whole message."""
-        browser, definition = JobBrowser(monitor), self.app.registry_.jobs.get(id)
+        browser, definition = JobBrowser(monitor), route_of(self.app).registry.jobs.get(id)
         is_running = False
         if action == "cancel":
             await browser.control("Cancelling a job")

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final, final
 import attrs
 
 from actors.app._framework import Framework
+from actors.app._internals import route_of
 from actors.app._monitor import (
     JobBrowser,
     JobMonitor,
@@ -60,7 +61,7 @@ class JobsCommand(ABC):
     async def run(self) -> int:
         """Print the result and return the exit status. Raises `UsageError`, and channel and store errors."""
         async with open_app_store(self.url, self.app.name) as store:
-            monitor = JobMonitor(store, self.app.registry_.jobs)
+            monitor = JobMonitor(store, route_of(self.app).registry.jobs)
             job = None if self.name is None else await self.named(monitor, self.name)
             return await self.execute(monitor, job)
 

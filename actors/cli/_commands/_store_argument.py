@@ -36,7 +36,9 @@ class StoreArgument:
     @property
     def partitions(self) -> int | None:
         """The partition count that the app requires of its entity store, or None for any."""
-        return None if self.app is None else self.app.partitions_()
+        from actors.app._internals import required_partitions
+
+        return None if self.app is None else required_partitions(self.app)
 
 
 def store_url(text: str | None) -> str | None:

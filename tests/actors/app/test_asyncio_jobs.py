@@ -31,7 +31,7 @@ def app(tmp_path):
 
 async def errors_of(app, job):
     with trio.fail_after(60):
-        while not (found := await failed_jobs(app.store_(), job)):  # noqa: ASYNC110
+        while not (found := await failed_jobs(app._route.configured_url(), job)):  # noqa: ASYNC110
             await trio.sleep(0.05)
     return [each.fate.error for each in found]
 

@@ -21,8 +21,8 @@ pytestmark = pytest.mark.tenure_simulation(seeds=2, time_limit=86_400, check_rep
 class Shop:
     """An app whose job sleeps, with the numbers of the calls that have started and ended."""
 
-    def __init__(self, store=SIMULATED, **options):
-        self.app, self.starts, self.ends = App("shop", store=store), [], []
+    def __init__(self, store=SIMULATED, shutdown_within=30, **options):
+        self.app, self.starts, self.ends = App("shop", store=store, shutdown_within=shutdown_within), [], []
 
         @self.app.job(retries=0, **options)
         async def work(number: int, seconds: float):
@@ -257,8 +257,7 @@ async def test_results_are_written_until_the_shutdown_deadline(simulation):
 
 @pytest.mark.system
 async def test_a_job_that_runs_until_the_deadline_is_not_taken_over_before(simulation):
-    shop = Shop()
-    shop.app.shutdown_within_ = 100
+    shop = Shop(shutdown_within=100)
     await shop.enqueue(98.9)
     await start(simulation, "idle", shop.app, jobs="none")
     async with shop.app.open():

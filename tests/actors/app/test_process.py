@@ -247,7 +247,7 @@ async def test_a_child_that_cannot_import_tenure_reports_that_error(monkeypatch)
 
 @pytest.mark.system
 async def test_a_hook_that_a_child_would_skip_fails_the_start(monkeypatch):
-    monkeypatch.setattr(app.registry_.hooks, "around_attempt", [])
+    monkeypatch.setattr(app._registry.hooks, "around_attempt", [])
 
     @app.around_attempt
     @contextmanager

@@ -95,7 +95,7 @@ async def test_the_outbox_stays_small_under_a_full_load(autojump_clock, subscrib
         async with trio.open_nursery() as nursery:
             for key in range(publishers):
                 nursery.start_soon(publish, str(key))
-        route = bank.app.route_
+        route = bank.app._route
         waiting = await route.running().entities.unsent_(route.registry.topic_outbox, (), publishers * rounds)
         assert len(waiting) < publishers * rounds / 3
 

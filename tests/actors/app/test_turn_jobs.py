@@ -154,7 +154,7 @@ async def test_the_largest_turn_commits_and_one_more_job_is_refused(any_url):
 async def test_a_turn_creates_a_queue_that_an_operator_has_deleted(any_url):
     made = shop(any_url, jobs="none")
     async with made.app.open():
-        table = made.app.route_.running().jobs
+        table = made.app._route.running().jobs
         assert await table.delete("small")
         [id] = await made.order().ask(Place(["small"]))
         assert (await made.small.get(id)).state == "waiting"
@@ -187,7 +187,7 @@ async def test_a_repeated_commit_does_not_store_a_job_that_was_deleted_meanwhile
         async def call(store, epochs, batch):
             stale = await commit(store, epochs, batch)
             if batch.jobs and not lost:
-                lost.append(await made.app.route_.running().jobs.discard("grant", failed=False))
+                lost.append(await made.app._route.running().jobs.discard("grant", failed=False))
                 raise OutcomeUnknown(store.uid, "commit", "the reply was lost")
             return stale
 

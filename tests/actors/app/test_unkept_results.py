@@ -120,7 +120,7 @@ async def test_the_handler_gets_each_result_that_can_be_serialized_and_every_job
         check(ids, await until(lambda: ref.ask(Ends()), accepts=lambda ends: len(ends) == len(ids)), results)
         with pytest.raises(InvalidSetting, match="keeps no result"):
             await text.result(ids[0])
-        found = await app.route_.running().jobs.control.find(ids[0])
+        found = await app._route.running().jobs.control.find(ids[0])
         assert (found.result, found.job.arguments, found.expires_at) == (b"", b"", None)
 
 

@@ -218,7 +218,7 @@ async def test_a_missed_tick_runs_once_with_its_own_time(run, store, other_app, 
         runs.append(current_job().scheduled_at)
 
     async with other_app.open():
-        await until(lambda: other_app.route_.running().queues.stores.control.get("apps/shop/schedules/nightly"))
+        await until(lambda: other_app._route.running().queues.stores.control.get("apps/shop/schedules/nightly"))
     if runs or time.time() > tick.timestamp():
         pytest.skip("the machine was too slow to miss the tick")
     await trio.sleep(tick.timestamp() + 1.5 - time.time())

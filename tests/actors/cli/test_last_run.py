@@ -38,7 +38,7 @@ async def test_neither_a_pause_nor_a_hang_nor_an_expiry_changes_the_last_run(aut
         return (await monitor.jobs())[0].schedule
 
     async with app.open():
-        monitor = JobMonitor(AppStore(app.route_.running().queues.stores, None), app.registry_.jobs)
+        monitor = JobMonitor(AppStore(app._route.running().queues.stores, None), app._registry.jobs)
         browser, job = monitor.browser(), await monitor.named("backup")
         await browser.set_paused(job, is_paused=True)
         assert ((await schedule()).last_run, (await schedule()).last_outcome) == (None, None)

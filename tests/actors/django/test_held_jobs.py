@@ -50,9 +50,9 @@ with suppress(ZeroDivisionError), atomic():
     task = tasks.echo.enqueue()
     batch = app.enqueue_many_sync([note.prepare("second"), note.prepare("third")])
     assert all(map(is_held, [first, *batch]))
-    assert elsewhere(jobs.app.route_.find_blocking, "get", task.id).state == "scheduled"
+    assert elsewhere(jobs.app._route.find_blocking, "get", task.id).state == "scheduled"
 assert [each.arguments["label"] for each in note.list_sync("waiting")] == ["callback", "third", "second", "first"]
-assert elsewhere(jobs.app.route_.find_blocking, "get", task.id).state == "waiting"
+assert elsewhere(jobs.app._route.find_blocking, "get", task.id).state == "waiting"
 
 # A commit whose hook was dropped releases it.
 with suppress(ZeroDivisionError), atomic():
@@ -81,7 +81,7 @@ with atomic():
 with atomic():
     ties.append(note.options(at=at).enqueue_sync())
 ties.append(note.options(at=at).enqueue_sync())
-due = lambda id: app.route_.find_blocking("get", id).job
+due = lambda id: app._route.find_blocking("get", id).job
 assert round(due(delayed).at - due(delayed).enqueued_at, 3) == 15 and is_held(far) and not is_held(past)
 times = [due(each).at - at.timestamp() for each in ties]
 assert 0 <= times[0] < times[1] < times[2] < times[3] < 0.001, times
@@ -305,7 +305,7 @@ def test_an_operator_cannot_start_a_held_job_before_the_commit(apart):
             return output.getvalue()
 
         retry = lambda target: elsewhere(command, "--retry", target)  # A command closes its thread's connections.
-        state = lambda task: elsewhere(jobs.app.route_.find_blocking, "get", task.id).state
+        state = lambda task: elsewhere(jobs.app._route.find_blocking, "get", task.id).state
         after = lambda seconds: tasks.echo.using(run_after=datetime.now(UTC) + timedelta(seconds=seconds)).enqueue()
         ordinary = [after(20), after(3600)]
         with atomic():

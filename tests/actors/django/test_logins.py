@@ -74,7 +74,7 @@ def test_a_rotating_token_works_in_web_processes_workers_and_children(project):
                     time.sleep(0.05)
                     result.refresh()
                 assert not result.errors, result.errors
-                urls.add(jobs.app.store_())
+                urls.add(jobs.app._route.configured_url())
                 tasks.rotate(number)
             print(len(urls))
         """)

@@ -78,7 +78,7 @@ class Contract(TestCase):
             assert result.return_value == [result.args, result.kwargs] == [[value], {"key": value}]
 
     def test_only_such_json_is_stored_as_text(self):
-        path, store = tasks.echo.module_path, backend.app.route_
+        path, store = tasks.echo.module_path, backend.app._route
         for value, stored in (2**64 - 1, path), (2**64, f"json:{path}"):
             arguments = store.find_blocking("get", tasks.echo.enqueue(value).id).job.arguments
             assert msgpack.encode(stored) in arguments
