@@ -9,7 +9,7 @@ import trio
 
 from actors import aio
 from actors.app import App
-from actors.app._monitor import ChannelJobs
+from actors.app._monitor import JobMonitor
 from tests._subprocess import TIMEOUT
 
 from ..page._served import write_token
@@ -113,17 +113,17 @@ async def test_the_backlog_of_a_removed_job_is_not_blamed_on_the_workers(tmp_pat
 
 @pytest.mark.actor_system(unread_failures=ValueError)
 async def test_the_store_is_polled_only_while_the_tab_is_open_and_an_outage_is_stale_data(autojump_clock, monkeypatch):
-    calls, state, counts = [], "up", ChannelJobs.counts
+    calls, state, jobs = [], "up", JobMonitor.jobs
 
-    async def faulty(self, concurrency):
+    async def faulty(self):
         calls.append(state)
         if state == "broken":
             raise OSError(SECRET)
         if state == "hung":
             await trio.sleep_forever()
-        return await counts(self, concurrency)
+        return await jobs(self)
 
-    monkeypatch.setattr(ChannelJobs, "counts", faulty)
+    monkeypatch.setattr(JobMonitor, "jobs", faulty)
     async with mounted() as (shop, client):
         await fail(shop, "a")
         await watch(client, tab="")

@@ -15,7 +15,7 @@ import trio
 import yaml
 
 from actors.app import App
-from actors.app._monitor import ChannelJobs
+from actors.app._monitor import JobMonitor
 from lifecycle import DiagnosticsSources, FixedRate, RuntimeMetrics, Schedule, open_runtime
 from lifecycle._diagnostics._diagnostics import diagnose
 from tests._prometheus import numbers_of
@@ -122,10 +122,10 @@ async def nothing(*_):
 
 
 async def outage(_, __, ___, monkeypatch):
-    async def broken(self, concurrency):
+    async def broken(self):
         raise OSError("no route")
 
-    monkeypatch.setattr(ChannelJobs, "counts", broken)
+    monkeypatch.setattr(JobMonitor, "jobs", broken)
 
 
 SCENARIOS = [

@@ -11,7 +11,8 @@ import trio
 from actors import Child, one_for_one, open_system
 from actors._job_table._open import open_job_store
 from actors._job_table._values import AttemptRecord, NewJob, State, StoredJob
-from actors.app._monitor import ChannelJobs, JobMonitor
+from actors.app._monitor import JobMonitor
+from actors.app._store import AppStore
 from actors.mq import (
     ChannelClosed,
     ChannelDiffers,
@@ -180,7 +181,7 @@ async def test_a_failed_job_is_located_among_queues_by_either_id(store, client):
     await enqueue(store, "waiting")
     await fail(store, "c", app="blog")
     await restore(table, [replace(await table.get("other", "b"), id="d", queue="third", message_id="0/f/1")], 9)
-    monitor = JobMonitor(ChannelJobs(client), {})
+    monitor = JobMonitor(AppStore(client.stores, None), {})
     for id, names in {
         "a": ["work"],
         "b": ["other"],
@@ -267,4 +268,4 @@ async def test_a_role_without_privileges_on_the_job_tables_uses_its_channels(pos
         await write_channel(client, "own", dead=["a"])
         assert await client.redrive("own") == len(await client.channels()) == 1
         with pytest.raises(PermissionRefused):
-            await JobMonitor(ChannelJobs(client), {}).jobs()
+            await JobMonitor(AppStore(client.stores, None), {}).jobs()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from actors.app._monitor import ChannelJobs
+from actors.app._monitor import JobMonitor
 from actors.page import PageSettings
 from benchmarks.page._browser import Tab, open_tab
 from tests._polling import until
@@ -151,7 +151,7 @@ async def test_workers_pages_cancel_and_pause(chromium, tmp_path):
 
 
 async def test_the_page_explains_disabled_actions_and_stale_data(chromium, monkeypatch):
-    async def broken(self, concurrency):
+    async def broken(self):
         raise OSError("no route")
 
     shop = Shop()
@@ -163,12 +163,12 @@ async def test_the_page_explains_disabled_actions_and_stale_data(chromium, monke
         assert await tab.run("document.querySelectorAll('#jobs .in-list button:disabled').length") == 4
         await press(tab, "#job-states a")
         with monkeypatch.context() as patch:
-            patch.setattr(ChannelJobs, "counts", broken)
+            patch.setattr(JobMonitor, "jobs", broken)
             await shows(tab, "#stale", "Cannot read the store ([redacted]). Showing the data of")
             await shows(tab, "#queues", "charge")
         await tab.until("!document.querySelector('#stale').checkVisibility()")
-        await press(tab, "[data-tab=channels]")
-        await shows(tab, "#tables", "Dead letters")
+        await press(tab, "[data-tab=leases]")
+        await shows(tab, "#tables", "lost so far")
         assert not await tab.run("document.querySelector('#jobs').checkVisibility()")
 
 
