@@ -17,8 +17,9 @@ from typing import TYPE_CHECKING, Any, Final
 
 import attrs
 
+from ._annotations import class_of, is_typed_dict, origin_of
+from ._classes import has_own_init
 from ._pydantic import is_model, is_pydantic_dataclass
-from ._type_check import class_of, has_own_init, is_typed_dict, origin_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

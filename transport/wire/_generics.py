@@ -10,12 +10,7 @@ from typing import TYPE_CHECKING, Any, Final, Literal, TypeVar, Union, final
 
 import msgspec
 
-from ._builtins import SEQUENCES, pack
-from ._codec import TypeCodec
-from ._custom import nearest
-from ._invalid import TOO_DEEP
-from ._pydantic import is_model
-from ._type_check import (
+from ._annotations import (
     Kind,
     UnsupportedType,
     arguments_of,
@@ -26,6 +21,11 @@ from ._type_check import (
     members,
     origin_of,
 )
+from ._builtins import SEQUENCES, pack
+from ._codec import TypeCodec
+from ._custom import nearest
+from ._invalid import TOO_DEEP
+from ._pydantic import is_model
 
 if TYPE_CHECKING:
     from transport._framing._frame import Buffer
@@ -57,7 +57,9 @@ class Variants:
     def as_codec(self) -> TypeCodec:
         """Return a codec that also covers the variants that are added later."""
         first = next(iter(self.codecs.values()))
-        return TypeCodec(first.name, self._write, self._read, first.checker, self._untag, has_references=True)
+        return TypeCodec(
+            first.name, self._write, self._read, first.root, first.checker, self._untag, has_references=True
+        )
 
     def _write(self, value: object) -> tuple[bytes, bytes]:
         fitting: list[tuple[int, str, bytes, bytes]] = []

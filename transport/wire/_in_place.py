@@ -10,9 +10,9 @@ from contextlib import suppress
 from functools import lru_cache
 from typing import Any, NamedTuple
 
+from ._annotations import class_of, sent_fields
 from ._attributes import slots_of
 from ._builtins import type_of
-from ._type_check import class_of, sent_fields
 
 
 class Holders(NamedTuple):

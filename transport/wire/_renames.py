@@ -10,10 +10,15 @@ from collections import deque
 from functools import lru_cache
 from typing import Any, Final, NamedTuple
 
+from ._annotations import class_of, sent_fields
 from ._builtins import type_of
 from ._invalid import InvalidValue, Key
-from ._pydantic import ROOT, UNSET, declared_classes, extra_names, is_model, is_root_model
-from ._type_check import Kind, class_of, required, sent_fields
+from ._nodes import (
+    Node,
+    Record,
+    walk,
+)
+from ._pydantic import ROOT, UNSET, extra_names, is_model, is_root_model
 from ._zones import unpack_plain
 
 _CONTAINERS: Final = frozenset({dict, list})
@@ -29,10 +34,10 @@ class _Names(NamedTuple):
     """These also include the fields that may be ignored."""
 
 
-def has_defaults(kind: Kind) -> bool:
-    """Return whether `kind` needs `check_names`. A missing field without a default is an error anyway."""
-    classes = filter(class_of, declared_classes(kind))
-    return any(is_model(cls) or not required(cls).issuperset(sent_fields(cls)) for cls in classes)
+def has_defaults(root: Node) -> bool:
+    """Return whether a type needs `check_names`. A missing field without a default is an error anyway."""
+    records = [node for node in walk(root) if isinstance(node, Record)]
+    return any(is_model(one.cls) or not one.required.issuperset(one.fields) for one in records)
 
 
 def check_names(data: bytes, value: object) -> None:

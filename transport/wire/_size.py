@@ -12,10 +12,10 @@ from itertools import chain
 from operator import attrgetter
 from typing import Any, Final
 
+from ._annotations import class_of, sent_fields
 from ._builtins import SEQUENCES, type_of
 from ._custom import nearest
 from ._pydantic import is_model
-from ._type_check import class_of, sent_fields
 
 NUMBERS: Final = frozenset({int, float, bool, type(None)})
 _STRINGS: Final = (str, bytes, bytearray, memoryview)

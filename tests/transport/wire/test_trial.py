@@ -8,6 +8,7 @@ import dataclasses
 import attrs
 import pytest
 
+from transport.wire._parser import parse
 from transport.wire._trial import is_plain
 
 DECORATORS = [
@@ -25,9 +26,9 @@ def record(decorator, **attributes):
 
 @pytest.mark.parametrize("decorator", DECORATORS)
 def test_ordinary_class_needs_no_trial(decorator):
-    assert is_plain(list[record(decorator) | None])
+    assert is_plain(parse(list[record(decorator) | None]))
 
 
 @pytest.mark.parametrize("decorator", [dataclasses.dataclass(init=False), attrs.define])
 def test_class_with_its_own_initializer_needs_a_trial(decorator):
-    assert not is_plain(record(decorator, __init__=lambda self, id, name: None))
+    assert not is_plain(parse(record(decorator, __init__=lambda self, id, name: None)))

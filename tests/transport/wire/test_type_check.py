@@ -16,7 +16,8 @@ import msgspec
 import pytest
 
 from transport.wire import ClassUnfit, MessageRefused, Messages, MessageUnfit, NamesReceived
-from transport.wire._type_check import TypeChecker
+from transport.wire._nodes import Support
+from transport.wire._parser import parse
 
 from .test_messages import Link, Percent, messages
 
@@ -329,10 +330,9 @@ def test_a_class_whose_fields_cannot_be_known_is_refused(cls: type[Any], problem
 
 def test_simple_classes_use_the_native_fast_path() -> None:
     """The serialization figures in benchmarks/README.md depend on it."""
-    out, back = TypeChecker(reading=False), TypeChecker(reading=True)
-    assert [cls for cls in (Circle, IntBox, Keywords, Cached) if not (out.is_simple(cls) and back.is_simple(cls))] == []
+    assert [cls for cls in (Circle, IntBox, Keywords, Cached) if parse(cls).support is not Support.BOTH] == []
     others = (Private, OwnInit, Even, Marked, Pair, Tree, Percent)
-    assert [cls for cls in others if out.is_simple(cls) or back.is_simple(cls)] == []
+    assert [cls for cls in others if parse(cls).support is not Support.NONE] == []
 
 
 # -- unions of classes
