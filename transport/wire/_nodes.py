@@ -38,17 +38,17 @@ class _Node(Struct, eq=False):
 
 
 @final
-class Plain(_Node):
+class Plain(_Node, eq=False):
     """`Any`, which stands for plain data such as JSON."""
 
 
 @final
-class Scalar(_Node):
+class Scalar(_Node, eq=False):
     """A built-in scalar type, an enum or a `Literal`."""
 
 
 @final
-class Custom(_Node):
+class Custom(_Node, eq=False):
     """A class that `hooks` convert to the type `stored`."""
 
     cls: type[Any]
@@ -61,7 +61,7 @@ class Custom(_Node):
 
 
 @final
-class Array(_Node):
+class Array(_Node, eq=False):
     """A list, a set, a frozenset, or a tuple of any length."""
 
     cls: type[Any]
@@ -69,21 +69,21 @@ class Array(_Node):
 
 
 @final
-class FixedTuple(_Node):
+class FixedTuple(_Node, eq=False):
     """A tuple with a type for each position."""
 
     items: list[Node]
 
 
 @final
-class Map(_Node):
+class Map(_Node, eq=False):
     """A `dict`."""
 
     keys: Node
     values: Node
 
 
-class _WithFields(_Node):
+class _WithFields(_Node, eq=False):
     cls: Any
     fields: dict[str, Node]
     required: set[str]
@@ -92,24 +92,24 @@ class _WithFields(_Node):
 
 
 @final
-class TypedMap(_WithFields):
+class TypedMap(_WithFields, eq=False):
     """A `TypedDict`. The keys that it does not declare are kept as plain data."""
 
 
 @final
-class Record(_WithFields):
+class Record(_WithFields, eq=False):
     """An attrs class, a dataclass, or a Pydantic model, which has no `fields` because Pydantic serializes them."""
 
 
 @final
-class Alias(_Node):
+class Alias(_Node, eq=False):
     """Another spelling of `target`, such as a `NewType`, a bare `list`, or `Annotated`, which may add constraints."""
 
     target: Node
 
 
 @final
-class Union(_Node):
+class Union(_Node, eq=False):
     """Two or more types, of which none is `Plain`, an `Alias` or a `Union`."""
 
     members: list[Node]

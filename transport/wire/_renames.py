@@ -100,7 +100,7 @@ def _similar_item(data: Any, items: Any) -> Any:
     """Return an item of a set that has the class which `data` was decoded as. A set has no order to pair them by."""
     if data.__class__ is dict:  # Only the members of a union within a model have no tag, and differ in their fields.
         return next((one for one in items if _may_have_fields(one, data)), next(iter(items), None))
-    tagged = (one for one in items if data[:1] == [type_of(one).__name__])
+    tagged = (one for one in items if data.__class__ is list and data[:1] == [type_of(one).__name__])
     return next(tagged, None)
 
 

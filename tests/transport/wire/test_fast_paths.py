@@ -7,7 +7,8 @@ import gc
 import itertools
 import os
 import threading
-from typing import ClassVar
+from pathlib import Path
+from typing import ClassVar, TypedDict
 
 import attrs
 import msgspec
@@ -156,6 +157,51 @@ def test_that_also_holds_for_a_message_with_a_body_and_a_union(monkeypatch):
             codec.read(renamed, body)
     monkeypatch.setattr(_codec, "check_names", None)
     assert codec.read(fields, body) == upload
+
+
+@attrs.frozen
+class Converted:
+    rows: dict[str, tuple[int, Row]] = attrs.field(converter=dict)
+    children: list[Converted] = attrs.Factory(list)
+
+
+class Keyed(TypedDict, total=False):
+    row: Row | Path | None
+    other: Row
+
+
+@pytest.mark.parametrize(
+    ("kind", "value"),
+    [
+        (Converted, Converted({}, [Converted({"a": (1, Row())})])),
+        (Keyed, {"row": Row()}),
+        (Row | frozenset[int], Row()),
+    ],
+)
+def test_that_also_holds_for_recursive_classes_converters_and_typed_dicts(kind, value, monkeypatch):
+    codec = _codec.build_codec("value", kind)
+    fields, body = codec.write(value)
+    with pytest.raises(RenamedField, match="'text'"):
+        codec.read(fields.replace(b"name", b"text"), body)
+    monkeypatch.setattr(_codec, "check_names", None)
+    assert codec.read(fields, body) == value
+
+
+def test_a_rename_is_found_under_a_key_that_is_no_valid_field_name():
+    codec = _codec.build_codec("value", TypedDict("Quoted", {'"row"': Row}))
+    fields, body = codec.write({'"row"': Row()})
+    with pytest.raises(RenamedField, match="'text'"):
+        codec.read(fields.replace(b"name", b"text"), body)
+
+
+def test_the_search_for_a_rename_skips_the_scalars_of_a_set():
+    @attrs.frozen
+    class Tag:
+        id: int
+        name: str = ""
+
+    codec = _codec.build_codec("tags", frozenset[Tag | int | None])
+    assert codec.read(msgspec.msgpack.encode([None, 7, {"id": 1}]), b"") == {None, 7, Tag(1)}
 
 
 @pytest.fixture
