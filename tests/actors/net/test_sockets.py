@@ -15,6 +15,7 @@ import pytest
 import trio
 import trio.testing
 
+from actors import open_system
 from actors.net import listen
 from actors.testing import open_test_system
 from tests._polling import wait_for
@@ -211,3 +212,18 @@ async def test_memory_and_calls_for_each_client_do_not_grow_with_their_number(au
         many_bytes, _ = await grow_to(5000)
     assert many_bytes < 1.2 * few_bytes
     assert many_calls < 1.1 * few_calls
+
+
+@pytest.mark.parametrize("steps", range(15))
+async def test_a_shutdown_during_the_start_closes_the_listener(steps):
+    async def drain_later(system):
+        for _ in range(steps):
+            await trio.lowlevel.checkpoint()
+        system.drain()
+
+    listeners = await trio.open_tcp_listeners(0, host="127.0.0.1")
+    async with trio.open_nursery() as nursery, open_system() as system:
+        nursery.start_soon(drain_later, system)
+        await listen(system, listeners, Echo)
+        await system.wait_stopped()
+    assert listeners[0].socket.fileno() == -1
