@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import actors
 from actors import Actor, Call, Group, MailboxFull, PerKey, Ref, System, method, one_for_one
 from actors.net import Connection, Server, listen
 
@@ -53,3 +54,7 @@ async def start(system: System, port: int, max_rooms: int = 10_000) -> Server:
 async def serve(system: System) -> None:
     await start(system, 7000)
     await system.wait_stopped()
+
+
+if __name__ == "__main__":
+    actors.run(serve, service=True)

@@ -48,6 +48,15 @@ class TaskBackend(BaseTaskBackend):
 
     `task_started` is sent for each attempt. `task_finished` is sent once, when the task returns or fails permanently,
     even because it crashed its process. An error in a receiver of either signal is only logged.
+
+    On PostgreSQL, Tenure connects with the engine's `get_connection_params()`, so short-lived login tokens and
+    `assume_role` work. It does not call `get_new_connection()`, and sends no `connection_created` signal. Its tables
+    have no models, so Django's commands treat them differently:
+
+    * `migrate --check` and `--plan` ignore them.
+    * `migrate --database ALIAS` creates or upgrades them with that alias's login, if it leads to the store's database.
+    * `flush` does not delete the waiting tasks. To discard them, remove the store and run `migrate`.
+    * On PostgreSQL, `inspectdb` also prints models for the `tenure_*` tables. Delete those models.
     """
 
     supports_defer: bool = True
@@ -83,6 +92,10 @@ class TaskBackend(BaseTaskBackend):
         If the store cannot join the transaction, the task is *held* for up to 20 seconds. These rules apply to held
         tasks and jobs alike:
 
+        * Nothing is held on etcd. Nothing is held with `AUTOCOMMIT` off either, because Django does not report such
+          commits, or under Django's test runner, because a `TestCase` never commits.
+        * A block that might be waiting for its held tasks releases them before the commit. That happens if it looks one
+          up with `get` or `refresh`, calls `result` or `list` of any job, or enqueues more than the queue's `capacity`.
         * An `atomic` block on an alias other than `default` holds a task too, until all open blocks have ended. It is
           kept if one of them commits. If that alias leads to the store's PostgreSQL database, a job can join its
           transaction instead, with `job.options(connection=connections["other"])`.

@@ -34,6 +34,15 @@ _log = get_logger("tenure.lifecycle")
 class Runtime:
     """A single-use runtime that calls `trio.run`. Create it with `Runtime.plan(config).build()`.
 
+    In a child that the process forks while any runtime is open:
+
+    - The signal handlers of Tenure and Trio are gone, so `terminate()` and Ctrl-C act as in any Python program.
+    - No Trio run is active. The child can start its own, but cannot use the parent's actors, thread pools or stores.
+    - Tenure's listeners, connections, file locks and pipes are closed. Files and sockets that the application opened
+      stay open.
+    - The parent's tasks never continue. When the code that forked ends, the child exits without running `atexit` hooks
+      or Tenure's shutdown.
+
     Example::
 
         async def main(context):

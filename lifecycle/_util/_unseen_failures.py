@@ -45,7 +45,7 @@ class Failure(NamedTuple):
     place: str
     error: BaseException
     raised: BaseException
-    """What was absorbed: `error`, or a group or an `ActorCrashed` around it."""
+    """The exception that Tenure caught, which is `error` itself, or a group or an `ActorCrashed` that contains it."""
 
     @property
     def cause(self) -> BaseException:

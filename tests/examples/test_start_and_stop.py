@@ -44,7 +44,6 @@ INTERRUPTIONS = {
 }
 # These servers print nothing themselves. The test replaces this text to give them a free port.
 FIXED_PORTS = {"chat": ("uvicorn.run(api)", "uvicorn.run(api, port={})"), "rooms": ("system, 7000", "system, {}")}
-STARTED_BY_TENURE_RUN = ("components", "rooms")
 
 # The example signals itself, because a short one could end before a signal from the test arrives.
 SITECUSTOMIZE = """
@@ -67,10 +66,7 @@ def commands(names) -> list:
     """Return the ways to start each of these examples, as parameters."""
     cases = []
     for name in names:
-        if name in STARTED_BY_TENURE_RUN:
-            ways = {"tenure": f"-m actors.cli run examples.{name}:serve"}
-        else:
-            ways = {"path": f"examples/{name}.py", "module": f"-m examples.{name}"}
+        ways = {"path": f"examples/{name}.py", "module": f"-m examples.{name}"}
         cases += [pytest.param(name, command.split(), id=f"{name}-{way}") for way, command in ways.items()]
     return cases
 

@@ -39,7 +39,7 @@ class Seat(Entity[Call["Seat"], list[str]]):
 
 
 class SlowStarter(Actor[Never]):
-    """It starts after the entities, and before the workers that take requests from the job table."""
+    """An actor whose slow start lets the entities run before any worker takes requests from the job table."""
 
     async def started(self) -> None:
         await trio.sleep(0.5)

@@ -1,4 +1,4 @@
-"""The advice on pools in "Serve many clients"."""
+"""The advice on pools in "Patterns for actors"."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import re
 import pytest
 import trio
 
-from actors import Actor, Backoff, handles, one_for_one
+from actors import Actor, handles, keep_restarting
 from tests._subprocess import ROOT
 from tests.actors._systems import Ask, outcome_of
 
@@ -26,8 +26,8 @@ class Member(Actor[Ask]):
 
 @pytest.mark.parametrize(("broken", "most_failures"), [("1", 20), ("1234", 200)])
 async def test_members_that_crash_with_a_backoff_fail_few_requests(autojump_clock, actor_system, broken, most_failures):
-    guide = (ROOT / "docs/howto/serve-many-clients.md").read_text()
-    strategy = eval(re.search(r"strategy=(.*)\)`", guide)[1], {"one_for_one": one_for_one, "Backoff": Backoff})
+    guide = (ROOT / "docs/howto/actors.md").read_text()
+    strategy = eval(re.search(r"`system.pool\(.*strategy=(.*)\)`", guide)[1], {"keep_restarting": keep_restarting})
     pool, results = await actor_system.pool(Member, broken, size=4, name="workers", strategy=strategy), []
 
     async def client():

@@ -17,7 +17,7 @@ from .conftest import text_of
 
 
 class Server:
-    """It refuses all jobs while it is down, and always those that begin with "dead"."""
+    """A fake server that refuses every job during an outage, and a job that begins with "dead" at any time."""
 
     def __init__(self, is_up):
         self.is_up, self.refused, self.done = is_up, 0, {}
