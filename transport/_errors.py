@@ -33,42 +33,15 @@ class ListenFailed(TransportError):
         return f"Cannot listen on {self.host} port {self.port}: {self.problem}. Free the address or choose another."
 
 
-class NotBound(TransportError):
-    """`serve` was called without a preceding `bind`. `server` is the server's name."""
-
-    def __init__(self, server: str) -> None:
-        super().__init__(server)
-        self.server = server
-
-    def __str__(self) -> str:
-        return f"Server {self.server!r} is not bound. Call bind() before serve(), or use run()."
+def accept_failed(server: str, failures: int) -> TransportError:
+    return TransportError(f"Server {server!r} stopped after {failures} consecutive failure(s) of accept()")
 
 
-class AcceptFailed(TransportError):
-    """A listener stopped after `failures` consecutive errors of `accept`. `__cause__` is the last error."""
-
-    def __init__(self, server: str, failures: int) -> None:
-        super().__init__(server, failures)
-        self.server = server
-        self.failures = failures
-
-    def __str__(self) -> str:
-        return f"Server {self.server!r} stopped after {self.failures} consecutive failure(s) of accept()"
-
-
-class AdminTokenRefused(TransportError):
-    """The admin token file at `path` is unreadable or invalid, as described by `problem`."""
-
-    def __init__(self, path: str, problem: str) -> None:
-        super().__init__(path, problem)
-        self.path = path
-        self.problem = problem
-
-    def __str__(self) -> str:
-        return (
-            f"Invalid admin token file {self.path!r}: {self.problem}. "
-            "It must contain 16 to 4096 printable ASCII characters without spaces."
-        )
+def invalid_admin_token(path: str, problem: str) -> TransportError:
+    return TransportError(
+        f"Invalid admin token file {path!r}: {problem}. It must contain 16 to 4096 printable ASCII characters without "
+        "spaces."
+    )
 
 
 class SocketClosed(TransportError):

@@ -10,7 +10,7 @@ from typing import Generic, TypeVar
 
 import attrs
 
-from actors._errors import TimerInvalid
+from actors._errors import InvalidSetting
 from lifecycle._util._validation import is_number
 
 P = TypeVar("P")
@@ -115,17 +115,19 @@ def fixed_rate(first: float, period: float, number: int, now: float) -> Tick:
 
 
 def check_delay(delay: float | timedelta) -> float:
-    """Return `delay` in seconds. Raises `TimerInvalid` unless it is finite and not negative."""
+    """Return `delay` in seconds. Raises `InvalidSetting` unless it is finite and not negative."""
     if (type(delay) is float or type(delay) is int) and 0 <= delay <= _MAX_FLOAT:  # the common case, without a call
         return delay
     if is_number(delay) and delay >= 0:
         return delay
     if isinstance(delay, timedelta):
         return check_delay(delay.total_seconds())
-    raise TimerInvalid(f"Timer delay must be a finite number of seconds, at least 0 (got {delay!r})")
+    raise InvalidSetting(f"Timer delay must be a finite number of seconds, at least 0 (got {delay!r})")
 
 
 def check_period(period: float) -> None:
-    """Raise `TimerInvalid` unless `period` is finite and at least one microsecond."""
+    """Raise `InvalidSetting` unless `period` is finite and at least one microsecond."""
     if not is_number(period) or period < MIN_PERIOD:
-        raise TimerInvalid(f"Timer period must be a finite number of seconds, at least {MIN_PERIOD:f} (got {period!r})")
+        raise InvalidSetting(
+            f"Timer period must be a finite number of seconds, at least {MIN_PERIOD:f} (got {period!r})"
+        )

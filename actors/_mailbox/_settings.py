@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Final, Literal, get_args
 
 import attrs
 
-from actors._errors import InvalidMailbox
+from actors._errors import InvalidSetting
 from lifecycle._util._callables import is_async
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._validation import is_integer, is_number
@@ -31,7 +31,7 @@ class CoalescePolicy:
     def __attrs_post_init__(self) -> None:
         key: object = self.key
         if not callable(key) or is_async(key):
-            raise InvalidMailbox(f"coalesce(key) requires a function of a message that is not async (got {key!r})")
+            raise InvalidSetting(f"coalesce(key) requires a function of a message that is not async (got {key!r})")
 
 
 @attrs.frozen
@@ -42,7 +42,7 @@ class DropStalePolicy:
 
     def __attrs_post_init__(self) -> None:
         if not is_number(self.age) or self.age <= 0:
-            raise InvalidMailbox(f"drop_stale(age) must be a finite number of seconds above 0 (got {self.age!r})")
+            raise InvalidSetting(f"drop_stale(age) must be a finite number of seconds above 0 (got {self.age!r})")
 
 
 def coalesce(key: Callable[[Any], Hashable]) -> CoalescePolicy:
@@ -75,7 +75,7 @@ class Mailbox:
     - `drop_stale(age)`: raises `MailboxFull` unless a queued message has expired.
 
     Only `wait` blocks. A dropped ask raises `MessageDropped`, and a dropped tell becomes a dead letter. Invalid
-    settings raise `InvalidMailbox`.
+    settings raise `InvalidSetting`.
 
     Example::
 
@@ -134,7 +134,7 @@ class Mailbox:
 
 
 def _from_queue_policy(policy: object, budget: Budget | None) -> CoalescePolicy | DropStalePolicy:
-    """Convert a `lifecycle` queue policy, or raise `InvalidMailbox` if it has no mailbox equivalent."""
+    """Convert a `lifecycle` queue policy, or raise `InvalidSetting` if it has no mailbox equivalent."""
     from lifecycle._util._queue_policies import Coalesce, DropStale
 
     if isinstance(policy, Coalesce):
@@ -144,15 +144,15 @@ def _from_queue_policy(policy: object, budget: Budget | None) -> CoalescePolicy 
         if age is None and budget is not None:
             age = budget.limits_in_force.max_age
         if age is None:
-            raise InvalidMailbox("drop_stale() requires an age, or a mailbox budget with max_age")
+            raise InvalidSetting("drop_stale() requires an age, or a mailbox budget with max_age")
         return DropStalePolicy(age)
     names = ", ".join(NAMED_POLICIES)
-    raise InvalidMailbox(f"Mailbox policy must be one of {names}, coalesce(key) or drop_stale(age) (got {policy!r})")
+    raise InvalidSetting(f"Mailbox policy must be one of {names}, coalesce(key) or drop_stale(age) (got {policy!r})")
 
 
 def _check_limit(name: str, value: object) -> None:
     if not is_integer(value, 1):
-        raise InvalidMailbox(f"Mailbox {name} must be an integer of at least 1 (got {value!r})")
+        raise InvalidSetting(f"Mailbox {name} must be an integer of at least 1 (got {value!r})")
 
 
 def _check_budget(budget: object, size: object) -> None:
@@ -160,6 +160,6 @@ def _check_budget(budget: object, size: object) -> None:
         from lifecycle import Budget
 
         if not isinstance(budget, Budget):
-            raise InvalidMailbox(f"Mailbox budget must be a lifecycle.Budget (got {budget!r})")
+            raise InvalidSetting(f"Mailbox budget must be a lifecycle.Budget (got {budget!r})")
     if size is not None and (budget is None or not callable(size) or is_async(size)):
-        raise InvalidMailbox("Mailbox size must be a synchronous function of a message, and requires a budget")
+        raise InvalidSetting("Mailbox size must be a synchronous function of a message, and requires a budget")

@@ -9,7 +9,7 @@ import attrs
 
 from actors._core._actor import is_actor
 from actors._core._body import body_of, mailbox_of
-from actors._errors import InvalidSetting, InvalidStrategy, NotABody
+from actors._errors import InvalidSetting, NotABody
 from actors._supervision._backoff import Backoff
 from actors._supervision._child import check_arguments
 from actors._supervision._policy import one_for_one
@@ -92,9 +92,9 @@ def check_settings(
 def _check_strategy(strategy: Strategy) -> None:
     check_arguments(strategy, ())
     if strategy.kind != "one_for_one":
-        raise InvalidStrategy(f"Keys fail separately, so per_key() requires one_for_one() (got {strategy.kind})")
+        raise InvalidSetting(f"Keys fail separately, so per_key() requires one_for_one() (got {strategy.kind})")
     if "escalate" in strategy.on.values():
-        raise InvalidStrategy('Keys fail separately, so per_key() cannot "escalate". Use "restart" or "stop".')
+        raise InvalidSetting('Keys fail separately, so per_key() cannot "escalate". Use "restart" or "stop".')
 
 
 def _check_label(label: object) -> None:

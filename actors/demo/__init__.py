@@ -12,16 +12,13 @@ complete files. An interrupted run loses at most the work since the last checkpo
 
 from __future__ import annotations
 
-from ._errors import CheckpointRefused, CheckpointUnwritable, DemoError, PathUnusable
+from ._errors import DemoError
 from ._result import Repairs, Result
 from ._run import run, run_full_ as run_full_
 from ._settings import Settings, standard_library
 
 __all__ = [
-    "CheckpointRefused",
-    "CheckpointUnwritable",
     "DemoError",
-    "PathUnusable",
     "Repairs",
     "Result",
     "Settings",

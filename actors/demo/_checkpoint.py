@@ -17,7 +17,7 @@ import attrs
 from lifecycle import LocalFiles, PersistFailed, persist
 
 from ._counts import Counts
-from ._errors import CheckpointRefused, CheckpointUnwritable
+from ._errors import DemoError, checkpoint_refused, checkpoint_unwritable
 from ._files import File, reason_of
 from ._messages import Counted
 
@@ -48,18 +48,18 @@ class Checkpoint:
 def load(path: Path) -> Checkpoint | None:
     """Read the checkpoint at `path`, or return None if it does not exist. Blocks.
 
-    Raises `CheckpointRefused` if the file is unreadable, corrupt, in a newer format or not a checkpoint.
+    Raises `DemoError` if the file is unreadable, corrupt, in a newer format or not a checkpoint.
     """
     try:
         return _read(path)
     except FileNotFoundError:
         return None
     except OSError as error:
-        raise CheckpointRefused(path, f"cannot be read ({reason_of(error)}): name another file") from error
+        raise checkpoint_refused(path, f"cannot be read ({reason_of(error)}): name another file") from error
 
 
 def save(path: Path, checkpoint: Checkpoint) -> None:
-    """Write the checkpoint atomically and fsync it. Blocks. Raises `CheckpointUnwritable`."""
+    """Write the checkpoint atomically and fsync it. Blocks. Raises `DemoError`."""
     body = json.dumps(_to_data(checkpoint), separators=(",", ":")).encode() + b"\n"
     head = json.dumps({"name": _NAME, "format": FORMAT, "length": len(body), "crc32": zlib.crc32(body)}).encode()
     try:
@@ -67,12 +67,12 @@ def save(path: Path, checkpoint: Checkpoint) -> None:
         persist(LocalFiles(), path, head + b"\n" + body)
     except (PersistFailed, OSError) as error:
         cause = error.__cause__ or error
-        raise CheckpointUnwritable(path, reason_of(cause) if isinstance(cause, OSError) else str(error)) from error
+        raise checkpoint_unwritable(path, reason_of(cause) if isinstance(cause, OSError) else str(error)) from error
 
 
 def _read(path: Path) -> Checkpoint | None:
     if not stat.S_ISREG(os.stat(path).st_mode):
-        raise CheckpointRefused(path, "is not a regular file: name another file")
+        raise checkpoint_refused(path, "is not a regular file: name another file")
     with open(path, "rb") as file:
         return _parse(path, file)
 
@@ -84,7 +84,7 @@ def _parse(path: Path, file: BinaryIO) -> Checkpoint:
         if about["name"] != _NAME:
             raise _corrupt_error(path)
         if about["format"] > FORMAT:
-            raise CheckpointRefused(
+            raise checkpoint_refused(
                 path,
                 f"has format {about['format']}, and this version reads up to {FORMAT}: use the newer version, or name "
                 "another file",
@@ -98,8 +98,8 @@ def _parse(path: Path, file: BinaryIO) -> Checkpoint:
         raise _corrupt_error(path) from error
 
 
-def _corrupt_error(path: Path) -> CheckpointRefused:
-    return CheckpointRefused(path, "is corrupt or not a checkpoint: delete it to start over, or name another file")
+def _corrupt_error(path: Path) -> DemoError:
+    return checkpoint_refused(path, "is corrupt or not a checkpoint: delete it to start over, or name another file")
 
 
 def _to_data(checkpoint: Checkpoint) -> dict[str, Any]:

@@ -22,7 +22,7 @@ from lifecycle import ServiceContext
 
 from ._checkpoint import Checkpoint
 from ._display import Display, write_status
-from ._errors import DemoError, PathUnusable
+from ._errors import DemoError, path_unusable
 from ._files import DirectoryListing, list_files
 from ._messages import Count, Read
 from ._reader import Reader
@@ -137,4 +137,4 @@ def until_stopped(system: System) -> Generator[None, None, None]:
 def require_files(root: Path, listing: DirectoryListing) -> None:
     if not listing.files:
         why = listing.errors.get(".")
-        raise PathUnusable(root, "contains no files" if why is None else f"cannot be read ({why})")
+        raise path_unusable(root, "contains no files" if why is None else f"cannot be read ({why})")

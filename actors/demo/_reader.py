@@ -8,9 +8,10 @@ from pathlib import Path
 import trio
 
 from actors import Actor, ActorCrashed, ActorStopped, NoMembers, Pool, Ref, handles
+from lifecycle._util._text import describe_error
 
 from ._counts import Counts, Sum, is_binary
-from ._errors import FileChanged, FileError, WorkersCrashed
+from ._errors import FileChanged, FileError
 from ._files import open_file, read_block, reason_of
 from ._messages import Count, Counted, Failed, Read
 
@@ -73,5 +74,7 @@ class Reader(Actor[Read]):
                 return await self._workers.ask(Count(block, kind, place, attempt)), attempt - 1
             except ActorCrashed as crash:
                 if attempt == MAX_ATTEMPTS:
-                    raise WorkersCrashed(MAX_ATTEMPTS, crash.cause) from crash
+                    raise FileError(
+                        f"crashed its worker {MAX_ATTEMPTS} times ({describe_error(crash.cause)})"
+                    ) from crash
                 attempt += 1  # other workers are available while this one restarts

@@ -11,7 +11,7 @@ from actors import StartFailed
 from lifecycle import Runtime, RuntimeConfig, ShutdownReport, leaves
 
 from ._checkpoint import Checkpoint, load
-from ._errors import CheckpointRefused, CheckpointUnwritable, DemoError, PathUnusable
+from ._errors import DemoError, checkpoint_refused, checkpoint_unwritable, path_unusable
 from ._files import reason_of
 from ._full._result import FullResult
 from ._pipeline import Pipeline
@@ -62,12 +62,12 @@ def _run(pipeline: Pipeline) -> ShutdownReport:
 
 
 def require_directory(root: Path) -> None:
-    """Raise `PathUnusable` unless `root` is a directory."""
+    """Raise `DemoError` unless `root` is a directory."""
     try:
         if not stat.S_ISDIR(os.stat(root).st_mode):
-            raise PathUnusable(root, "is not a directory")
+            raise path_unusable(root, "is not a directory")
     except OSError as error:
-        raise PathUnusable(root, f"cannot be read ({reason_of(error)})") from error
+        raise path_unusable(root, f"cannot be read ({reason_of(error)})") from error
 
 
 def _load_previous(settings: Settings) -> Checkpoint:
@@ -80,11 +80,11 @@ def _load_previous(settings: Settings) -> Checkpoint:
         try:
             path.parent.mkdir(parents=True, exist_ok=True)
         except OSError as error:
-            raise CheckpointUnwritable(path, reason_of(error)) from error
+            raise checkpoint_unwritable(path, reason_of(error)) from error
     if found is None or found.finished or settings.fresh:
         return Checkpoint(resolved)
     if found.root != resolved:
-        raise CheckpointRefused(path, f"belongs to {found.root}: name another, or give --fresh to replace it")
+        raise checkpoint_refused(path, f"belongs to {found.root}: name another, or give --fresh to replace it")
     return found
 
 

@@ -112,8 +112,8 @@ class Entity(Generic[M_contra, S]):
             every: The period in seconds of a repeating reminder. Missed ticks are coalesced into one. After a failed
                 tick, the reminder continues on its original schedule only once that tick has succeeded.
 
-        Raises `TimerInvalid` for an invalid time, `ValueError` above 1,000 reminders per entity or 256 bytes per name,
-        and the message errors of `tell`.
+        Raises `InvalidSetting` for an invalid time, `ValueError` above 1,000 reminders per entity or 256 bytes per
+        name, and the message errors of `tell`.
         """
         self._turn().remind(name, msg, after, at, every)
 

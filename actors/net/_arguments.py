@@ -116,7 +116,7 @@ def check_websocket_settings(handshake: Handshake | None, limits: Limits) -> Non
 
 
 def declared_mailbox(connection: object) -> Mailbox:
-    """Return the mailbox of a `Connection` class, or the default one for a factory. Raises `InvalidMailbox`."""
+    """Return the mailbox of a `Connection` class, or the default one for a factory. Raises `InvalidSetting`."""
     mailbox = mailbox_of(connection, None)
     check_mailbox(mailbox)
     return Connection.mailbox if mailbox is Actor.mailbox else mailbox

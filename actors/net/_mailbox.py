@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import attrs
 
-from actors._errors import InvalidMailbox
+from actors._errors import InvalidSetting
 
 from ._input import ClientInput
 
@@ -18,15 +18,15 @@ if TYPE_CHECKING:
 
 
 def check_mailbox(declared: Mailbox) -> None:
-    """Raise `InvalidMailbox` for a setting that `mailbox_for_client` would not honor."""
+    """Raise `InvalidSetting` for a setting that `mailbox_for_client` would not honor."""
     if declared.policy != "wait":
-        raise InvalidMailbox(
+        raise InvalidSetting(
             f"The mailbox of a Connection takes no policy (got {declared.policy_name}), because a message that does"
             " not fit disconnects the client. To skip or merge messages, do so in the actor that sends them."
         )
     budget = declared.budget
     if budget is not None and (budget.parent is not None or budget.limits.rate is not None):
-        raise InvalidMailbox(
+        raise InvalidSetting(
             f"The mailbox of a Connection requires a root budget without a rate (got {budget.path!r}), because each"
             " connection gets its own copy. Use Budget.root(name, bytes=...)."
         )

@@ -26,20 +26,11 @@ if TYPE_CHECKING:
     )
     from ._datadir._claim import claim_slots as claim_slots
     from ._errors import (
-        DirectoryDamaged as DirectoryDamaged,
         DirectoryFailed as DirectoryFailed,
         DirectoryOfBeanstalkd as DirectoryOfBeanstalkd,
         DirectoryRefused as DirectoryRefused,
-        DirectoryTaken as DirectoryTaken,
         LogDamaged as LogDamaged,
         LogFailed as LogFailed,
-        LogFileMissing as LogFileMissing,
-        LogForeign as LogForeign,
-        LogTooNew as LogTooNew,
-        TopologyDamaged as TopologyDamaged,
-        TopologyDiffers as TopologyDiffers,
-        TopologyMissing as TopologyMissing,
-        TopologyTooNew as TopologyTooNew,
         TubesError as TubesError,
         TubeSettingsInvalid as TubeSettingsInvalid,
     )

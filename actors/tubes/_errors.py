@@ -43,81 +43,21 @@ class TopologyRefused(TubesError, ValueError):
         return f"Invalid topology: {self.problem}"
 
 
-@attrs.define(eq=False)
-class TopologyMissing(TubesError):
-    """The directory contains data but no `topology.json`. Nothing was changed."""
-
-    file: Path
-    evidence: Path
-    """A path that shows that the directory has been used."""
-
-    def __str__(self) -> str:
-        return (
-            f"{str(self.file)!r} is missing although {str(self.evidence)!r} exists, so stored jobs cannot be "
-            "mapped to slots. Restore it from a backup. Nothing was changed."
-        )
+def format_too_new(file: Path, found: int, supported: int) -> TubesError:
+    return TubesError(
+        f"{str(file)!r} has format {found}, but this version reads up to {supported}. Upgrade Tenure to open it."
+    )
 
 
-@attrs.define(eq=False)
-class TopologyDamaged(TubesError):
-    """The topology file is corrupt or truncated. Nothing was changed."""
-
-    file: Path
-    problem: str
-
-    def __str__(self) -> str:
-        return f"{str(self.file)!r} is corrupt: {self.problem}. Restore it from a backup. Nothing was changed."
-
-
-@attrs.define(eq=False)
-class TopologyTooNew(TubesError):
-    """The file has format version `found`, which is newer than `supported`. Nothing was changed."""
-
-    file: Path
-    found: int
-    supported: int
-
-    def __str__(self) -> str:
-        return (
-            f"{str(self.file)!r} has format {self.found}, but this version reads up to {self.supported}. "
-            "Upgrade Tenure to open it."
-        )
-
-
-@attrs.define(eq=False)
-class TopologyDiffers(TubesError):
-    """The stored topology does not match the expected one, for example in its slot count. Nothing was changed."""
-
-    file: Path
-    what: str
-    """The field that differs."""
-    found: object
-    wanted: object
-
-    def __str__(self) -> str:
-        text = f"{str(self.file)!r} has {self.what} {self.found} (expected {self.wanted}); nothing was changed"
-        if self.what != "slots":
-            return text
-        directory = shlex.quote(str(self.file.parent))
-        return (
-            f"{text}. Start with --slots {self.found}, or change the count with `tenure tubes export {directory} "
-            f"jobs.jsonl`, then `tenure tubes import jobs.jsonl -b NEW --slots {self.wanted}`"
-        )
-
-
-@attrs.define(eq=False)
-class HashBroken(TubesError):
-    """The hash function failed the test vector `name`, and would assign tubes to the wrong slots."""
-
-    name: bytes
-    found: int
-    expected: int
-
-    def __str__(self) -> str:
-        return (
-            f"The hash of {self.name!r} is {self.found:016x} (expected {self.expected:016x}). "
-            "The installed xxhash package is incompatible; install another version."
-        )
+def topology_differs(file: Path, what: str, found: object, wanted: object) -> TubesError:
+    text = f"{str(file)!r} has {what} {found} (expected {wanted}); nothing was changed"
+    if what != "slots":
+        return TubesError(text)
+    directory = shlex.quote(str(file.parent))
+    return TubesError(
+        f"{text}. Start with --slots {found}, or change the count with `tenure tubes export {directory} jobs.jsonl`, "
+        f"then `tenure tubes import jobs.jsonl -b NEW --slots {wanted}`"
+    )
 
 
 # -- the data directory
@@ -147,15 +87,8 @@ class DirectoryOfBeanstalkd(TubesError):
         )
 
 
-@attrs.define(eq=False)
-class DirectoryDamaged(TubesError):
-    """A required part of the data directory is missing or corrupt. Nothing was changed."""
-
-    file: Path
-    problem: str
-
-    def __str__(self) -> str:
-        return f"{str(self.file)!r} {self.problem}. Restore it from a backup. Nothing was changed."
+def directory_damaged(file: Path, problem: str) -> TubesError:
+    return TubesError(f"{str(file)!r} {problem}. Restore it from a backup. Nothing was changed.")
 
 
 @attrs.define(eq=False)
@@ -168,18 +101,10 @@ class DirectoryFailed(TubesError):
         return f"Cannot read or write {str(self.path)!r}: {self.__cause__}"
 
 
-@attrs.define(eq=False)
-class DirectoryTaken(TubesError):
-    """The data directory, or its slot `slot`, is already locked. `holder` is the locking process ID, if known."""
-
-    path: Path
-    slot: int | None = None
-    holder: int | None = None
-
-    def __str__(self) -> str:
-        what = "Data directory" if self.slot is None else f"Slot {self.slot}"
-        who = "another process" if self.holder is None else f"process {self.holder}"
-        return f"{what} {str(self.path)!r} is in use by {who}. Stop it or use another directory."
+def directory_taken(path: Path, slot: int | None = None, holder: int | None = None) -> TubesError:
+    what = "Data directory" if slot is None else f"Slot {slot}"
+    who = "another process" if holder is None else f"process {holder}"
+    return TubesError(f"{what} {str(path)!r} is in use by {who}. Stop it or use another directory.")
 
 
 @attrs.define(eq=False)
@@ -198,15 +123,8 @@ class DirectoryLost(TubesError, OSError):
         )
 
 
-@attrs.define(eq=False)
-class ImportRefused(TubesError):
-    """The import source is invalid or unavailable. Nothing was written."""
-
-    file: Path
-    problem: str
-
-    def __str__(self) -> str:
-        return f"Cannot import {str(self.file)!r}: {self.problem}. Nothing was written."
+def import_refused(file: Path, problem: str) -> TubesError:
+    return TubesError(f"Cannot import {str(file)!r}: {problem}. Nothing was written.")
 
 
 @attrs.define(eq=False)
@@ -251,47 +169,11 @@ class LogDamaged(TubesError):
         )
 
 
-@attrs.define(eq=False)
-class LogFileMissing(TubesError):
-    """A required segment of the write-ahead log is missing. Nothing was changed."""
-
-    file: Path
-
-    def __str__(self) -> str:
-        return f"Log file {str(self.file)!r} is missing. Restore it from a backup. Nothing was changed."
-
-
-@attrs.define(eq=False)
-class LogForeign(TubesError):
-    """A log file belongs to another slot or topology. Nothing was changed."""
-
-    file: Path
-    offset: int
-    what: str
-    """The field that differs."""
-    found: object
-    expected: object
-
-    def __str__(self) -> str:
-        return (
-            f"{str(self.file)!r} has {self.what} {self.found} at byte {self.offset} (expected {self.expected}). "
-            "It belongs to another slot or server. Nothing was changed."
-        )
-
-
-@attrs.define(eq=False)
-class LogTooNew(TubesError):
-    """The file has format version `found`, which is newer than `supported`. Nothing was changed."""
-
-    file: Path
-    found: int
-    supported: int
-
-    def __str__(self) -> str:
-        return (
-            f"{str(self.file)!r} has format {self.found}, but this version reads up to {self.supported}. "
-            "Upgrade Tenure to open it."
-        )
+def foreign_log(file: Path, offset: int, what: str, found: object, expected: object) -> TubesError:
+    return TubesError(
+        f"{str(file)!r} has {what} {found} at byte {offset} (expected {expected}). It belongs to another slot or "
+        "server. Nothing was changed."
+    )
 
 
 @attrs.define(eq=False)
@@ -307,6 +189,4 @@ class LogFailed(TubesError):
         return f"I/O error in the write-ahead log at {str(self.directory)!r}: {self.__cause__}"
 
 
-export_errors(
-    "actors.tubes", private=(TopologyRefused, HashBroken, DirectoryLost, ImportRefused, ImportStopped, JobIdsExhausted)
-)
+export_errors("actors.tubes", private=(TopologyRefused, DirectoryLost, ImportStopped, JobIdsExhausted))

@@ -10,16 +10,15 @@ import trio
 
 from leases._errors import (
     ClaimLost,
-    ClaimRefused,
     HoldingError,
     LeaseNotFound,
     LeasesError,
-    NotHolding,
     OutcomeUnknown,
     StoreBusy,
     StoreError,
     StoreFull,
     StoreUnavailable,
+    invalid_claim,
 )
 from leases._store._base import listed
 from leases._store._transaction import Compare, Delete, Get, List, Put
@@ -123,12 +122,12 @@ class Attempt:
                 self.lose("lease", exc)
 
     def check(self) -> None:
-        """Raise `ClaimLost` if the claim or its lease is lost, or `NotHolding` after a release."""
+        """Raise `ClaimLost` if the claim or its lease is lost, or `HoldingError` after a release."""
         self.check_lease()
         if self.reason is not None:
             raise ClaimLost(self.name, self.token, self.reason) from self._cause
         if self.leaving:
-            raise NotHolding(self.name, self.token)
+            raise HoldingError(f"Claim {self.name!r} with token {self.token} was already released. Acquire it again.")
 
     def remaining(self) -> float:
         """Return the seconds until the lease deadline, or 0 if the claim is no longer held."""
@@ -140,7 +139,7 @@ class Attempt:
         """Create the contender's key and return whether the queue was empty.
 
         An unknown outcome is retried: the nonce identifies a key that an earlier request created. Raises `ClaimLost`,
-        `ClaimRefused` or a store error.
+        `LeaseContractViolation` or a store error.
         """
         tries = 0
         while True:
@@ -191,7 +190,7 @@ class Attempt:
             self._set_token(item.create_revision, item.mod_revision)
             return False
         if nonce not in self._abandoned_nonces:
-            raise ClaimRefused(
+            raise invalid_claim(
                 self.name,
                 f"lease {self._lease.lease_id} is already in the wait queue with token {item.create_revision}; a "
                 "lease can queue only once, so wait for the other claim to end or use a separate lease",

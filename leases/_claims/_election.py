@@ -56,7 +56,7 @@ class Leadership:
         return self._held.lost
 
     def check(self) -> None:
-        """Raise `ClaimLost` or `NotHolding` if no longer the leader; see `HeldClaim.check`. Not a checkpoint."""
+        """Raise `ClaimLost` or `HoldingError` if no longer the leader; see `HeldClaim.check`. Not a checkpoint."""
         self._held.check()
 
     def compare(self) -> Compare:

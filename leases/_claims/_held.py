@@ -55,7 +55,7 @@ class HeldClaim:
         return self._attempt.lost
 
     def check(self) -> None:
-        """Raise `ClaimLost` if the claim is lost, or `NotHolding` if it was released.
+        """Raise `ClaimLost` if the claim is lost, or `HoldingError` if it was released.
 
         This reads the clock, so it also detects a lease that expired while the process was paused or the machine
         suspended. The claim can still be lost right after the check. Not a checkpoint.
@@ -80,8 +80,8 @@ class HeldClaim:
     async def publish(self, value: bytes) -> None:
         """Replace the value that other clients see.
 
-        Raises `ClaimLost`, `NotHolding`, `ValueTooLarge`, `StoreUnavailable` (no effect) or `OutcomeUnknown`. Retrying
-        is safe: the later call always wins. A cancelled call may have taken effect.
+        Raises `ClaimLost`, `HoldingError`, `ValueTooLarge`, `StoreUnavailable` (no effect) or `OutcomeUnknown`.
+        Retrying is safe: the later call always wins. A cancelled call may have taken effect.
         """
         await self._attempt.write(value)
 

@@ -92,7 +92,7 @@ class IdAllocator:
         cache: Saves the highest known ID, and on close any unused IDs, for later processes on this machine.
         seed: Random seed for retry jitter.
 
-    Raises `ArgumentRefused` or `KeyRefused` for invalid arguments.
+    Raises `LeaseContractViolation` for invalid arguments.
     """
 
     def __init__(
@@ -162,9 +162,9 @@ class IdAllocator:
 
         This is a checkpoint. Calls are served in order, and one reservation covers all waiting calls.
 
-        Raises `IdsContended`, `IdsExhausted`, `IdCounterDamaged`, `IdCounterBound`, `NewerFormat`, `IdsClosed`,
-        `ArgumentRefused`, `LeaseNotFound` or another store error. After `OutcomeUnknown`, the next call finds out
-        whether the reservation succeeded.
+        Raises `IdsContended`, `IdCounterBound`, `NewerFormat`, `IdsClosed`, `ArgumentRefused`, `LeaseNotFound` or
+        another `StoreError`, as for a counter that is corrupt or exhausted. After `OutcomeUnknown`, the next call finds
+        out whether the reservation succeeded.
         """
         _check("number of ids", count, 1, MAX_IDS)
         self._wanted += count

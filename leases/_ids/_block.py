@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Literal
 
 import attrs
 
-from leases._errors import IdsExhausted
+from leases._errors import StoreError
 from leases._store._transaction import Compare
 
 from ._counter import MAX_ID, MAX_NONCES, IdCounter, new_nonce
@@ -130,7 +130,7 @@ class AllocatorState:
     # Requests
 
     def reserve(self, size: int, need: int) -> IdReservation:
-        """Return the next counter write. Raises `IdsExhausted`.
+        """Return the next counter write. Raises `StoreError` if the counter would overflow.
 
         In order of preference: the pending write, one that reclaims a valid cached block of at least `need` IDs, or one
         for a new block of up to `size` and at least `need` IDs.
@@ -155,7 +155,10 @@ class AllocatorState:
     def _new(self, size: int, need: int) -> IdReservation:
         above = max(self._start - 1, self.high)
         if MAX_ID - above < need:
-            raise IdsExhausted(self._location.store, self._location.key, above, need)
+            raise StoreError(
+                f"Counter {self._location.key!r} in {self._location.store} is at {above} and cannot allocate {need} "
+                "more IDs. Use a different counter."
+            )
         return self._write(IdBlock(above + 1, min(above + size, MAX_ID), new_nonce()), instead=self._nonce)
 
     def _write(self, block: IdBlock, *, instead: str) -> IdReservation:
@@ -189,7 +192,7 @@ class AllocatorState:
     def refused(self, item: KeyValue | None) -> bool:
         """Handle a failed compare, and return whether an earlier attempt with a lost reply succeeded.
 
-        Raises `IdCounterBound`, `IdCounterDamaged` or `NewerFormat`, leaving the reservation pending.
+        Raises `IdCounterBound`, `NewerFormat`, or `StoreError` for a corrupt counter, leaving the reservation pending.
         """
         asked = self._pending
         assert asked is not None

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 import attrs
 
-from leases._errors import ArgumentRefused, IdCounterBound, IdCounterDamaged, NewerFormat
+from leases._errors import ArgumentRefused, IdCounterBound, NewerFormat, counter_damaged
 from lifecycle._util._environment import id_random
 
 if TYPE_CHECKING:
@@ -51,7 +51,7 @@ class IdCounter:
 
     @classmethod
     def of(cls, place: CounterLocation, item: KeyValue) -> IdCounter:
-        """Parse a stored counter. Raises `IdCounterBound`, `IdCounterDamaged` or `NewerFormat`."""
+        """Parse a stored counter. Raises `IdCounterBound`, `NewerFormat`, or `StoreError` if it is corrupt."""
         if item.lease != place.lease:
             raise IdCounterBound(place.store, place.key, item.lease, place.lease)
         found = _VALUE.fullmatch(item.value)
@@ -62,9 +62,9 @@ class IdCounter:
         elif (found := _FORMAT.match(item.value)) is not None and int(found[1]) > COUNTER_FORMAT:
             raise NewerFormat(place.store, place.key, int(found[1]), COUNTER_FORMAT)
         else:
-            raise IdCounterDamaged(place.store, place.key, "its value is not a valid ID")
+            raise counter_damaged(place.store, place.key, "its value is not a valid ID")
         if counter.last > MAX_ID:
-            raise IdCounterDamaged(place.store, place.key, f"its value exceeds {MAX_ID}")
+            raise counter_damaged(place.store, place.key, f"its value exceeds {MAX_ID}")
         return counter
 
     def pack(self) -> bytes:

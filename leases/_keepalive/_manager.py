@@ -15,11 +15,10 @@ import trio
 
 from leases._errors import (
     PERMANENT_ERRORS,
+    LeaseContractViolation,
     LeaseExists,
     LeaseNotFound,
-    ManagerAlreadyRunning,
     ManagerClosed,
-    ManagerNotRunning,
     OutcomeUnknown,
     StoreError,
     StoreFull,
@@ -105,12 +104,14 @@ class LeaseManager:
     async def run(self) -> None:
         """Renew leases and report losses until cancelled. Cancellation also cancels requests in flight.
 
-        Raises `ManagerAlreadyRunning` or `ManagerClosed`.
+        Raises `ManagerClosed`, or `LeaseContractViolation` if it is already running.
         """
         if self._closed:
             raise ManagerClosed(self.name)
         if self.running:
-            raise ManagerAlreadyRunning(self.name)
+            raise LeaseContractViolation(
+                f"Lease manager {self.name!r} is already running. Call run() from one task only."
+            )
         self._releases.attach()
         self._started.set()
         try:
@@ -150,9 +151,9 @@ class LeaseManager:
             since: Without `probe`, the Trio time of the grant or last renewal. The default is now.
             label: A name for errors, logs and snapshots.
 
-        Raises `TtlMismatch`, `TtlRefused`, `ArgumentRefused`, `LeaseNotFound`, `StoreUnavailable`, a permanent backend
-        error, `ManagerNotRunning`, `ManagerClosed` or `HandlesExhausted`. After an error or cancellation, nothing is
-        registered.
+        Raises `TtlMismatch`, `LeaseNotFound`, `StoreUnavailable`, a permanent backend error, `ManagerClosed`,
+        `LeaseContractViolation` for an invalid argument or if the manager is not running, or `LeasesError` at
+        `max_handles`. After an error or cancellation, nothing is registered.
         """
         ttl = to_whole_seconds(ttl)
         check_lease_id(lease_id)
@@ -169,8 +170,8 @@ class LeaseManager:
         """Create a lease of `ttl` seconds and return a handle that keeps it alive.
 
         The store may grant a longer TTL, which the handle reports. The TTL counts from when the request was sent.
-        Raises `TtlRefused`, `ManagerNotRunning`, `ManagerClosed`, `HandlesExhausted`, or a store error such as
-        `StoreFull` or `OutcomeUnknown`.
+        Raises `ManagerClosed`, `LeaseContractViolation` for an invalid TTL or if the manager is not running,
+        `LeasesError` at `max_handles`, or a store error such as `StoreFull` or `OutcomeUnknown`.
 
         This is a checkpoint. If the call is cancelled, or the reply is lost or too late, the lease is revoked in the
         background or else expires.
@@ -207,7 +208,10 @@ class LeaseManager:
         if self._closed:
             raise ManagerClosed(self.name)
         if not self.running:
-            raise ManagerNotRunning(self.name)
+            raise LeaseContractViolation(
+                f"Lease manager {self.name!r} is not running. Use open_leases(), or first start a LeaseKeepalive for "
+                "it or its run() method."
+            )
 
     async def _probe_and_add(self, lease_id: int, ttl: int, backend: LeaseBackend, label: str) -> LeaseHandle:
         budget = self._probes.timeout(ttl)

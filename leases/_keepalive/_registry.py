@@ -31,7 +31,7 @@ from heapq import nsmallest
 from math import inf, isnan
 from typing import TYPE_CHECKING, final
 
-from leases._errors import HandlesExhausted, StoreBusy, StoreUnavailable, TtlMismatch
+from leases._errors import LeasesError, StoreBusy, StoreUnavailable, TtlMismatch
 
 from ._registry_entry import BackendState, HandleState, LeaseEntry, Renewal
 from ._settings import MIN_RETRY_DELAY, RenewalTiming
@@ -87,12 +87,15 @@ class Registry:
         return self._entries.get((uid, lease_id))
 
     def admit(self, uid: str, lease_id: int, ttl: int) -> None:
-        """Raise `TtlMismatch` or `HandlesExhausted` if a handle cannot be added."""
+        """Raise `TtlMismatch` or `LeasesError` if a handle cannot be added."""
         entry = self.find(uid, lease_id)
         if entry is not None and entry.ttl != ttl:
             raise TtlMismatch(uid, lease_id, entry.ttl, ttl)
         if self._handles >= self._settings.max_handles:
-            raise HandlesExhausted(self.name, self._settings.max_handles)
+            raise LeasesError(
+                f"Cannot register the lease: manager {self.name!r} has reached its limit of "
+                f"{self._settings.max_handles} handles. Release or share handles, or increase max_handles."
+            )
 
     def is_proven(self, backend: LeaseBackend, lease_id: int, now: float) -> bool:
         """Return whether probing is unnecessary: `backend` is in use and the lease's last renewal succeeded."""

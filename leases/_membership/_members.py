@@ -206,8 +206,8 @@ class Members(Mapping[str, Member]):
         """Return the next `Joined`, `Updated` or `Left` event since the view was opened.
 
         For each name the order is Joined, any number of Updated, then Left. `Resynced` means that events were skipped,
-        so reread the mapping. This is a checkpoint, and cancellation loses nothing. Raises `ViewClosed` after the block
-        exits.
+        so reread the mapping. This is a checkpoint, and cancellation loses nothing. Raises `LeaseContractViolation`
+        after the block exits.
         """
         return await self._queue.take()
 
@@ -216,7 +216,7 @@ class Members(Mapping[str, Member]):
         await self._view.until(lambda _: predicate(self))
 
     def close(self) -> None:
-        """Stop delivering events. Current and future readers get ViewClosed."""
+        """Stop delivering events. Current and future readers get `LeaseContractViolation`."""
         self._queue.close()
 
     def _on_change(self, changes: tuple[Change, ...], resynced: bool | None) -> None:

@@ -20,7 +20,6 @@ from leases._errors import (
     HoldingError,
     KeyExists,
     LeasesError,
-    MembershipLost,
     OutcomeUnknown,
     StoreError,
     StoreFull,
@@ -110,7 +109,12 @@ class Membership:
 
     @property
     def reason(self) -> str | None:
-        """The reason the membership was lost (see `MembershipLost`), or None."""
+        """The reason the membership was lost, or None.
+
+        It is *lease* (its lease was lost or released), *deleted* (its record was deleted, or the store lost data) or
+        *replaced* (its record was deleted and recreated). Other members see it leave, so stop the work that depends on
+        the membership, then join again.
+        """
         return self._reason
 
     def compare(self) -> Compare:
@@ -118,7 +122,7 @@ class Membership:
         return Compare.created_at(self._member.key, self.incarnation)
 
     def check(self) -> None:
-        """Raise `MembershipLost` if the membership is known to be lost or its lease is past its deadline."""
+        """Raise `HoldingError` if the membership is known to be lost or its lease is past its deadline."""
         if self._reason is None:
             try:
                 self._handle.check()
@@ -137,8 +141,8 @@ class Membership:
     ) -> Member:
         """Replace the given fields of the record and return the updated member.
 
-        Updates are serialized. Raises `MembershipLost`, a store error, or `CompareFailed` if another client modified
-        the record (the next update overwrites it).
+        Updates are serialized. Raises `HoldingError`, a store error, or `CompareFailed` if another client modified the
+        record (the next update overwrites it).
 
         This is a checkpoint. After cancellation or `OutcomeUnknown`, the store has either the old or the new record,
         and the next update handles both.
@@ -242,7 +246,7 @@ class Membership:
             )
 
     def raise_if_lost(self) -> None:
-        """Raise `MembershipLost` if a loss was recorded, with any lease error as its cause."""
+        """Raise `HoldingError` if a loss was recorded, with any lease error as its cause."""
         if self._reason is None:
             return
         try:
@@ -256,8 +260,16 @@ class Membership:
             self._reason = reason
             self._scope.cancel()
 
-    def _loss_error(self) -> MembershipLost:
-        return MembershipLost(self.cluster, self.name, self.incarnation, self._reason or "lease")
+    def _loss_error(self) -> HoldingError:
+        why = {
+            "lease": "its lease was lost or released",
+            "deleted": "its record was deleted",
+            "replaced": "its record was replaced",
+        }[self._reason or "lease"]
+        return HoldingError(
+            f"Member {self.name!r} (incarnation {self.incarnation}) dropped out of cluster {self.cluster!r} "
+            f"because {why}."
+        )
 
 
 @asynccontextmanager
@@ -277,7 +289,7 @@ async def join(
     long a crashed member stays visible. A restarted process can rejoin immediately, with a higher incarnation.
 
     On exit the record is deleted, shielded and with a 2-second timeout; if that fails, it expires. If the lease is lost
-    or the record deleted, the block is cancelled and raises `MembershipLost`, unless the body raises another error.
+    or the record deleted, the block is cancelled and raises `HoldingError`, unless the body raises another error.
 
     Raises `ArgumentRefused`, `ValueTooLarge`, `LeaseLost`, `KeyExists` if `lease` already has a member with this name,
     or another store error, including `OutcomeUnknown`.

@@ -5,7 +5,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from typing import TYPE_CHECKING, Literal
 
-from leases._errors import CompareFailed, KeyExists, TransactionRefused
+from leases._errors import CompareFailed, KeyExists, invalid_transaction
 
 from ._transaction import Compare, Delete, DeletePrefix, List, Put
 from ._validation import check_binding, check_key, check_prefix, check_revision, check_value
@@ -53,8 +53,8 @@ class StoreBase(ABC):
     ) -> TransactionResult:
         """Atomically run `then` if all `compares` hold, or else `otherwise`.
 
-        Raises `LeaseNotFound`, `ValueTooLarge`, `KeyRefused`, `StoreFull`, or `TransactionRefused` if there are too
-        many operations or a key is written twice.
+        Raises `LeaseNotFound`, `ValueTooLarge`, `StoreFull`, or `LeaseContractViolation` if a key is invalid, there are
+        too many operations or a key is written twice.
         """
         return await self._transact("transact", tuple(compares), tuple(then), tuple(otherwise))
 
@@ -68,13 +68,13 @@ class StoreBase(ABC):
         """
         compares, otherwise = tuple(compares), tuple(otherwise)
         if otherwise and changes_something(otherwise):
-            raise TransactionRefused("`otherwise` in commit() accepts only Get and List; use `transact` to write")
+            raise invalid_transaction("`otherwise` in commit() accepts only Get and List; use `transact` to write")
         return succeeded(self.uid, compares, await self._transact("commit", compares, tuple(actions), otherwise))
 
     async def put(self, key: str, value: bytes, *, lease: int) -> int:
         """Write a key attached to `lease` (or `NO_LEASE`) and return the revision.
 
-        Raises `LeaseNotFound`, `ValueTooLarge`, `KeyRefused` or `StoreFull`.
+        Raises `LeaseNotFound`, `ValueTooLarge`, `LeaseContractViolation` or `StoreFull`.
         """
         result = await self._transact("put", (), (self._put(key, value, lease),))
         return result.revision

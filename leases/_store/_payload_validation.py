@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 def check_name(name: str, limits: StoreLimits) -> None:
-    """Raise `KeyRefused` unless `name` is a non-empty string within the key limit."""
+    """Raise `LeaseContractViolation` unless `name` is a non-empty string within the key limit."""
     try:
         if 0 < len(name) <= limits.max_key and name.isascii():
             return

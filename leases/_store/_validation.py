@@ -8,7 +8,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from leases._errors import ArgumentRefused, KeyRefused, TransactionRefused, TtlRefused, ValueRefused, ValueTooLarge
+from leases._errors import (
+    ArgumentRefused,
+    LeaseContractViolation,
+    ValueRefused,
+    ValueTooLarge,
+    invalid_key,
+    invalid_transaction,
+)
 from lifecycle._util._validation import is_integer
 
 from ._transaction import Compare, Delete, DeletePrefix, Get, List, Put
@@ -26,10 +33,13 @@ _DEFAULT = StoreLimits()
 
 
 def check_key(key: str, limits: StoreLimits = _DEFAULT) -> bytes:
-    """Return the key as UTF-8. Raises `KeyRefused` unless it is a non-empty, encodable string within the limit."""
+    """Return the key as UTF-8.
+
+    Raises `LeaseContractViolation` unless it is a non-empty, encodable string within the limit.
+    """
     written = _encode_key(key, limits)
     if not written:
-        raise KeyRefused(key, "must not be empty")
+        raise invalid_key(key, "must not be empty")
     return written
 
 
@@ -37,7 +47,7 @@ def check_prefix(prefix: str, limits: StoreLimits = _DEFAULT, *, empty: bool = T
     """Validate and encode a prefix like `check_key`. It may be empty if `empty` is true."""
     written = _encode_key(prefix, limits)
     if not written and not empty:
-        raise KeyRefused(prefix, "an empty prefix would match every key in the store")
+        raise invalid_key(prefix, "an empty prefix would match every key in the store")
     return written
 
 
@@ -56,9 +66,11 @@ def check_value(key: str, value: bytes, limits: StoreLimits = _DEFAULT) -> None:
 
 
 def check_ttl(ttl: int, limits: StoreLimits = _DEFAULT) -> None:
-    """Raise `TtlRefused` unless `ttl` is an integer within the limits."""
+    """Raise `LeaseContractViolation` unless `ttl` is an integer within the limits."""
     if not is_integer(ttl) or not limits.min_ttl <= ttl <= limits.max_ttl:
-        raise TtlRefused(ttl, limits.min_ttl, limits.max_ttl)
+        raise LeaseContractViolation(
+            f"Invalid TTL {ttl!r}: must be an integer from {limits.min_ttl} to {limits.max_ttl} seconds"
+        )
 
 
 def clamp_ttl(ttl: int, limits: StoreLimits) -> int:
@@ -98,13 +110,13 @@ def check_transaction(
     otherwise: Sequence[Action] = (),
     limits: StoreLimits = _DEFAULT,
 ) -> None:
-    """Validate a transaction, raising `TransactionRefused` or the error for an invalid key, value or number.
+    """Validate a transaction, raising `LeaseContractViolation` for its shape or for an invalid key, value or number.
 
     Its size is the total of all keys and values in the compares and both branches.
     """
     most = limits.max_operations
     if len(compares) > most or len(then) > most or len(otherwise) > most:
-        raise TransactionRefused(f"{_describe_longest(compares, then, otherwise)} exceed the limit of {most}")
+        raise invalid_transaction(f"{_describe_longest(compares, then, otherwise)} exceed the limit of {most}")
     size = 0
     for compare in compares:
         size += _fast_compare_size(compare, limits) or _compare_size(compare, limits)
@@ -132,13 +144,13 @@ def _largest_key(
 
 def _encode_key(key: str, limits: StoreLimits) -> bytes:
     if not isinstance(key, str):  # pyright: ignore[reportUnnecessaryIsInstance]  # For untyped callers.
-        raise KeyRefused(key, f"must be a string, not {type(key).__name__}")
+        raise invalid_key(key, f"must be a string, not {type(key).__name__}")
     try:
         written = key.encode()
     except UnicodeEncodeError as error:
-        raise KeyRefused(key, "cannot be encoded as UTF-8") from error
+        raise invalid_key(key, "cannot be encoded as UTF-8") from error
     if len(written) > limits.max_key:
-        raise KeyRefused(key, f"{len(written)} bytes exceeds the limit of {limits.max_key}")
+        raise invalid_key(key, f"{len(written)} bytes exceeds the limit of {limits.max_key}")
     return written
 
 
@@ -173,10 +185,10 @@ def _fast_write_size(action: Action, limits: StoreLimits) -> int:
 
 def _compare_size(compare: Compare, limits: StoreLimits) -> int:
     if not isinstance(compare, Compare):  # pyright: ignore[reportUnnecessaryIsInstance]
-        raise TransactionRefused(f"a compare must be a Compare, not {type(compare).__name__}")
+        raise invalid_transaction(f"a compare must be a Compare, not {type(compare).__name__}")
     size = len(check_key(compare.key, limits))
     if compare.relation not in _RELATIONS:
-        raise TransactionRefused(f"unknown relation {compare.relation!r} in the compare of {compare.key!r}")
+        raise invalid_transaction(f"unknown relation {compare.relation!r} in the compare of {compare.key!r}")
     operand = compare.operand
     if compare.field == "value":
         if not isinstance(operand, bytes):
@@ -184,7 +196,7 @@ def _compare_size(compare: Compare, limits: StoreLimits) -> int:
         check_value(compare.key, operand, limits)
         return size + len(operand)
     if compare.field not in _NUMBERS:
-        raise TransactionRefused(f"unknown field {compare.field!r} in the compare of {compare.key!r}")
+        raise invalid_transaction(f"unknown field {compare.field!r} in the compare of {compare.key!r}")
     if isinstance(operand, bytes):
         raise ArgumentRefused(compare.field, "must be an integer, not bytes")
     _check_number(compare.field, operand, 0)
@@ -206,7 +218,7 @@ def _action_size(action: Action, limits: StoreLimits) -> int:
             check_limit(limit)
             return len(check_prefix(prefix, limits))
         case _:  # pyright: ignore[reportUnnecessaryComparison]
-            raise TransactionRefused(
+            raise invalid_transaction(
                 f"an action must be Put, Delete, DeletePrefix, Get or List, not {type(action).__name__}"
             )
 
@@ -220,15 +232,17 @@ def _check_written_once(branch: Sequence[Action]) -> None:
     for action in branch:
         if isinstance(action, Put):
             if action.key in put:
-                raise TransactionRefused(f"the key {action.key!r} is written twice")
+                raise invalid_transaction(f"the key {action.key!r} is written twice")
             put.add(action.key)
     if not put:
         return
     for action in branch:
         if isinstance(action, Delete):
             if action.key in put:
-                raise TransactionRefused(f"the key {action.key!r} is written and deleted")
+                raise invalid_transaction(f"the key {action.key!r} is written and deleted")
         elif isinstance(action, DeletePrefix):
             for key in put:
                 if key.startswith(action.prefix):
-                    raise TransactionRefused(f"the key {key!r} is written, and deleted by the prefix {action.prefix!r}")
+                    raise invalid_transaction(
+                        f"the key {key!r} is written, and deleted by the prefix {action.prefix!r}"
+                    )

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Generic, Protocol, TypeVar
 import attrs
 import trio
 
-from leases._errors import ViewClosed
+from leases._errors import LeaseContractViolation
 from leases._store._values import Change
 from lifecycle._util._callables import synchronous
 from lifecycle._util._error_observers import report_caught
@@ -89,7 +89,7 @@ class ChangeQueue(Generic[T]):
             self._readers.unpark_all()
 
     def close(self) -> None:
-        """Stop delivering events. Current and future readers get ViewClosed."""
+        """Stop delivering events. Current and future readers get `LeaseContractViolation`."""
         self._closed = True
         self._waiting.clear()
         self._resync_pending = False
@@ -97,14 +97,17 @@ class ChangeQueue(Generic[T]):
 
     def check(self) -> None:
         if self._closed:
-            raise ViewClosed(self._name)
+            raise LeaseContractViolation(f"Cannot use {self._name} outside its `async with` block.")
 
     async def changed(self) -> None:
         """Wait for the next `wake`."""
         await self._readers.park()
 
     async def take(self) -> T | Resynced:
-        """Return the next event. Raises `ViewClosed`. This is a checkpoint, and cancellation loses nothing."""
+        """Return the next event. This is a checkpoint, and cancellation loses nothing.
+
+        Raises `LeaseContractViolation` if the view is closed.
+        """
         await trio.lowlevel.checkpoint()
         while True:
             self.check()
@@ -198,7 +201,7 @@ class PrefixView:
         `Resynced` means that events were skipped: read `items` before the next checkpoint. Revisions increase per key,
         except after a `Resynced` with `anew`.
 
-        This is a checkpoint, and cancellation loses nothing. Raises `ViewClosed` after the block exits.
+        This is a checkpoint, and cancellation loses nothing. Raises `LeaseContractViolation` after the block exits.
         """
         return await self._queue.take()
 
@@ -206,7 +209,8 @@ class PrefixView:
         """Wait until `predicate(view)` is true, checking now and after each change.
 
         The predicate runs in the calling task, so it can miss a state that lasts less than one scheduler iteration.
-        This is a checkpoint. Raises `ViewClosed` or any exception from the predicate.
+        This is a checkpoint. Raises `LeaseContractViolation` after the block exits, or any exception from the
+        predicate.
         """
         holds = synchronous(predicate, "predicate")
         await trio.lowlevel.checkpoint()
@@ -257,6 +261,6 @@ class PrefixView:
         return fitted
 
     def close(self) -> None:
-        """Stop delivering events. Current and future readers get ViewClosed."""
+        """Stop delivering events. Current and future readers get `LeaseContractViolation`."""
         self._listeners.clear()
         self._queue.close()

@@ -232,7 +232,7 @@ class EtcdStore(StoreBase):
     async def grant(self, ttl: int, *, lease_id: int = 0) -> LeaseGrant:
         """Create a lease of `ttl` seconds. The store chooses the ID unless `lease_id` is given.
 
-        Raises `TtlRefused`, `LeaseExists` or `StoreFull`.
+        Raises `LeaseContractViolation`, `LeaseExists` or `StoreFull`.
         """
         check_ttl(ttl, self._limits)
         check_binding(lease_id)

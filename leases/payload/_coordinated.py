@@ -63,7 +63,7 @@ class CoordinatedPayloads:
         return attrs.evolve(self._store.limits, max_key=self._store.limits.max_key - _PREFIX_LENGTH)
 
     async def put(self, lease_id: int, values: Mapping[str, Parts]) -> None:
-        """Store values. Raises `LeaseNotFound`, `StoreFull`, `ValueTooLarge`, `KeyRefused`."""
+        """Store values. Raises `LeaseNotFound`, `StoreFull`, `ValueTooLarge`, `LeaseContractViolation`."""
         store = self._open()
         check_values(lease_id, values, self.limits)
         lease, guards, limits = lease_id, list["Action"](), store.limits

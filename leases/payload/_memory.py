@@ -109,7 +109,7 @@ class MemoryPayloads:
     # Values
 
     async def put(self, lease_id: int, values: Mapping[str, Parts]) -> None:
-        """Store values atomically. Raises `LeaseNotFound`, `StoreFull`, `ValueTooLarge` or `KeyRefused`."""
+        """Store values atomically. Raises `LeaseNotFound`, `StoreFull`, `ValueTooLarge` or `LeaseContractViolation`."""
         await trio.lowlevel.checkpoint()
         self.put_now(lease_id, values)
 
@@ -142,7 +142,7 @@ class MemoryPayloads:
     async def grant(self, ttl: int, *, lease_id: int = 0) -> LeaseGrant:
         """Create a lease of `ttl` seconds. The store chooses the ID unless `lease_id` is given.
 
-        Raises `TtlRefused`, `LeaseExists` or `StoreFull`.
+        Raises `LeaseContractViolation`, `LeaseExists` or `StoreFull`.
         """
         check_ttl(ttl, self._limits)
         check_binding(lease_id)

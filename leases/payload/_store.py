@@ -31,7 +31,7 @@ class PayloadStore(LeaseStore, Protocol):
     ones. Every call is a cancellable checkpoint and also has its own timeout.
 
     Any call can raise `StoreUnavailable`, `StoreClosed`, `PermissionRefused`, `LoginRefused`, `StoreBusy` or
-    `ServerError`, and `KeyRefused` or `ArgumentRefused` for an invalid name or lease ID. `put`, `get` and `delete` are
+    `ServerError`, and `LeaseContractViolation` for an invalid name or lease ID. `put`, `get` and `delete` are
     idempotent. Only `grant` and `revoke` raise `OutcomeUnknown` after a lost reply.
     """
 
@@ -39,8 +39,8 @@ class PayloadStore(LeaseStore, Protocol):
         """Store values under an existing lease.
 
         Raises `LeaseNotFound` (the lease is never recreated) or `StoreFull` (nothing is evicted). `ValueTooLarge` and
-        `KeyRefused` are raised before anything is stored. After any other error or cancellation, some values may have
-        been stored.
+        `LeaseContractViolation` are raised before anything is stored. After any other error or cancellation, some
+        values may have been stored.
         """
         ...
 

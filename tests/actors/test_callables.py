@@ -17,7 +17,6 @@ from actors import (
     Child,
     Group,
     Inbox,
-    InvalidMailbox,
     InvalidSetting,
     Mailbox,
     MessageRefused,
@@ -250,7 +249,7 @@ async def test_async_function_is_refused_when_it_is_passed(kind):
     fn = KINDS[kind](double)
     async with open_test_system() as system:
         for error, place in [
-            (InvalidMailbox, coalesce),
+            (InvalidSetting, coalesce),
             (TypeError, lifecycle.coalesce),
             (TypeError, Group("group").hash_by),
             (TypeError, system.deadline.subscribe),

@@ -6,25 +6,19 @@ import pytest
 from hypothesis import given, strategies as st
 
 from actors import (
+    Actor,
     ActorCrashed,
     ActorError,
     ActorStopped,
     ActorTypeMismatch,
-    AlreadyReplied,
     AskCycle,
     ChildEnded,
     DoNotRetry,
-    EndedBeforeReady,
     Exit,
-    ExtraMissing,
-    HandlerDoubled,
     HandlerMissing,
-    InvalidBackoff,
     InvalidIntensity,
-    InvalidMailbox,
     InvalidRoute,
     InvalidSetting,
-    InvalidStrategy,
     MailboxFull,
     MessageDropped,
     MessageRefused,
@@ -40,13 +34,12 @@ from actors import (
     StartFailed,
     StashFull,
     SystemStopped,
-    TimerInvalid,
-    TooManyTimers,
     WouldDeadlock,
     WrongThread,
     _errors,
+    handles,
 )
-from actors._errors import MAX_CAUSES
+from actors._errors import MAX_CAUSES, already_replied, extra_missing
 
 
 class Get:
@@ -74,10 +67,9 @@ EXAMPLES: list[tuple[ActorError, list[str]]] = [
     (ActorCrashed("/a", Get(), ValueError("bad")), ["/a", "Get", "ValueError: bad", "retry only"]),
     (ActorCrashed("/a", Get(), UnprintableError()), ["/a", "(UnprintableError: <str() failed>)"]),
     (NoReply("/a", Get()), ["/a", "Get", "Reply to every request"]),
-    (AlreadyReplied("/a", Get()), ["/a", "Get", "exactly once"]),
+    (already_replied("/a", Get()), ["/a", "Get", "exactly once"]),
     (NotCurrentMessage("/a", Get), ["/a", "Get", "later()"]),
     (WrongThread("/a"), ["/a", "another thread", "trio.from_thread.run_sync"]),
-    (EndedBeforeReady("/a"), ["/a", "returned before it was ready", "async for"]),
     (NotABody("<function f>", "an object of int"), ["<function f>", "an object of int", "Pass an Actor class"]),
     (AskCycle(("/a", "/b", "/a")), ["/a -> /b -> /a", "tell()"]),
     (WouldDeadlock("/a", "ref.stop()"), ["/a", "ref.stop()", "context.stop()"]),
@@ -89,22 +81,17 @@ EXAMPLES: list[tuple[ActorError, list[str]]] = [
     (StartFailed("/a", ValueError("bad")), ["/a", "ValueError: bad", "failed to start"]),
     (SystemStopped("shop"), ["shop", "before the shutdown", "let this error end the main function"]),
     (HandlerMissing(UnprintableError, (Get, Add)), ["UnprintableError", "Get, Add", "@handles"]),
-    (HandlerDoubled(UnprintableError, Get, ("one", "two")), ["UnprintableError", "Get", "one and two", "Remove one"]),
     (ChildEnded("till"), ["till", "transient"]),
     (
         RestartLimitExceeded("/a", 3, 5.0, [ValueError()]),
         ["/a", "more than 3 restarts within 5 s", "raise max_restarts"],
     ),
     (RestartOrdered("/a"), ["/a", "manual restart"]),
-    (InvalidBackoff("initial is -1"), ["initial is -1"]),
+    (InvalidSetting("initial is -1"), ["initial is -1"]),
     (InvalidIntensity("within is 0"), ["within is 0"]),
-    (InvalidStrategy("kind is x"), ["kind is x"]),
-    (InvalidMailbox("limit is 0"), ["limit is 0"]),
     (InvalidRoute("the key is None"), ["the key is None"]),
-    (TimerInvalid("a delay is -1"), ["a delay is -1"]),
-    (TooManyTimers("/a", 7), ["/a", "7", "cancel()"]),
     (
-        ExtraMissing("The tracer", "opentelemetry-api", "otel"),
+        extra_missing("The tracer", "opentelemetry-api"),
         ["The tracer", "opentelemetry-api", "pip install opentelemetry-api"],
     ),
     (NoMembers("workers"), ["workers", "join"]),
@@ -120,7 +107,7 @@ def test_error_text_gives_subject_cause_and_remedy(error: ActorError, words: lis
 
 def test_every_error_class_has_an_example() -> None:
     classes = {cls for cls in vars(_errors).values() if isinstance(cls, type) and issubclass(cls, ActorError)}
-    assert classes == {type(error) for error, _ in EXAMPLES} | {ActorError, InvalidSetting}
+    assert classes == {type(error) for error, _ in EXAMPLES}
 
 
 def test_errors_compare_by_identity_and_accept_a_cause() -> None:
@@ -250,3 +237,14 @@ def test_flattened_error_group_keeps_the_newest_leaves_in_order(causes: list[Exc
     error = RestartLimitExceeded.flat("/top", 3, 5.0, causes)
     assert list(error.exceptions) == leaves[-MAX_CAUSES:]
     assert error.omitted == len(leaves) - len(error.exceptions)
+
+
+def test_duplicate_handlers_are_named() -> None:
+    with pytest.raises(ActorError, match=r"Twice has duplicate handlers for Get: one and two\. Remove one"):
+
+        class Twice(Actor):
+            @handles(Get)
+            async def one(self, message: Get) -> None: ...
+
+            @handles(Get)
+            async def two(self, message: Get) -> None: ...

@@ -14,11 +14,10 @@ from leases import (
     NO_LEASE,
     Changed,
     Claim,
-    HubAlreadyRunning,
+    LeaseContractViolation,
     LeaseHandle,
     LeaseLost,
     LeaseManager,
-    ManagerAlreadyRunning,
     ManagerClosed,
     WatchHub,
 )
@@ -169,7 +168,8 @@ async def test_running_or_closed_manager_fails_the_start() -> None:
             for spawn in (system.spawn(LeaseKeepalive, manager), supervised(system, LeaseKeepalive, manager)):
                 with pytest.raises(StartFailed) as second:
                     await spawn
-                assert isinstance(second.value.cause, ManagerAlreadyRunning)
+                assert isinstance(second.value.cause, LeaseContractViolation)
+                assert "is already running" in str(second.value.cause)
             await trio.sleep(10)
         await ref.stop()
         with pytest.raises(StartFailed) as closed:
@@ -387,7 +387,8 @@ async def test_a_hub_has_one_actor_at_a_time() -> None:
         ref = await system.spawn(WatchFollower, hub)
         with pytest.raises(StartFailed) as second:
             await system.spawn(WatchFollower, hub)
-        assert isinstance(second.value.cause, HubAlreadyRunning)
+        assert isinstance(second.value.cause, LeaseContractViolation)
+        assert "is already running" in str(second.value.cause)
         await ref.stop()
         await system.spawn(WatchFollower, hub)
         async with hub.view("") as view:

@@ -17,7 +17,6 @@ from leases import (
     LeasesError,
     ManagerClosed,
     MemberInfo,
-    MembershipLost,
     Mutex,
     StoreClosed,
     StoreLimits,
@@ -127,7 +126,10 @@ async def test_releasing_a_supplied_lease_ends_the_membership() -> None:
     store = MemoryStore()
     async with process(store) as a:
         lease = await a.manager.grant(a.client, TTL)
-        with pytest.raises(MembershipLost), trio.fail_after(1):  # before other members see it leave
+        with (
+            pytest.raises(HoldingError, match="dropped out of cluster"),
+            trio.fail_after(1),
+        ):  # before other members see it leave
             async with join(a.client, a.manager, a.hub, "c", MemberInfo("w", "x"), lease=lease):
                 lease.release()
                 await trio.sleep_forever()

@@ -21,7 +21,6 @@ from actors.entities._errors import TurnFailed
 from actors.node._remoting._wire_names import resolve, wire_name
 from lifecycle._util._error_classes import defining_module
 from tools.conformance import ROOT
-from transport.link import HandshakeFailed
 from transport.wire import Messages
 
 from ._inventory import classes, exports
@@ -33,7 +32,7 @@ IRREGULAR_CONSTRUCTORS = {
     # They pass on the arguments of their subclasses.
     "BudgetRefusal", "LaneRefusal", "LaneTimedOut",
     # Their `args` or attributes differ from their parameters.
-    "ClaimTaken", "FrameTooLarge", "HandshakeFailed", "LaneFull", "MemoryVariableInvalid", "RestartLimitExceeded",
+    "ClaimTaken", "FrameTooLarge",  "LaneFull", "MemoryVariableInvalid", "RestartLimitExceeded",
     "Retry",
 }  # fmt: skip
 
@@ -84,7 +83,7 @@ def test_entity_failure_with_a_remote_cause_is_one_short_line():
 def test_traceback_has_the_public_path_of_an_error_that_was_never_imported():
     program = "from actors import Backoff; Backoff(initial=-1)"
     done = subprocess.run([sys.executable, "-c", program], cwd=ROOT, capture_output=True, text=True, check=False)
-    assert done.stderr.splitlines()[-1].startswith("actors.InvalidBackoff: ")
+    assert done.stderr.splitlines()[-1].startswith("actors.InvalidSetting: ")
 
 
 def test_subclass_of_an_application_keeps_its_own_module():
@@ -102,7 +101,6 @@ def test_error_that_is_sent_as_a_message_keeps_its_released_wire_name():
 
 def test_annotations_resolve_as_they_do_in_the_defining_module():
     assert typing.get_type_hints(actors.mq.PayloadRefused)["place"] == typing.Literal["payload", "headers"]
-    assert typing.get_type_hints(HandshakeFailed)["code"] == typing.ClassVar[str]
 
     for cls in PUBLIC:
         try:

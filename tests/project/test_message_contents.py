@@ -11,7 +11,7 @@ import traceback
 import attrs
 import msgspec
 
-from actors import ActorCrashed, ActorStopped, AlreadyReplied, Exit, NoReply, RestartLimitExceeded, Terminated
+from actors import ActorCrashed, ActorStopped, Exit, NoReply, RestartLimitExceeded, Terminated
 
 from ._inventory import classes, exports
 
@@ -21,9 +21,7 @@ NOT_DATA = re.compile(r"type\[|(Callable|Ref|Topic)\[")
 
 SHOWN = {
     # Settings, names and identifiers.
-    "ChannelDiffers.asked", "ChannelDiffers.found", "ClaimRefused.claim", "HashBroken.name", "KeyRefused.key",
-    "LogForeign.expected", "LogForeign.found", "PayloadRefused.part", "SettingRefused.value", "TopologyDiffers.found",
-    "TopologyDiffers.wanted", "TtlRefused.ttl",
+    "ChannelDiffers.asked", "ChannelDiffers.found", "PayloadRefused.part", "SettingRefused.value",
     # The result of reading a file.
     "Envelope.data",
     # A failed test must show its data.
@@ -69,7 +67,7 @@ def test_fields_that_can_hold_a_message_are_hidden():
 
 
 def test_message_is_kept_but_hidden_in_whatever_holds_the_error():
-    for error in (ActorCrashed("/a", SECRET, KeyError("k")), NoReply("/a", SECRET), AlreadyReplied("/a", SECRET)):
+    for error in (ActorCrashed("/a", SECRET, KeyError("k")), NoReply("/a", SECRET)):
         assert error.message == pickle.loads(pickle.dumps(error)).message == SECRET
         assert "message=<bytes>" in repr(error)
         exit_ = Exit("failed", error)

@@ -28,15 +28,8 @@ class BundleRefused(Refused):
         return f"Link protocol violation ({self.problem}); close the link"
 
 
-class FrameRefused(Refused):
-    """A frame is malformed."""
-
-    def __init__(self, problem: str) -> None:
-        super().__init__(problem)
-        self.problem = problem
-
-    def __str__(self) -> str:
-        return f"Dropped a malformed frame: {self.problem}"
+def malformed_frame(problem: str) -> Refused:
+    return Refused(f"Dropped a malformed frame: {problem}")
 
 
 class OperationUnknown(Refused):
@@ -51,30 +44,8 @@ class OperationUnknown(Refused):
         return f"Unknown operation {self.operation} in frame {self.id}. The peer may run a newer version."
 
 
-class NameRefused(Refused):
-    """A peer sent an invalid atom frame or used an unassigned name number."""
-
-    def __init__(self, number: int, problem: str) -> None:
-        super().__init__(number, problem)
-        self.number = number
-        self.problem = problem
-
-    def __str__(self) -> str:
-        return f"Invalid interned name number {self.number}: {self.problem}"
-
-
-class ClassUnknown(Refused):
-    """A received message has the unregistered class name `name`."""
-
-    def __init__(self, name: str) -> None:
-        super().__init__(name)
-        self.name = name
-
-    def __str__(self) -> str:
-        return (
-            f"Received unknown message class {self.name!r}. Register it under that name with Messages.add(), and its "
-            "custom field types with register_type() at import time."
-        )
+def invalid_name(number: int, problem: str) -> Refused:
+    return Refused(f"Invalid interned name number {number}: {problem}")
 
 
 class MessageRefused(Refused):
@@ -140,4 +111,4 @@ class MessageUnfit(WireError):
         return f"Cannot serialize message {self.name!r}: {self.problem}"
 
 
-export_errors("transport.wire", private=(BundleRefused, FrameRefused, FrameUnfit, OperationUnknown))
+export_errors("transport.wire", private=(BundleRefused, FrameUnfit, OperationUnknown))

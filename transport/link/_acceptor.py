@@ -19,17 +19,9 @@ from lifecycle._util._rate_limited_log import RateLimitedLog
 from lifecycle._util._recovery_log import RecoveryLog
 from lifecycle._util._tls import tls_reason
 
-from .._errors import AcceptFailed, ListenFailed
+from .._errors import ListenFailed, TransportError, accept_failed
 from ._address import TcpAddress, UnixAddress, check_protection, listen
-from ._errors import (
-    AlreadyLinked,
-    ConnectFailed,
-    HandshakeFailed,
-    HandshakeTimedOut,
-    NotAMember,
-    PeerGarbled,
-    TlsFailed,
-)
+from ._errors import HandshakeFailed
 from ._tls import encrypted
 
 if TYPE_CHECKING:
@@ -41,7 +33,7 @@ if TYPE_CHECKING:
 
 _log = get_logger("tenure.transport")
 
-_ROUTINE: Final = (ConnectFailed, HandshakeTimedOut, PeerGarbled, NotAMember, AlreadyLinked)
+_ROUTINE: Final = ("connect", "late", "garbled", "member", "linked")
 """Failures that health checks, port scans and joining nodes cause without any mistake in the setup."""
 
 
@@ -99,7 +91,7 @@ class Acceptor:
     async def run(self, *, task_status: trio.TaskStatus[Address] = trio.TASK_STATUS_IGNORED) -> None:
         """Accept connections until cancelled, which aborts their links.
 
-        `nursery.start` returns the bound address. Raises `ListenFailed` if binding fails, and `AcceptFailed` if the
+        `nursery.start` returns the bound address. Raises `ListenFailed` if binding fails, and `TransportError` if the
         listener fails permanently.
         """
         try:
@@ -121,7 +113,7 @@ class Acceptor:
                         os.unlink(self.address.path)
         raise failure
 
-    async def _accept(self, listener: trio.SocketListener, nursery: trio.Nursery) -> AcceptFailed:
+    async def _accept(self, listener: trio.SocketListener, nursery: trio.Nursery) -> TransportError:
         policy, recovery = AcceptPolicy(), RecoveryLog(_log)
         while True:
             try:
@@ -130,7 +122,7 @@ class Acceptor:
             except OSError as exc:
                 pause = policy.failed(exc.errno)
                 if pause is None:
-                    failure = AcceptFailed(f"links at {self.address}", policy.failures)
+                    failure = accept_failed(f"links at {self.address}", policy.failures)
                     failure.__cause__ = exc
                     return failure
                 if policy.failures == 1:
@@ -187,8 +179,8 @@ class Acceptor:
 
     def _log_refusal(self, error: HandshakeFailed) -> None:
         cause = error.__cause__
-        is_disconnect = isinstance(error, TlsFailed) and cause is not None and not tls_reason(cause)
-        if is_disconnect or isinstance(error, _ROUTINE):
+        is_disconnect = error.code == "tls" and cause is not None and not tls_reason(cause)
+        if is_disconnect or error.code in _ROUTINE:
             _log.info("%s", error)
         else:  # The key omits what the peer chooses, so that it cannot flood the log.
             self._warnings.warning(
@@ -198,4 +190,4 @@ class Acceptor:
     async def _encrypted(self, stream: trio.abc.Stream, tls: ssl.SSLContext, source: str) -> trio.abc.Stream:
         with trio.move_on_after(self._timeout):
             return await encrypted(stream, tls, source)
-        raise HandshakeTimedOut(source, f"the TLS handshake timed out after {self._timeout:g} s")
+        raise HandshakeFailed(source, f"the TLS handshake timed out after {self._timeout:g} s", "late")

@@ -19,7 +19,7 @@ from lifecycle._util._parse import normalize_url
 from lifecycle._util._redact import redact
 from lifecycle._util._thread_limit import on_thread_limit
 
-from ._errors import ConnectFailed, InsecureRefused, LinkSettingsInvalid
+from ._errors import HandshakeFailed, InsecureRefused, LinkSettingsInvalid
 from ._tls import encrypted
 
 if TYPE_CHECKING:
@@ -100,7 +100,7 @@ def is_open(address: Address, tls: ssl.SSLContext | None) -> bool:
 async def connect(address: Address, me: Identity, tls: ssl.SSLContext | None, name: str | None) -> trio.abc.Stream:
     """Connect to `address`. With `tls`, the peer's certificate must match `name`.
 
-    Raises `ConnectFailed`, `TlsFailed` or `InsecureRefused`. Failure and cancellation leave nothing open.
+    Raises `HandshakeFailed` or `InsecureRefused`. Failure and cancellation leave nothing open.
     """
     try:
         if isinstance(address, UnixAddress):
@@ -113,13 +113,13 @@ async def connect(address: Address, me: Identity, tls: ssl.SSLContext | None, na
             stream = await trio.open_tcp_stream(address.host, address.port)
         close_in_child(stream.socket)
     except OSError as exc:
-        raise ConnectFailed(str(address), f"the peer is unreachable ({exc.strerror or exc})") from exc
+        raise HandshakeFailed(str(address), f"the peer is unreachable ({exc.strerror or exc})", "connect") from exc
     if tls is None:
         try:
             remote = str(stream.socket.getpeername()[0])
         except OSError as exc:
             stream.socket.close()
-            raise ConnectFailed(str(address), "the peer reset the connection") from exc
+            raise HandshakeFailed(str(address), "the peer reset the connection", "connect") from exc
         if address.loopback and not ipaddress.ip_address(remote.partition("%")[0]).is_loopback:
             await trio.aclose_forcefully(stream)
             raise InsecureRefused(str(address), f"the host name resolves to the non-loopback address {remote}")

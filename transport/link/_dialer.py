@@ -15,7 +15,7 @@ from lifecycle._util._exceptions import mark_handled
 from lifecycle._util._logs import get_logger
 
 from ._address import UnixAddress, check_protection, connect, is_open
-from ._errors import AlreadyLinked, ConnectFailed, HandshakeFailed, HandshakeTimedOut, NotAMember, TlsFailed, Why
+from ._errors import HandshakeFailed, Why
 
 if TYPE_CHECKING:
     import ssl
@@ -137,7 +137,9 @@ class Dialer:
             except HandshakeFailed as exc:
                 self._log_failure(exc)
             except OSError as exc:  # One socket's error must not end the node, and with it all other links.
-                self._log_failure(ConnectFailed(str(self.address), f"the connection failed ({exc.strerror or exc})"))
+                self._log_failure(
+                    HandshakeFailed(str(self.address), f"the connection failed ({exc.strerror or exc})", "connect")
+                )
             pause = self._redial.failed(held)
 
     def stop(self) -> None:
@@ -159,13 +161,15 @@ class Dialer:
             stream = await connect(self.address, self._links.me, self._tls, self._name)
             mask = is_open(self.address, self._tls)
             return self._links.make(stream, dials=True, address=str(self.address), mask=mask)
-        raise HandshakeTimedOut(str(self.address), f"the connection attempt timed out after {self._timeout:g} s")
+        raise HandshakeFailed(str(self.address), f"the connection attempt timed out after {self._timeout:g} s", "late")
 
     async def _run_link(self, link: Link) -> float:
         """Run the link and return its uptime in seconds. If another link replaced it, wait for that to close too."""
         try:
             await self._links.carry(link)
-        except AlreadyLinked as duplicate:
+        except HandshakeFailed as duplicate:
+            if duplicate.code != "linked":
+                raise
             mark_handled(duplicate)
             if link.claimed is not None:
                 await self._links.gone(link.claimed)
@@ -180,10 +184,10 @@ class Dialer:
 
     def _log_failure(self, failure: HandshakeFailed) -> None:
         """Log each kind of failure once between two links."""
-        kind = failure.problem if isinstance(failure, TlsFailed) else failure.code
+        kind = failure.problem if failure.code == "tls" else failure.code
         if kind not in self._logged:
             self._logged.add(kind)
-            log = _log.info if isinstance(failure, (ConnectFailed, NotAMember)) else _log.warning
+            log = _log.info if failure.code in ("connect", "member") else _log.warning
             log("%s Retrying.", failure)
             self._links.note_failure_(self._node or str(self.address))
         self.failure = failure

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import enum
-from typing import ClassVar
+from typing import Final
 
 from lifecycle._util._error_classes import export_errors
 
@@ -90,122 +90,44 @@ class LinkLost(LinkError):
         return f"Link to {self.peer} is closed: {self.why.value}{detail}"
 
 
-class HandshakeFailed(LinkError):
-    """A link to the address `peer` could not be established.
+_ADVICE: Final = {
+    "failed": "check the peer's log",
+    "connect": "check that the peer is running and listening on that address",
+    "tls": "check the TLS settings and certificates of both nodes",
+    "late": "check that the peer is a Tenure node and is not overloaded",
+    "garbled": "check that the address belongs to a Tenure node",
+    "version": "upgrade the older node",
+    "cluster": "check the address and both nodes' cluster names",
+    "fingerprint": "give both nodes the same fingerprint",
+    "token": "give both nodes the same token",
+    "own": "give each node a unique name",
+    "certificate": "issue a certificate that lists the node's name as a DNS name",
+    "member": "check that both nodes have joined the cluster and hold valid leases",
+    "linked": "use the existing link",
+    "stale": "two running nodes have the same name, so stop or rename one of them",
+}
+"""The remedy for each `HandshakeFailed.code`. The codes are part of the protocol, and are labels of metrics."""
 
-    `problem` describes the failure, and `told` is true if the peer reported it.
+REFUSALS: Final = frozenset(_ADVICE) - {"failed", "connect", "tls"}
+"""The codes that a peer can report in a close frame."""
+
+
+class HandshakeFailed(LinkError):
+    """A link to the address `peer` could not be established. `__cause__` is the socket or SSL error, if any.
+
+    `code` is the kind of failure, such as "connect", "tls" or "token". `problem` describes it, and `told` is true if
+    the peer reported it.
     """
 
-    code: ClassVar[str] = "failed"
-    advice: ClassVar[str] = "check the peer's log"
-
-    def __init__(self, peer: str, problem: str, *, told: bool = False) -> None:
-        super().__init__(peer, problem)
+    def __init__(self, peer: str, problem: str, code: str = "failed", *, told: bool = False) -> None:
+        super().__init__(peer, problem, code)
         self.peer = peer
         self.problem = problem
+        self.code = code
         self.told = told
 
     def __str__(self) -> str:
-        return f"Cannot connect with {self.peer}: {self.problem}; {self.advice}."
-
-
-class ConnectFailed(HandshakeFailed):
-    """The connection failed, or broke during the handshake. `__cause__` is the `OSError`, if any."""
-
-    code = "connect"
-    advice = "check that the peer is running and listening on that address"
-
-
-class TlsFailed(HandshakeFailed):
-    """The TLS handshake failed, for example on an untrusted certificate. `__cause__` is the SSL error."""
-
-    code = "tls"
-    advice = "check the TLS settings and certificates of both nodes"
-
-
-class HandshakeTimedOut(HandshakeFailed):
-    """The peer did not finish the handshake in time."""
-
-    code = "late"
-    advice = "check that the peer is a Tenure node and is not overloaded"
-
-
-class PeerGarbled(HandshakeFailed):
-    """The peer sent an invalid handshake."""
-
-    code = "garbled"
-    advice = "check that the address belongs to a Tenure node"
-
-
-class WrongVersion(HandshakeFailed):
-    """The two nodes share no version of the protocol."""
-
-    code = "version"
-    advice = "upgrade the older node"
-
-
-class WrongCluster(HandshakeFailed):
-    """The peer belongs to another cluster."""
-
-    code = "cluster"
-    advice = "check the address and both nodes' cluster names"
-
-
-class WrongFingerprint(HandshakeFailed):
-    """The peer has a different configuration fingerprint."""
-
-    code = "fingerprint"
-    advice = "give both nodes the same fingerprint"
-
-
-class WrongToken(HandshakeFailed):
-    """Authentication failed because the tokens differ or only one node has one."""
-
-    code = "token"
-    advice = "give both nodes the same token"
-
-
-class OwnNode(HandshakeFailed):
-    """The peer has the same name as this node."""
-
-    code = "own"
-    advice = "give each node a unique name"
-
-
-class WrongCertificate(HandshakeFailed):
-    """The peer's certificate is valid, but does not list the peer's node name."""
-
-    code = "certificate"
-    advice = "issue a certificate that lists the node's name as a DNS name"
-
-
-class NotAMember(HandshakeFailed):
-    """One of the two nodes is not a cluster member, or the other has not yet seen it join."""
-
-    code = "member"
-    advice = "check that both nodes have joined the cluster and hold valid leases"
-
-
-class AlreadyLinked(HandshakeFailed):
-    """Another connection between the two nodes takes precedence."""
-
-    code = "linked"
-    advice = "use the existing link"
-
-
-class StaleIncarnation(HandshakeFailed):
-    """Another process with the same node name has replaced this one, and is still connected."""
-
-    code = "stale"
-    advice = "two running nodes have the same name, so stop or rename one of them"
-
-
-REFUSALS: dict[str, type[HandshakeFailed]] = {
-    kind.code: kind
-    for kind in (PeerGarbled, WrongVersion, WrongCluster, WrongFingerprint, WrongToken, WrongCertificate, NotAMember,
-                 OwnNode, AlreadyLinked, StaleIncarnation, HandshakeTimedOut)
-}  # fmt: skip
-"""The errors that a peer can report in a close frame, by code."""
+        return f"Cannot connect with {self.peer}: {self.problem}; {_ADVICE.get(self.code, _ADVICE['failed'])}."
 
 
 export_errors("transport.link")

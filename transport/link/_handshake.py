@@ -15,17 +15,7 @@ from typing import Annotated, Final, final
 
 import msgspec
 
-from ._errors import (
-    REFUSALS,
-    HandshakeFailed,
-    OwnNode,
-    PeerGarbled,
-    WrongCertificate,
-    WrongCluster,
-    WrongFingerprint,
-    WrongToken,
-    WrongVersion,
-)
+from ._errors import REFUSALS, HandshakeFailed
 from ._settings import MAX_NAME_BYTES, Identity, Peer
 
 NONCE: Final = 32
@@ -56,8 +46,8 @@ _encode = msgspec.msgpack.encode
 
 def refusal_error(address: str, code: str) -> HandshakeFailed:
     """Return the error for a peer that rejected the handshake with `code`."""
-    kind = REFUSALS.get(code, HandshakeFailed)
-    return kind(address, f"the peer rejected the handshake ({code or 'no reason given'})", told=True)
+    problem = f"the peer rejected the handshake ({code or 'no reason given'})"
+    return HandshakeFailed(address, problem, code if code in REFUSALS else "failed", told=True)
 
 
 @final
@@ -120,7 +110,7 @@ class Handshake:
         try:
             said = _decode(message)
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as exc:
-            raise PeerGarbled(self._address, "invalid handshake message") from exc
+            raise HandshakeFailed(self._address, "invalid handshake message", "garbled") from exc
         match said:
             case _Hello() if self._theirs is None:
                 self._theirs = said, message
@@ -129,34 +119,38 @@ class Handshake:
             case _Proof() if self._theirs is not None:
                 return self._verify(said, self._theirs[0])
             case _:
-                raise PeerGarbled(self._address, "handshake message out of order")
+                raise HandshakeFailed(self._address, "handshake message out of order", "garbled")
 
     def _check(self, hello: _Hello) -> None:
         me, address = self._me, self._address
         if not hello.node.isprintable():
-            raise PeerGarbled(address, f"invalid node name {hello.node!r}")
+            raise HandshakeFailed(address, f"invalid node name {hello.node!r}", "garbled")
         (least, most), (oldest, newest) = me.versions, hello.versions
         if max(least, oldest) > min(most, newest):
             problem = (
                 f"the peer supports protocol versions {oldest} to {newest}, but this node supports {least} to {most}"
             )
-            raise WrongVersion(address, problem)
+            raise HandshakeFailed(address, problem, "version")
         if hello.cluster != me.cluster:
-            raise WrongCluster(address, f"the peer is in cluster {hello.cluster!r}, expected {me.cluster!r}")
+            raise HandshakeFailed(
+                address, f"the peer is in cluster {hello.cluster!r}, expected {me.cluster!r}", "cluster"
+            )
         if hello.fingerprint != me.fingerprint:
-            raise WrongFingerprint(
-                address, f"the peer's fingerprint is {hello.fingerprint!r}, expected {me.fingerprint!r}"
+            raise HandshakeFailed(
+                address, f"the peer's fingerprint is {hello.fingerprint!r}, expected {me.fingerprint!r}", "fingerprint"
             )
         if hello.node == me.node:
-            raise OwnNode(address, f"both nodes are named {hello.node!r}")
+            raise HandshakeFailed(address, f"both nodes are named {hello.node!r}", "own")
         names = self._names
         if names is not None and hello.node.lower() not in (name.lower() for name in names):
             whose = ", ".join(names[:5]) or "no name"
-            raise WrongCertificate(address, f"the peer is named {hello.node!r}, but its certificate is for {whose}")
+            raise HandshakeFailed(
+                address, f"the peer is named {hello.node!r}, but its certificate is for {whose}", "certificate"
+            )
 
     def _verify(self, proof: _Proof, hello: _Hello) -> bytes:
         if not hmac.compare_digest(proof.mac, self._mac(not self._dials)):
-            raise WrongToken(self._address, "token authentication failed")
+            raise HandshakeFailed(self._address, "token authentication failed", "token")
         version = min(self._me.versions[1], hello.versions[1])
         peer = Peer(hello.node, hello.incarnation, version, hello.window, self._dials, self._address, self._names or ())
         if self._admit is not None:

@@ -6,7 +6,7 @@ from typing import Final, final
 
 import trio
 
-from ._errors import AlreadyLinked, ConnectFailed, HandshakeFailed, LinkLost, PeerGarbled, Why
+from ._errors import HandshakeFailed, LinkLost, Why
 
 REFUSED: Final = 4000
 """The WebSocket close code for a rejected connection. The close reason is a `HandshakeFailed.code`."""
@@ -50,12 +50,12 @@ class LinkState:
         if self.closing.is_set():
             return
         if not self.is_up:
-            kind = PeerGarbled if why is Why.VIOLATION else ConnectFailed
-            self.refuse(kind(self._address, detail or why.value))
+            kind = "garbled" if why is Why.VIOLATION else "connect"
+            self.refuse(HandshakeFailed(self._address, detail or why.value, kind))
             return
         self.why, self.detail = why, detail
         if why is Why.REPLACED:
-            self.code, self.reason = REFUSED, AlreadyLinked.code
+            self.code, self.reason = REFUSED, "linked"
         else:
             self.code, self.reason = code, detail.encode()[:100].decode(errors="ignore")
         self.closing.set()

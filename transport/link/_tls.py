@@ -10,7 +10,7 @@ import trio
 
 from lifecycle._util._tls import describe_tls_failure, tls_reason
 
-from ._errors import TlsFailed
+from ._errors import HandshakeFailed
 
 TLS_REQUIRED: Final = 426
 """The HTTP status with which a TLS listener answers a request in plain text."""
@@ -28,13 +28,13 @@ async def encrypted(
 ) -> trio.SSLStream[trio.abc.Stream]:
     """Perform the TLS handshake, as the server if `name` is None.
 
-    On failure, closes the stream and raises `TlsFailed`.
+    On failure, closes the stream and raises `HandshakeFailed`.
     """
     try:
         secured = trio.SSLStream(stream, tls, server_hostname=name, server_side=name is None, https_compatible=True)
     except ValueError as exc:
         await trio.aclose_forcefully(stream)
-        raise TlsFailed(address, f"{name!r} is not a valid TLS server name") from exc
+        raise HandshakeFailed(address, f"{name!r} is not a valid TLS server name", "tls") from exc
     try:
         try:
             await secured.do_handshake()
@@ -48,10 +48,10 @@ async def encrypted(
         raise
 
 
-def tls_failed(address: str, cause: BaseException | None) -> TlsFailed:
+def tls_failed(address: str, cause: BaseException | None) -> HandshakeFailed:
     """Return the error for a handshake that ended with `cause`."""
     problem = describe_tls_failure(cause, "the peer", "this node's certificate")
-    error = TlsFailed(address, f"TLS failed: {problem}")
+    error = HandshakeFailed(address, f"TLS failed: {problem}", "tls")
     error.__cause__ = cause
     return error
 

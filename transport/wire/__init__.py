@@ -10,10 +10,8 @@ from __future__ import annotations
 from transport._framing._errors import (
     ClassNotAdded,
     ClassUnfit,
-    ClassUnknown,
     MessageRefused,
     MessageUnfit,
-    NameRefused,
     Refused,
     WireError,
 )
@@ -25,11 +23,9 @@ from ._register import register_type
 __all__ = [
     "ClassNotAdded",
     "ClassUnfit",
-    "ClassUnknown",
     "MessageRefused",
     "MessageUnfit",
     "Messages",
-    "NameRefused",
     "NamesReceived",
     "NamesSent",
     "Refused",

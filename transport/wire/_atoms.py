@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final, final
 
 import msgspec
 
-from transport._framing._errors import FrameUnfit, NameRefused
+from transport._framing._errors import FrameUnfit, invalid_name
 from transport._framing._frame import LONGEST_NAME, Frame, Operation
 
 if TYPE_CHECKING:
@@ -101,26 +101,26 @@ class NamesReceived:
         return len(self._names) - 1
 
     def learn(self, atom: Frame) -> None:
-        """Add the name in an atom frame. Raises `NameRefused` if the frame is invalid or the table is full."""
+        """Add the name in an atom frame. Raises `Refused` if the frame is invalid or the table is full."""
         number, text = atom.target, bytes(atom.body[: LONGEST_NAME + 1])
         if not isinstance(number, int) or number != len(self._names):
-            raise NameRefused(number if isinstance(number, int) else 0, "numbers must be consecutive, starting at 1")
+            raise invalid_name(number if isinstance(number, int) else 0, "numbers must be consecutive, starting at 1")
         if number > self._limit:
-            raise NameRefused(number, f"the table is limited to {self._limit} names")
+            raise invalid_name(number, f"the table is limited to {self._limit} names")
         if not 0 < len(text) <= LONGEST_NAME:
-            raise NameRefused(number, f"a name must be 1 to {LONGEST_NAME} bytes")
+            raise invalid_name(number, f"a name must be 1 to {LONGEST_NAME} bytes")
         try:
             name = text.decode()
         except UnicodeDecodeError:
-            raise NameRefused(number, "the name is not UTF-8") from None
+            raise invalid_name(number, "the name is not UTF-8") from None
         self._names.append(name)
 
     def name(self, number: int | str) -> str:
-        """Resolve a number to its name, or 0 to "". Raises `NameRefused` for an unassigned number."""
+        """Resolve a number to its name, or 0 to "". Raises `Refused` for an unassigned number."""
         if isinstance(number, str):
             return number
         if not 0 <= number < len(self._names):
-            raise NameRefused(number, "the number was never assigned")
+            raise invalid_name(number, "the number was never assigned")
         return self._names[number]
 
 

@@ -6,7 +6,7 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any, Final
 
 from actors._core._timer_queue import check_delay, check_period
-from actors._errors import InvalidSetting, TimerInvalid
+from actors._errors import InvalidSetting
 from actors._job_table._ends import MESSAGE_TYPE as JOB_ENDED, Recipient
 from actors.entities._partition_map import (
     CHANNEL_PREFIX,
@@ -87,11 +87,11 @@ class TurnEffects(Struct):
 
     def _due(self, after: float | timedelta | None, at: object) -> float:
         if (after is None) == (at is None):
-            raise TimerInvalid("A reminder needs either after= or at=, or only every=")
+            raise InvalidSetting("A reminder needs either after= or at=, or only every=")
         if after is not None:
             return self.context.clock.now() + check_delay(after)
         if not isinstance(at, datetime) or at.utcoffset() is None:
-            raise TimerInvalid(f"at= must be a datetime with a time zone (got {at!r})")
+            raise InvalidSetting(f"at= must be a datetime with a time zone (got {at!r})")
         return max(at.timestamp(), IMMEDIATELY)
 
     def cancel_reminder(self, name: str) -> bool:

@@ -17,7 +17,7 @@ from contextlib import ExitStack, contextmanager
 from types import BuiltinFunctionType, FunctionType, ModuleType
 from typing import TYPE_CHECKING, Any, Final, NoReturn, final
 
-from actors._errors import ExtraMissing
+from actors._errors import extra_missing
 from actors.testing._source import KIT
 from lifecycle._util._environment import simulated_environment
 from lifecycle._util._frames import caller_frame
@@ -171,7 +171,7 @@ def _simulated_datetime() -> Generator[bool]:
     try:
         import time_machine
     except ImportError:
-        raise ExtraMissing("Simulation", "time-machine", "testing") from None
+        raise extra_missing("Simulation", "time-machine") from None
     if has_mocked_wall_clock() or time_machine.escape_hatch.is_travelling():
         yield not has_mocked_time_module()  # The test controls the wall clock itself.
         return

@@ -12,13 +12,13 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final, final
 
 from actors.tubes._errors import (
-    DirectoryDamaged,
     DirectoryFailed,
     DirectoryOfBeanstalkd,
     DirectoryRefused,
-    DirectoryTaken,
-    TopologyDiffers,
-    TopologyMissing,
+    TubesError,
+    directory_damaged,
+    directory_taken,
+    topology_differs,
 )
 from lifecycle import DirectoryInUse, LifecycleError, lock_directory, persist, sweep_temporaries
 from lifecycle._files._persist import ensure_directory
@@ -66,7 +66,7 @@ class DataDirectory:
         return slot_path(self.path, number)
 
     def claim(self, slot: int) -> DirectoryLock:
-        """Lock a slot until the lock is released or the process exits. Raises `DirectoryTaken`."""
+        """Lock a slot until the lock is released or the process exits. Raises `TubesError` if it is locked."""
         return lock_slot(self.files, self.path, slot)
 
     def close(self) -> None:
@@ -98,8 +98,8 @@ def open_directory(
     `fill` requires an empty directory. It is called once the slot directories exist, writes their logs, and returns the
     first unused job ID. If it fails, the directory is unusable until it is emptied.
 
-    Raises `DirectoryRefused`, `DirectoryOfBeanstalkd`, `DirectoryDamaged`, `DirectoryTaken`, `DirectoryFailed`,
-    `TopologyMissing`, `TopologyDamaged`, `TopologyTooNew` or `TopologyDiffers`, without changing stored data.
+    Raises `DirectoryRefused`, `DirectoryOfBeanstalkd`, `DirectoryFailed`, or `TubesError` if the directory is in use,
+    is corrupt or has another topology, without changing stored data.
     """
     with _wrap_io_errors(path):
         path = files.resolve(path)
@@ -142,14 +142,14 @@ def lock_slot(files: FileLayer, directory: Path, slot: int) -> DirectoryLock:
 
 @contextmanager
 def lock_for_reading(files: FileLayer, path: Path) -> Generator[None]:
-    """Lock a data directory for an offline read, without writing to it. Raises `DirectoryTaken`."""
+    """Lock a data directory for an offline read, without writing to it. Raises `TubesError` if it is in use."""
     with _wrap_io_errors(path):
         if files.status(path / LOCK_NAME) is None:
             yield  # a backup copy may have no lock file
             return
         with files.open(path / LOCK_NAME) as lock:
             if not lock.lock():
-                raise DirectoryTaken(path, None, read_holder(lock)[0])
+                raise directory_taken(path, None, read_holder(lock)[0])
             yield
 
 
@@ -171,7 +171,10 @@ def inspect_directory(files: FileLayer, path: Path, wanted: int | Topology | Non
         if TOPOLOGY not in names:
             for name in (SLOTS, IDS):
                 if name in names:
-                    raise TopologyMissing(path / TOPOLOGY, path / name)
+                    raise TubesError(
+                        f"{str(path / TOPOLOGY)!r} is missing although {str(path / name)!r} exists, so stored jobs "
+                        "cannot be mapped to slots. Restore it from a backup. Nothing was changed."
+                    )
             if names:
                 raise DirectoryRefused(path, f"it contains {names[0]!r}; use an empty directory")
             return None
@@ -202,7 +205,7 @@ def check_can_open(files: FileLayer, path: Path, wanted: int | Topology | None =
 
 
 def read_topology(files: FileLayer, directory: Path) -> Topology:
-    """Read `topology.json`. Raises `TopologyDamaged`, `TopologyTooNew`, `TopologyDiffers` or `OSError`."""
+    """Read `topology.json`. Raises `OSError`, or `TubesError` if it is invalid or does not match."""
     file = directory / TOPOLOGY
     return decode_topology(file, _read(files, file, MAX_TOPOLOGY_SIZE + 1))
 
@@ -210,11 +213,11 @@ def read_topology(files: FileLayer, directory: Path) -> Topology:
 def _compare(file: Path, found: Topology, wanted: int | Topology | None) -> None:
     if isinstance(wanted, int):
         if wanted != found.slots:
-            raise TopologyDiffers(file, "slots", found.slots, wanted)
+            raise topology_differs(file, "slots", found.slots, wanted)
     elif wanted is not None:
         differs = difference(found, wanted)
         if differs is not None:
-            raise TopologyDiffers(file, *differs)
+            raise topology_differs(file, *differs)
 
 
 def _check_slots(files: FileLayer, path: Path, topology: Topology, *, is_ready: bool) -> None:
@@ -227,27 +230,27 @@ def _check_slots(files: FileLayer, path: Path, topology: Topology, *, is_ready: 
     if status is None and not is_ready:
         return
     if status is None or status.kind != "directory":
-        raise DirectoryDamaged(slots, "is missing" if status is None else "is not a directory")
+        raise directory_damaged(slots, "is missing" if status is None else "is not a directory")
     for name in _names(files, slots):
         if name.isdecimal() and not (int(name) < topology.slots and name == str(int(name))):
-            raise DirectoryDamaged(slots / name, f"is not a valid slot (expected 0 to {topology.slots - 1})")
+            raise directory_damaged(slots / name, f"is not a valid slot (expected 0 to {topology.slots - 1})")
     for slot in range(topology.slots):
         slot_dir = slots / str(slot)
         status = files.status(slot_dir)
         if status is not None and status.kind != "directory":
-            raise DirectoryDamaged(slot_dir, "is not a directory")
+            raise directory_damaged(slot_dir, "is not a directory")
         if is_ready:
             if status is None:
-                raise DirectoryDamaged(slot_dir, "is missing, along with that slot's jobs")
+                raise directory_damaged(slot_dir, "is missing, along with that slot's jobs")
             if files.status(slot_dir / LABEL) is None:
-                raise DirectoryDamaged(slot_dir / LABEL, "is missing")
+                raise directory_damaged(slot_dir / LABEL, "is missing")
         elif status is not None:
             for name in _names(files, slot_dir):
                 if name != LABEL:
                     problem = (
                         f"is missing although {str(slot_dir / name)!r} exists, possibly after an interrupted import"
                     )
-                    raise DirectoryDamaged(path / IDS, problem)
+                    raise directory_damaged(path / IDS, problem)
         if status is not None and files.status(slot_dir / LABEL) is not None:
             check_label(slot_dir / LABEL, _read(files, slot_dir / LABEL, 4096), topology, slot)
 
@@ -268,7 +271,7 @@ def _names(files: FileLayer, directory: Path) -> list[str]:
 def _check_file(files: FileLayer, file: Path) -> None:
     found = files.status(files.resolve(file))
     if found is not None and found.kind != "file":
-        raise DirectoryDamaged(file, "is not a regular file")
+        raise directory_damaged(file, "is not a regular file")
 
 
 def _read(files: FileLayer, file: Path, limit: int) -> bytes:
@@ -281,7 +284,7 @@ def _lock(files: FileLayer, path: Path, slot: int | None) -> DirectoryLock:
     try:
         return lock_directory(files, path, token=files.fence.token if isinstance(files, FencedFiles) else 0)
     except DirectoryInUse as error:
-        raise DirectoryTaken(path, slot, error.holder) from None
+        raise directory_taken(path, slot, error.holder) from None
 
 
 @contextmanager

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final
 
-from actors.tubes._errors import DirectoryDamaged, TopologyDiffers
+from actors.tubes._errors import directory_damaged, topology_differs
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -22,15 +22,15 @@ def label_of(topology: Topology, slot: int | None = None) -> bytes:
 
 
 def check_label(file: Path, label: bytes, topology: Topology, slot: int | None = None) -> None:
-    """Raise `TopologyDiffers` if `label` belongs to another server or slot, or `DirectoryDamaged` if malformed."""
+    """Raise `TubesError` if `label` belongs to another server or slot, or is malformed."""
     if label == label_of(topology, slot):
         return
     found = _LABEL.fullmatch(label)
     if found is None or (found[3] is None) != (slot is None):
-        raise DirectoryDamaged(file, "has a corrupt label")
+        raise directory_damaged(file, "has a corrupt label")
     cluster, fingerprint = found[1].decode(), found[2].decode()
     if cluster != topology.cluster:
-        raise TopologyDiffers(file, "cluster", cluster, topology.cluster)
+        raise topology_differs(file, "cluster", cluster, topology.cluster)
     if fingerprint != topology.fingerprint.hex():
-        raise TopologyDiffers(file, "fingerprint", fingerprint, topology.fingerprint.hex())
-    raise TopologyDiffers(file, "slot", int(found[3]), slot)
+        raise topology_differs(file, "fingerprint", fingerprint, topology.fingerprint.hex())
+    raise topology_differs(file, "slot", int(found[3]), slot)

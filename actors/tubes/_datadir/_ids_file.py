@@ -10,7 +10,7 @@ from __future__ import annotations
 from threading import Lock
 from typing import TYPE_CHECKING, Final, final
 
-from actors.tubes._errors import DirectoryDamaged, TopologyTooNew
+from actors.tubes._errors import directory_damaged, format_too_new
 from lifecycle import EnvelopeCorrupt, FormatTooNew, persist, seal_envelope
 from lifecycle._files._envelope import open_envelope
 
@@ -35,7 +35,7 @@ def create_ids(files: FileLayer, file: Path, topology: Topology, first: int = FI
 def read_ids(files: FileLayer, file: Path, topology: Topology) -> int:
     """Return the stored high-water mark, which is greater than every issued ID.
 
-    Raises `DirectoryDamaged`, `TopologyTooNew`, `TopologyDiffers` or `OSError`.
+    Raises `OSError`, or `TubesError` if the file is corrupt, has a newer format or belongs to another server.
     """
     with files.open(file) as opened:
         data = opened.read(2 * PAGE, 0)
@@ -48,11 +48,11 @@ def read_ids(files: FileLayer, file: Path, topology: Topology) -> int:
             problem = error.problem
             continue
         except FormatTooNew as error:
-            raise TopologyTooNew(file, error.found, error.supported) from None
+            raise format_too_new(file, error.found, error.supported) from None
         check_label(file, content.data, topology)
         ends.append(content.generation)
     if not ends:
-        raise DirectoryDamaged(file, f"is corrupt ({problem})")
+        raise directory_damaged(file, f"is corrupt ({problem})")
     return max(ends)
 
 

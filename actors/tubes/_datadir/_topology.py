@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, final
 import attrs
 from xxhash import xxh3_64_intdigest
 
-from actors.tubes._errors import HashBroken, TopologyRefused
+from actors.tubes._errors import TopologyRefused, TubesError
 from lifecycle._util._environment import id_random
 
 if TYPE_CHECKING:
@@ -103,11 +103,14 @@ def hash_of(name: bytes) -> int:
 
 
 def check_hash() -> None:
-    """Raise `HashBroken` if the hash function fails its test vectors."""
+    """Raise `TubesError` if the hash function fails its test vectors."""
     for name, expected in _TEST_VECTORS:
         found = xxh3_64_intdigest(name)
         if found != expected:
-            raise HashBroken(name, found, expected)
+            raise TubesError(
+                f"The hash of {name!r} is {found:016x} (expected {expected:016x}). The installed xxhash package is "
+                "incompatible; install another version."
+            )
 
 
 def difference(found: Topology, wanted: Topology) -> tuple[str, object, object] | None:

@@ -6,7 +6,7 @@ import json
 import re
 from typing import TYPE_CHECKING, Any, Final, NoReturn, cast
 
-from actors.tubes._errors import TopologyDamaged, TopologyDiffers, TopologyRefused, TopologyTooNew
+from actors.tubes._errors import TopologyRefused, TubesError, format_too_new, topology_differs
 from lifecycle._util._text import printable
 from lifecycle._util._validation import is_integer
 
@@ -23,7 +23,7 @@ _KEYS: Final = ("format", "hash", "seed", "cluster", "slots", "partitions", "map
 
 
 class _InvalidTopologyFile(Exception):
-    """Invalid file content. The message becomes `TopologyDamaged.problem`."""
+    """Invalid file content. `decode_topology` adds the path to the message."""
 
 
 def encode_topology(topology: Topology) -> bytes:
@@ -45,20 +45,22 @@ def encode_topology(topology: Topology) -> bytes:
 def decode_topology(file: Path, data: bytes) -> Topology:
     """Parse and validate `data`. `file` is used only in errors.
 
-    Raises `TopologyDamaged`, `TopologyTooNew`, or `TopologyDiffers` for an unsupported hash function or seed.
+    Raises `TubesError` for a corrupt file, a newer format, or an unsupported hash function or seed.
     """
     try:
         return _decode(file, data)
     except (_InvalidTopologyFile, TopologyRefused) as mistake:
         problem = mistake.problem if isinstance(mistake, TopologyRefused) else str(mistake)
-        raise TopologyDamaged(file, problem) from None
+        raise TubesError(
+            f"{str(file)!r} is corrupt: {problem}. Restore it from a backup. Nothing was changed."
+        ) from None
 
 
 def _decode(file: Path, data: bytes) -> Topology:
     found = _parse(data)
     number = found.get("format")
     if isinstance(number, int) and number > TOPOLOGY_FORMAT:
-        raise TopologyTooNew(file, number, TOPOLOGY_FORMAT)
+        raise format_too_new(file, number, TOPOLOGY_FORMAT)
     for key in found:
         if key not in _KEYS:
             raise _InvalidTopologyFile(f"unknown key {key!r}")
@@ -72,7 +74,7 @@ def _decode(file: Path, data: bytes) -> Topology:
         raise _InvalidTopologyFile(f"unknown format version {number}")
     for key, known in (("hash", HASH), ("seed", SEED)):
         if found[key] != known:
-            raise TopologyDiffers(file, key, found[key], known)
+            raise topology_differs(file, key, found[key], known)
     cluster, slots, places = found["cluster"], found["slots"], found["map"]
     if not isinstance(cluster, str) or not re.fullmatch("[0-9a-f]{32}", cluster):
         raise _InvalidTopologyFile(f"'cluster' must be 32 hexadecimal digits (got {_shown(cluster)})")

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final, Literal, final
 
 import attrs
 
-from actors.tubes._errors import ImportRefused
+from actors.tubes._errors import import_refused
 from actors.tubes._job_store._saved_job import SavedJob
 from lifecycle._util._struct import replace
 from transport._beanstalk import LONGEST_NAME, is_tube_name
@@ -69,24 +69,24 @@ class BeanstalkdLog:
 def read_beanstalkd(files: FileLayer, directory: Path) -> BeanstalkdLog:
     """Read the jobs of a stopped beanstalkd, up to the first invalid record of each file. Blocking and read-only.
 
-    Raises `ImportRefused` if there is no binlog or its format is unsupported, and `OSError`.
+    Raises `TubesError` if there is no binlog or its format is unsupported, and `OSError`.
     """
     found = BeanstalkdLog({}, 0, [])
     numbers = sorted(int(match[1]) for match in map(_NAME.fullmatch, files.names(directory)) if match)
     if not numbers:
-        raise ImportRefused(directory, "the directory contains no beanstalkd binlog.N files")
+        raise import_refused(directory, "the directory contains no beanstalkd binlog.N files")
     reader = _BinlogReader()
     for previous, number in pairwise([numbers[0] - 1, *numbers]):
         missing = range(previous + 1, number)
         if number - previous > _MAX_MISSING_FILES:
-            raise ImportRefused(directory, f"binlog.{previous} and binlog.{number} are not parts of one log")
+            raise import_refused(directory, f"binlog.{previous} and binlog.{number} are not parts of one log")
         found.damage.extend(Damage(directory / f"binlog.{gap}", 0, "the file is missing") for gap in missing)
         path = directory / f"binlog.{number}"
         with files.open(path) as file:
             data = file.read(_LENGTH.size, 0)
             version = _LENGTH.unpack(data)[0] if len(data) == _LENGTH.size else 0
             if version not in (0, FORMAT):  # 0: beanstalkd was killed while creating the file
-                raise ImportRefused(path, f"unsupported binlog format {version}; expected {FORMAT}")
+                raise import_refused(path, f"unsupported binlog format {version}; expected {FORMAT}")
             if version:
                 data = file.read(file.status().size, 0)
         try:

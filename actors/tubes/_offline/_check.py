@@ -87,8 +87,8 @@ class DirectoryReport:
 def check_directory(files: FileLayer, path: Path) -> DirectoryReport:
     """Check a data directory and read its jobs. Needs about twice as much memory as serving it.
 
-    Raises `DirectoryRefused` if the path is not a data directory, `DirectoryOfBeanstalkd`, `DirectoryTaken` if a server
-    is using it, and `DirectoryFailed` on an I/O error.
+    Raises `DirectoryRefused` if the path is not a data directory, `DirectoryOfBeanstalkd`, `TubesError` if a server is
+    using it, and `DirectoryFailed` on an I/O error.
     """
     problem: str | None = None
     topology: Topology | None = None

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Annotated, Final, TypeAlias
 
 import msgspec
 
-from actors.tubes._errors import ImportRefused
+from actors.tubes._errors import import_refused
 from actors.tubes._job_store._saved_job import SavedJob, SavedState
 from lifecycle._util._json_lines import HEADER_BYTES, LineReader, LineRefused
 from lifecycle._util._text import printable
@@ -85,14 +85,14 @@ def encode_export(jobs: Collection[SavedJob], next_id: int) -> Iterator[bytes]:
 
 
 def decode_export(file: Path, data: BufferedReader) -> tuple[dict[int, SavedJob], int]:
-    """Return the jobs by ID and the first unused ID. Raises `ImportRefused`, which names `file`, or `OSError`."""
+    """Return the jobs by ID and the first unused ID. Raises `TubesError`, which names `file`, or `OSError`."""
     with closing(LineReader(data)) as lines:
         try:
             return _decode_jobs(file, lines, _decode_header(file, lines))
         except LineRefused as error:
-            raise ImportRefused(file, f"{error}; expected an uncompressed export in JSON Lines") from None
+            raise import_refused(file, f"{error}; expected an uncompressed export in JSON Lines") from None
         except MemoryError:
-            raise ImportRefused(file, f"out of memory at line {lines.number}; all jobs must fit in memory") from None
+            raise import_refused(file, f"out of memory at line {lines.number}; all jobs must fit in memory") from None
 
 
 def _decode_header(file: Path, lines: LineReader) -> _ExportHeader:
@@ -101,11 +101,11 @@ def _decode_header(file: Path, lines: LineReader) -> _ExportHeader:
         head = msgspec.json.decode(text, type=_ExportHeader)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
         if text.startswith(b'{"entities"'):
-            raise ImportRefused(file, "it is an export of entities; use `tenure entities import`") from None
+            raise import_refused(file, "it is an export of entities; use `tenure entities import`") from None
         problem = f"line {lines.number or 1} is not a valid export header ({printable(str(error), 200)})"
-        raise ImportRefused(file, f"{problem}; expected uncompressed JSON Lines") from None
+        raise import_refused(file, f"{problem}; expected uncompressed JSON Lines") from None
     if head.tubes > EXPORT_FORMAT:
-        raise ImportRefused(file, f"the export has format {head.tubes}, but this version reads up to {EXPORT_FORMAT}")
+        raise import_refused(file, f"the export has format {head.tubes}, but this version reads up to {EXPORT_FORMAT}")
     return head
 
 
@@ -117,14 +117,14 @@ def _decode_jobs(file: Path, lines: LineReader, head: _ExportHeader) -> tuple[di
         try:
             line = decode(text)
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-            raise ImportRefused(file, f"line {number} is not a valid job ({printable(str(error), 200)})") from None
+            raise import_refused(file, f"line {number} is not a valid job ({printable(str(error), 200)})") from None
         tube = line.tube.encode("utf-8", "replace")
         if not is_tube_name(tube):
-            raise ImportRefused(file, f"line {number} has invalid tube name {line.tube[:250]!r}")
+            raise import_refused(file, f"line {number} has invalid tube name {line.tube[:250]!r}")
         if line.id in jobs:
-            raise ImportRefused(file, f"line {number} has duplicate job ID {line.id}")
+            raise import_refused(file, f"line {number} has duplicate job ID {line.id}")
         if line.id >= 2**64 - 1:
-            raise ImportRefused(file, f"line {number} has out-of-range job ID {line.id}")
+            raise import_refused(file, f"line {number} has out-of-range job ID {line.id}")
         jobs[line.id] = SavedJob(
             line.id,
             tube,
@@ -142,7 +142,7 @@ def _decode_jobs(file: Path, lines: LineReader, head: _ExportHeader) -> tuple[di
             kicks=line.kicks,
         )
     if len(jobs) != head.jobs:
-        raise ImportRefused(
+        raise import_refused(
             file,
             f"found {len(jobs)} jobs, but the header declares {head.jobs}; if the file is complete, correct line 1",
         )

@@ -10,7 +10,7 @@ import attrs
 import trio
 
 from actors.tubes._datadir._directory import open_directory, slot_path
-from actors.tubes._errors import DirectoryFailed, ImportRefused, ImportStopped, LogFailed
+from actors.tubes._errors import DirectoryFailed, ImportStopped, LogFailed, TubesError, import_refused
 from actors.tubes._job_store._saved_job import restored
 from actors.tubes._job_store._tube import Tube
 from actors.tubes._wal._open import open_log
@@ -77,17 +77,17 @@ class _FileStream(io.RawIOBase):
 def read_source(files: FileLayer, path: Path) -> Source:
     """Read an export file or the directory of a stopped beanstalkd. Blocking and read-only.
 
-    Raises `ImportRefused`, or `DirectoryFailed` on an I/O error.
+    Raises `TubesError`, or `DirectoryFailed` on an I/O error.
     """
     try:
         status = files.status(files.resolve(path))
         if status is None:
-            raise ImportRefused(path, "no such file or directory")
+            raise import_refused(path, "no such file or directory")
         if status.kind == "directory":
             found = read_beanstalkd(files, path)
             return Source(found.jobs, found.highest + 1, tuple(found.damage))
         if status.kind != "file":
-            raise ImportRefused(path, "it is not a regular file or a directory")
+            raise import_refused(path, "it is not a regular file or a directory")
         with files.open(path) as file:
             return Source(*decode_export(path, io.BufferedReader(_FileStream(file))))
     except OSError as error:

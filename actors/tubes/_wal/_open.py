@@ -72,8 +72,8 @@ def open_log(
     returned jobs are fsynced under every policy. A torn final write is discarded with a warning.
 
     This call blocks. The caller must hold the directory's lock, and finish with `SlotLog.close` or `SlotLog.abort`.
-    Raises `LogDamaged`, `LogFileMissing`, `LogForeign` or `LogTooNew` without changing anything, and `LogFailed` on an
-    I/O error.
+    Raises `LogDamaged`, or `TubesError` for a missing, foreign or newer file, without changing anything, and
+    `LogFailed` on an I/O error.
     """
     replay = Replay(owns, wall - now)
     log_dir = LogDirectory(files, directory, label, fills=settings.sync == "always")

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias, final
 
 from xxhash import xxh3_64_intdigest
 
-from actors.tubes._errors import LogDamaged, LogForeign, LogTooNew
+from actors.tubes._errors import LogDamaged, foreign_log, format_too_new
 
 from ._records import (
     END,
@@ -44,7 +44,8 @@ Record: TypeAlias = tuple[int, int, bytes, int, int]
 def open_header(file: OpenFile, number: int, label: LogLabel) -> LogHeader | None:
     """Read a segment's header and check it against `number` and `label`.
 
-    Returns None for an empty file whose creation was interrupted. Raises `LogDamaged`, `LogForeign` or `LogTooNew`.
+    Returns None for an empty file whose creation was interrupted. Raises `LogDamaged`, or `TubesError` for a foreign or
+    newer file.
     """
     header = read_header(file.read(HEADER_SIZE, 0))
     if header is None:
@@ -52,14 +53,14 @@ def open_header(file: OpenFile, number: int, label: LogLabel) -> LogHeader | Non
             return None
         raise LogDamaged(file.path, 0, "corrupt file header")
     if isinstance(header, int):
-        raise LogTooNew(file.path, header, LOG_FORMAT)
+        raise format_too_new(file.path, header, LOG_FORMAT)
     if header.label.fingerprint != label.fingerprint:
         found, wanted = header.label.fingerprint.hex(), label.fingerprint.hex()
-        raise LogForeign(file.path, 0, "the topology", found, wanted)
+        raise foreign_log(file.path, 0, "the topology", found, wanted)
     if header.label.slot != label.slot:
-        raise LogForeign(file.path, 0, "slot", header.label.slot, label.slot)
+        raise foreign_log(file.path, 0, "slot", header.label.slot, label.slot)
     if header.number != number:
-        raise LogForeign(file.path, 0, "file number", header.number, number)
+        raise foreign_log(file.path, 0, "file number", header.number, number)
     return header
 
 

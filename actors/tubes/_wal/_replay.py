@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, final
 
 import attrs
 
-from actors.tubes._errors import LogDamaged, LogFileMissing, LogForeign
+from actors.tubes._errors import LogDamaged, TubesError, foreign_log
 from actors.tubes._job_store._saved_job import SavedJob
 
 from ._files import LogFile
@@ -63,14 +63,14 @@ class Replay:
         """The slot whose log is being read, for error messages."""
 
     def take(self, path: Path, number: int, record: Record) -> None:
-        """Apply a record from segment `number`. Raises `LogForeign` if its tube belongs to another slot."""
+        """Apply a record from segment `number`. Raises `TubesError` if its tube belongs to another slot."""
         kind, offset, data, at, stop = record
         if kind == JOB:
             job = self._read_job(data, at, stop, number)
             if job is None:
                 name = data[at + JOB_BODY :][: data[at + JOB_BODY - 1]]
                 tube = name.decode("ascii", "replace")
-                raise LogForeign(path, offset, "a job for tube", tube, f"a tube of slot {self.slot}")
+                raise foreign_log(path, offset, "a job for tube", tube, f"a tube of slot {self.slot}")
             self.jobs[job.id] = job
             self.highest = max(self.highest, job.id)
         elif kind == CHANGE:
@@ -164,7 +164,7 @@ class RecoveredLog:
 def read_log(log_dir: LogDirectory, replay: Replay, *, write: bool = False) -> RecoveredLog:
     """Replay all segments, opening them for writing too if `write` is true.
 
-    On `LogDamaged`, `LogFileMissing`, `LogForeign`, `LogTooNew` or OSError, all files are closed.
+    On `TubesError` or `OSError`, all files are closed.
     """
     replay.slot = log_dir.label.slot
     found = RecoveredLog(replay)
@@ -213,11 +213,14 @@ def _read_file(file: OpenFile, number: int, log_dir: LogDirectory, found: Recove
 
 
 def _check_numbers(log_dir: LogDirectory, numbers: set[int], found: RecoveredLog) -> None:
-    """Raise `LogFileMissing` if a segment at or above the floor is missing."""
+    """Raise `TubesError` if a segment at or above the floor is missing."""
     if numbers:
         last = max(numbers)
         if found.last is not None and found.last.is_sealed and found.incomplete is None:
             last += 1  # a segment is sealed only after its successor exists
         for number in range(found.replay.floor, last + 1):
             if number not in numbers:
-                raise LogFileMissing(log_dir.file_path(number))
+                raise TubesError(
+                    f"Log file {str(log_dir.file_path(number))!r} is missing. Restore it from a backup. Nothing was "
+                    "changed."
+                )

@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, TypeAlias, TypeVar
 import trio
 
 from leases._errors import (
-    CoredisMissing,
     LeaseExists,
     LeaseNotFound,
     NewerFormat,
@@ -59,10 +58,10 @@ _Found: TypeAlias = "tuple[ValueDescriptor, Sequence[bytes] | None]"
 class RedisPayloads:
     """A `PayloadStore` on Redis or Valkey, standalone or with Sentinel. Use it in an `async with` block.
 
-    See `RedisUrl` for the URL. Entering the block logs in and checks the server. It raises `CoredisMissing`,
-    `StoreUnavailable`, `LoginRefused`, `PermissionRefused` or `CertificateRefused`, and `NotAStore` for Redis Cluster,
-    a missing database or an eviction policy. Leaving the block closes all connections; it can be entered again. The
-    store reconnects after a broken connection or a failover.
+    See `RedisUrl` for the URL. Entering the block logs in and checks the server. It raises `StoreError` without
+    coredis, `StoreUnavailable`, `LoginRefused`, `PermissionRefused` or `CertificateRefused`, and `NotAStore` for Redis
+    Cluster, a missing database or an eviction policy. Leaving the block closes all connections; it can be entered
+    again. The store reconnects after a broken connection or a failover.
 
     A call times out after the URL's `timeout`, plus one second per 8 MiB that it sends. Up to `connections` calls run
     concurrently. Others wait, and the wait does not count against their timeout while the server keeps replying. Each
@@ -94,7 +93,7 @@ class RedisPayloads:
     async def put(self, lease_id: int, values: Mapping[str, Parts]) -> None:
         """Store values in atomic batches of up to 8 MiB.
 
-        Raises `LeaseNotFound`, `StoreFull`, `ValueTooLarge` or `KeyRefused`.
+        Raises `LeaseNotFound`, `StoreFull`, `ValueTooLarge` or `LeaseContractViolation`.
         """
         sizes = check_values(lease_id, values, self._limits)
         some: list[EncodedValue] = []
@@ -256,7 +255,7 @@ class RedisPayloads:
     async def grant(self, ttl: int, *, lease_id: int = 0) -> LeaseGrant:
         """Create a lease of `ttl` seconds. The ID is random unless `lease_id` is given.
 
-        Raises `TtlRefused`, `LeaseExists`, `StoreFull` or `OutcomeUnknown`.
+        Raises `LeaseContractViolation`, `LeaseExists`, `StoreFull` or `OutcomeUnknown`.
         """
         check_ttl(ttl, self._limits)
         check_binding(lease_id)
@@ -307,7 +306,7 @@ class RedisPayloads:
 
     async def __aenter__(self) -> Self:
         if find_spec("coredis") is None:
-            raise CoredisMissing
+            raise StoreError("The Redis payload store requires coredis. Run `pip install coredis`.")
         # On the event loop, this slow import would use up the timeouts of other stores' calls.
         with on_thread_limit(partial(StoreUnavailable, self.uid, "connect")):
             await trio.to_thread.run_sync(import_module, "coredis", limiter=trio.CapacityLimiter(1))

@@ -103,7 +103,10 @@ def test_server_exits_when_its_actor_system_stops(start, path, logged):
 
 
 def test_setup_failure_fails_the_server_start(start, tmp_path):
-    with pytest.raises(AssertionError, match="AdminTokenRefused"), start(tmp_path / "missing") as server:
+    with (
+        pytest.raises(AssertionError, match="TransportError: Invalid admin token file"),
+        start(tmp_path / "missing") as server,
+    ):
         server.process.wait(30)  # hypercorn may log its address before it exits
         raise AssertionError(server.log())
 

@@ -17,7 +17,7 @@ from fastapi import FastAPI
 from fastapi.testclient import TestClient
 from freezegun import freeze_time
 
-from actors import Backoff, ExtraMissing, InvalidSetting, Request, handles
+from actors import ActorError, Backoff, InvalidSetting, Request, handles
 from actors.app import App, _tester, current_job
 from actors.entities import Entity
 
@@ -234,7 +234,7 @@ def test_only_moving_the_clock_needs_time_machine(shop, option, monkeypatch):
     with shop.app.testing() as jobs:
         shop.fail.enqueue_sync()
         assert jobs.run(raises=False) == 1
-        with pytest.raises(ExtraMissing, match="pip install time-machine"):
+        with pytest.raises(ActorError, match="pip install time-machine"):
             jobs.run(**{option: 3600})
 
 

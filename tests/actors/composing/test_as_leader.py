@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 import trio
 
-from actors import Actor, Child, InvalidStrategy, StartFailed, Supervisor, handles, one_for_one, open_system
+from actors import Actor, Child, InvalidSetting, StartFailed, Supervisor, handles, one_for_one, open_system
 from actors.keepalive import LeaseKeepalive, as_leader
 from actors.mq import ChannelWorker, open_channels
 from actors.scheduled import ScheduledTask
@@ -278,5 +278,5 @@ async def test_wrong_arguments_are_refused_at_the_call():
     leases = Leases(MemoryStore())
     with pytest.raises(TypeError, match=r"leases\.claim\(name\)"):
         as_leader("leader", Child(worker))
-    with pytest.raises(InvalidStrategy, match=r"Wrap it: Child\(worker\)"):
+    with pytest.raises(InvalidSetting, match=r"Wrap it: Child\(worker\)"):
         as_leader(leases.claim("leader"), worker)

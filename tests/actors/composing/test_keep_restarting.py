@@ -7,7 +7,7 @@ import math
 import pytest
 import trio
 
-from actors import Child, InvalidStrategy, StartFailed, keep_restarting, open_system
+from actors import Child, InvalidSetting, StartFailed, keep_restarting, open_system
 from actors.app._running import KEEP_RESTARTING
 
 
@@ -116,5 +116,5 @@ async def test_on_chooses_other_directives(autojump_clock):
         ref = await (await system.supervise(keep_restarting(on={ZeroDivisionError: "stop"}))).start(Child(divider, []))
         ref.tell(0)
         assert (await ref.wait_stopped()).failed
-        with pytest.raises(InvalidStrategy, match=r"Call it: keep_restarting\(\)"):
+        with pytest.raises(InvalidSetting, match=r"Call it: keep_restarting\(\)"):
             await system.supervise(keep_restarting)

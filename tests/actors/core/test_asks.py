@@ -12,8 +12,8 @@ from trio.testing import wait_all_tasks_blocked
 from actors import (
     Actor,
     ActorCrashed,
+    ActorError,
     ActorStopped,
-    AlreadyReplied,
     Inbox,
     Mailbox,
     NoReply,
@@ -103,9 +103,9 @@ async def test_a_second_reply_raises_already_replied(system: System) -> None:
         first, second = (inbox.reply, inbox.fail) if msg.n % 2 else (inbox.fail, inbox.reply)
         first(msg, ValueError())
         for again in (first, second):
-            with pytest.raises(AlreadyReplied) as caught:
+            with pytest.raises(ActorError, match="already replied to Ask"):
                 again(msg, ValueError())
-            errors.append(caught.value.message)
+            errors.append(msg)
 
     target = await system.spawn(answerer, twice)
     for n in range(2):

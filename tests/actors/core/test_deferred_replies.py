@@ -12,7 +12,7 @@ from trio.testing import wait_all_tasks_blocked
 from actors import (
     Actor,
     ActorCrashed,
-    AlreadyReplied,
+    ActorError,
     Backoff,
     Child,
     DeferredReply,
@@ -99,7 +99,7 @@ async def test_later_can_be_set_only_once(system: System) -> None:
         later[0].set(1)
     assert later[0].done
     for call in (later[0].set, later[0].fail):
-        with pytest.raises(AlreadyReplied):
+        with pytest.raises(ActorError, match="already replied to"):
             call(ValueError())  # type: ignore[arg-type]
 
 

@@ -8,12 +8,12 @@ import pytest
 import trio
 
 from actors import (
+    ActorError,
     ActorStopped,
     Backoff,
     Child,
-    EndedBeforeReady,
     Inbox,
-    InvalidMailbox,
+    InvalidSetting,
     NotABody,
     StartFailed,
     System,
@@ -72,7 +72,8 @@ async def test_a_failed_start_raises_at_the_spawner(actor_system: System) -> Non
 async def test_a_body_that_returns_early_has_not_started(actor_system: System) -> None:
     with pytest.raises(StartFailed) as raised:
         await actor_system.spawn(returns_early)
-    assert isinstance(raised.value.cause, EndedBeforeReady)
+    assert isinstance(raised.value.cause, ActorError)
+    assert "returned before it was ready" in str(raised.value.cause)
 
 
 @virtual
@@ -254,7 +255,7 @@ async def test_invalid_actor_body_is_rejected(actor_system: System) -> None:
     with pytest.raises(StartFailed) as raised:
         await spawn(lambda: 7)
     assert isinstance(raised.value.cause, NotABody)
-    with pytest.raises(InvalidMailbox):
+    with pytest.raises(InvalidSetting, match="mailbox must be a Mailbox"):
         await spawn(Doer, mailbox=7)
     assert actor_system.dump().actors == ()
 

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given, strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
-from actors import TimerInvalid
+from actors import InvalidSetting
 from actors._core._timer_queue import (
     MIN_PERIOD,
     Tick,
@@ -180,13 +180,13 @@ def test_fixed_rate_accounts_for_every_tick(first: float, period: float, steps: 
 
 @pytest.mark.parametrize("value", [-1, -1e-9, math.nan, math.inf, True, None, "1"])
 def test_invalid_delay_is_rejected(value: Any) -> None:
-    with pytest.raises(TimerInvalid, match=r"delay must be a finite number of seconds, at least 0 \(got "):
+    with pytest.raises(InvalidSetting, match=r"delay must be a finite number of seconds, at least 0 \(got "):
         check_delay(value)
 
 
 @pytest.mark.parametrize("value", [-1, 0, 1e-7, math.nan, math.inf, False, None, "1"])
 def test_invalid_period_is_rejected(value: Any) -> None:
-    with pytest.raises(TimerInvalid, match=r"period must be a finite number of seconds, at least 0\.000001 \(got "):
+    with pytest.raises(InvalidSetting, match=r"period must be a finite number of seconds, at least 0\.000001 \(got "):
         check_period(value)
 
 

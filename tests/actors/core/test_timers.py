@@ -9,7 +9,7 @@ import pytest
 import trio
 import trio.testing
 
-from actors import Actor, ActorStopped, Ref, System, Timer, TimerInvalid, TooManyTimers, handles
+from actors import Actor, ActorError, ActorStopped, InvalidSetting, Ref, System, Timer, handles
 from tests.actors._systems import Crash, Do, Doer, DoNow, Hold, Note, Recorder, cell_of, outcome_of, supervised
 from tests.actors._trees import calls, crash, settled, small_system, virtual
 
@@ -192,13 +192,15 @@ async def test_invalid_timer_is_rejected(actor_system: System) -> None:
             await outcome_of(lambda: call(context.send_every, 1, Note(1), first=-1)),
         ]
 
-    assert [type(error) for error in await ref.ask(Do(tries))] == [TimerInvalid] * 5
+    assert [(type(error), str(error)[:5]) for error in await ref.ask(Do(tries))] == [(InvalidSetting, "Timer")] * 5
 
     def floods(actor: Doer) -> int:
         for n in range(20_000):
             try:
                 actor.context.send_after(60, calls(lambda _: None))
-            except TooManyTimers:
+            except ActorError as error:
+                if "reached its limit of 10000 timers" not in str(error):
+                    raise
                 return n
         return -1
 

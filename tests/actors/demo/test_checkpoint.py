@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from actors.demo import CheckpointRefused, CheckpointUnwritable
+from actors.demo import DemoError
 from actors.demo._checkpoint import FORMAT, Checkpoint, load, save
 from actors.demo._counts import Counts
 from actors.demo._files import File
@@ -44,7 +44,7 @@ def test_truncation_and_bit_flips_are_detected(tmp_path: Path) -> None:
     for place in range(len(whole)):
         for damaged in (whole[:place], whole[:place] + bytes([whole[place] ^ 1]) + whole[place + 1 :]):
             file.write_bytes(damaged)
-            with pytest.raises(CheckpointRefused):
+            with pytest.raises(DemoError, match="the file was not modified"):
                 load(file)
 
 
@@ -57,7 +57,7 @@ def test_failed_save_preserves_previous_checkpoint(tmp_path: Path, monkeypatch: 
     save(file, CHECKPOINT)
     with monkeypatch.context() as patch:
         patch.setattr(f"os.{step}", fail)
-        with pytest.raises(CheckpointUnwritable, match=r"No space left on device.*free space"):
+        with pytest.raises(DemoError, match=r"No space left on device.*free space"):
             save(file, Checkpoint("/elsewhere"))
     assert load(file) == CHECKPOINT
     assert [path.name for path in tmp_path.iterdir()] == ["c"]

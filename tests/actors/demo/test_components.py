@@ -11,7 +11,7 @@ import trio
 
 from actors import Inbox, System, open_system
 from actors.demo._counts import MAX_TOKENS, TOKENS_PER_FILE, Counts, Sum, count_text
-from actors.demo._errors import FileChanged, NotAFile
+from actors.demo._errors import FileChanged, FileError
 from actors.demo._files import BLOCK_SIZE, MAX_LINE_BYTES, list_files, open_file, read_block
 from actors.demo._messages import Count, Counted, Failed, Read
 from actors.demo._reader import MAX_ATTEMPTS, Reader
@@ -68,7 +68,7 @@ def test_a_file_that_changes_between_two_blocks_is_noticed(tmp_path: Path) -> No
 def test_only_regular_files_are_opened(tmp_path: Path) -> None:
     os.mkfifo(tmp_path / "pipe")
     for path in (".", "pipe"):
-        with pytest.raises(NotAFile):
+        with pytest.raises(FileError, match="no longer a regular file"):
             open_file(tmp_path, path)
     assert list_files(tmp_path).files == {}
 

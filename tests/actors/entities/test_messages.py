@@ -10,7 +10,7 @@ import attrs
 import pytest
 import trio
 
-from actors import ActorCrashed, InvalidSetting, TimerInvalid, handles
+from actors import ActorCrashed, InvalidSetting, handles
 from actors.entities import Entity
 from actors.mq import open_channels
 from leases import OutcomeUnknown, StoreUnavailable
@@ -112,7 +112,8 @@ async def test_reminder_times(autojump_clock, serve):
         for invalid in ((), (datetime(2030, 1, 1),), (past, timedelta(1)), (None, timedelta(-1))):
             with pytest.raises(ActorCrashed) as caught:
                 await ref.send(SetAlarm(*invalid))
-            assert isinstance(caught.value.cause, TimerInvalid)
+            assert isinstance(caught.value.cause, InvalidSetting)
+            assert str(caught.value.cause).startswith(("A reminder needs", "at= must be", "Timer delay"))
 
 
 def test_effects_require_a_turn():

@@ -13,7 +13,7 @@ from actors import (
     ActorStopped,
     DeferredReply,
     Inbox,
-    InvalidMailbox,
+    InvalidSetting,
     Mailbox,
     MailboxFull,
     MessageDropped,
@@ -609,5 +609,5 @@ async def test_a_message_that_has_no_size_counts_no_bytes(system: System) -> Non
 
 @pytest.mark.parametrize("settings", [{"budget": "root"}, {"size": len}, {"budget": Budget.root("root"), "size": 3}])
 def test_invalid_budget_is_rejected(settings: dict[str, Any]) -> None:
-    with pytest.raises(InvalidMailbox):
+    with pytest.raises(InvalidSetting, match=r"^Mailbox (budget|size) must be"):
         Mailbox(**settings)

@@ -12,7 +12,7 @@ from trio.testing import wait_all_tasks_blocked
 from actors import (
     Actor,
     ActorStopped,
-    InvalidMailbox,
+    InvalidSetting,
     Mailbox,
     MailboxFull,
     System,
@@ -230,12 +230,12 @@ async def test_send_to_oneself_never_waits(system: System) -> None:
     ],
 )
 def test_invalid_mailbox_is_rejected_at_construction(settings: dict[str, Any]) -> None:
-    with pytest.raises(InvalidMailbox):
+    with pytest.raises(InvalidSetting, match=r"^Mailbox \w+ must be"):
         Mailbox(**settings)
     for age in (0, -1, math.inf, math.nan, "1", None):
-        with pytest.raises(InvalidMailbox):
+        with pytest.raises(InvalidSetting, match=r"^drop_stale\(age\) must be"):
             drop_stale(age)  # type: ignore[arg-type]
-    with pytest.raises(InvalidMailbox):
+    with pytest.raises(InvalidSetting, match=r"^coalesce\(key\) requires"):
         coalesce("symbol")  # type: ignore[arg-type]
 
 

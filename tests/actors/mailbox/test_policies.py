@@ -13,7 +13,7 @@ import lifecycle
 from actors import (
     Actor,
     DeadLetter,
-    InvalidMailbox,
+    InvalidSetting,
     Mailbox,
     MailboxFull,
     MessageDropped,
@@ -250,5 +250,5 @@ def test_lifecycle_drop_stale_defaults_to_the_inherited_budget_max_age():
 )
 def test_invalid_or_unsupported_lifecycle_policy_is_rejected(policy, message):
     for budget in (None, lifecycle.Budget.root("root")):
-        with pytest.raises(InvalidMailbox, match=message):
+        with pytest.raises(InvalidSetting, match=message):
             Mailbox(policy=policy, budget=budget)

@@ -9,7 +9,7 @@ import pytest
 import trio
 import trio.testing
 
-from actors import Actor, ActorStopped, InvalidMailbox, InvalidSetting, Mailbox, NameTaken, StartFailed
+from actors import Actor, ActorStopped, InvalidSetting, Mailbox, NameTaken, StartFailed
 from actors.net import Connection, listen
 from actors.testing import open_test_system
 from lifecycle import Budget, ContractViolation, leaves
@@ -109,7 +109,7 @@ async def test_invalid_setting_is_named(system, setting, value):
     ],
 )
 async def test_mailbox_setting_that_would_be_ignored_is_refused(system, mailbox, text):
-    with pytest.raises(InvalidMailbox, match=text):
+    with pytest.raises(InvalidSetting, match=text):
         await listen(system, [], type("Custom", (Echo,), {"mailbox": mailbox}))
 
 

@@ -13,7 +13,7 @@ from actors.page import LivePage, PageSettings, PageSources
 from actors.testing import eventually
 from lifecycle import ServiceLifecycle, open_runtime
 from tests.actors._systems import Crash
-from transport import AdminTokenRefused, ListenFailed
+from transport import ListenFailed, TransportError
 
 from .._systems import Break, Do, Doer, DoNow, Note, Recorder, busy
 from .._trees import Member, spawns
@@ -255,7 +255,8 @@ async def test_a_dashboard_without_a_usable_token_does_not_start(tmp_path: Path)
     with pytest.raises(StartFailed) as raised:
         async with served(PageSettings(admin_token_file=tmp_path / "missing")):
             pass
-    assert isinstance(raised.value.cause, AdminTokenRefused)
+    assert isinstance(raised.value.cause, TransportError)
+    assert "Invalid admin token file" in str(raised.value.cause)
 
 
 async def test_metrics_and_probes_are_on_the_same_port(tmp_path: Path) -> None:

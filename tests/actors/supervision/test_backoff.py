@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from hypothesis import given, strategies as st
 
-from actors import Backoff, InvalidBackoff
+from actors import Backoff, InvalidSetting
 
 BAD: list[tuple[dict[str, Any], str]] = [
     ({"initial": -0.1}, "initial"),
@@ -43,7 +43,7 @@ def backoffs(draw: st.DrawFn) -> Backoff:
 
 @pytest.mark.parametrize(("fields", "name"), BAD, ids=repr)
 def test_invalid_backoff_names_the_setting(fields: dict[str, Any], name: str) -> None:
-    with pytest.raises(InvalidBackoff, match=f"^{name} must be a (finite )?number") as raised:
+    with pytest.raises(InvalidSetting, match=f"^{name} must be a (finite )?number") as raised:
         Backoff(**fields)
     assert repr(fields.get(name, 60.0)) in str(raised.value)
 

@@ -9,7 +9,7 @@ from actors import (
     ActorTypeMismatch,
     Backoff,
     Child,
-    InvalidStrategy,
+    InvalidSetting,
     Supervision,
     Supervisor,
     one_for_all,
@@ -108,7 +108,7 @@ async def test_drain_during_a_restart_processes_the_kept_mailboxes(autojump_cloc
     ],
 )
 async def test_supervise_explains_wrong_arguments(system, arguments, remedy):
-    with pytest.raises(InvalidStrategy, match=remedy):
+    with pytest.raises(InvalidSetting, match=remedy):
         await system.supervise(*arguments)
 
 

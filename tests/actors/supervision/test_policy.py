@@ -13,7 +13,7 @@ from actors import (
     Backoff,
     ChildEnded,
     InvalidIntensity,
-    InvalidStrategy,
+    InvalidSetting,
     RestartLimitExceeded,
     Strategy,
     one_for_all,
@@ -90,13 +90,13 @@ BAD_CHOICES: list[tuple[dict[str, Any], str]] = [
 
 @pytest.mark.parametrize(("fields", "text"), BAD_CHOICES, ids=repr)
 def test_invalid_strategy_options_are_rejected(fields: dict[str, Any], text: str) -> None:
-    with pytest.raises(InvalidStrategy, match=text):
+    with pytest.raises(InvalidSetting, match=text):
         one_for_one(**fields)
 
 
 def test_unknown_strategy_kind_is_rejected() -> None:
     kind: Any = "all_for_none"
-    with pytest.raises(InvalidStrategy, match="all_for_none"):
+    with pytest.raises(InvalidSetting, match="all_for_none"):
         Strategy(kind)
 
 

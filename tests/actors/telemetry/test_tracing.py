@@ -289,11 +289,11 @@ def ticks_ready(body: Any) -> Any:
 PROGRAM = """
 import sys
 sys.modules["opentelemetry"] = None  # as if it were not installed
-from actors import ExtraMissing
+from actors import ActorError
 from actors.tracing import OpenTelemetryTracer
 try:
     OpenTelemetryTracer()
-except ExtraMissing as error:
+except ActorError as error:
     print(error)
 """
 

@@ -17,19 +17,18 @@ from leases import (
     Claim,
     ClaimHolder,
     ClaimLost,
-    ClaimRefused,
     ClaimTaken,
     CompareFailed,
     HeldClaim,
+    HoldingError,
+    LeaseContractViolation,
     LeaseLost,
     LeaseReleased,
     MemoryClient,
-    NotHolding,
     Put,
     StoreLimits,
     StoreUnavailable,
     TransactionResult,
-    TtlRefused,
     ValueTooLarge,
 )
 from leases._claims._attempt import RELEASE_TIMEOUT
@@ -145,7 +144,7 @@ async def test_claim_is_not_reentrant_but_hold_is_reusable(autojump_clock: trio.
     async with process(store) as a:
         claim = a.claim()
         async with claim as first:
-            with pytest.raises(ClaimRefused, match="already in use as a context manager"):
+            with pytest.raises(LeaseContractViolation, match="already in use as a context manager"):
                 async with claim:
                     pytest.fail("it was entered twice")
             with trio.move_on_after(1.0) as scope:
@@ -155,7 +154,7 @@ async def test_claim_is_not_reentrant_but_hold_is_reusable(autojump_clock: trio.
             first.check()
         async with claim as second:
             assert second.token > first.token
-        with pytest.raises(NotHolding):
+        with pytest.raises(HoldingError, match="was already released"):
             first.check()
 
 
@@ -226,7 +225,7 @@ async def test_other_clients_see_the_holder_and_its_published_value(autojump_clo
             await held.publish(b"three")
             assert await watching.holder() == ClaimHolder(held.token, lease, b"three")
             await fenced(a, held, b"still mine")
-        with pytest.raises(NotHolding):
+        with pytest.raises(HoldingError, match="was already released"):
             await held.publish(b"four")
         assert await watching.holder() is None
         claim.value = b"later"
@@ -482,7 +481,7 @@ async def test_a_lease_can_queue_only_once(autojump_clock: trio.testing.MockCloc
         same = await b.manager.register(lease.lease_id, TTL, b.client)
         async with a.claim(lease=lease) as held:
             for other in (a.claim(lease=lease), b.claim(lease=same)):
-                with pytest.raises(ClaimRefused, match="already in the wait queue"):
+                with pytest.raises(LeaseContractViolation, match="already in the wait queue"):
                     async with other:
                         pytest.fail("it is the same place")
             held.check()
@@ -497,7 +496,7 @@ async def test_early_release_hands_over_and_the_body_continues(autojump_clock: t
     async with process(store) as a, process(store, "b") as b, a.claim() as held:
         await held.release()
         await held.release()
-        with pytest.raises(NotHolding):
+        with pytest.raises(HoldingError, match="was already released"):
             held.check()
         with pytest.raises(CompareFailed):
             await fenced(a, held, b"late")
@@ -576,7 +575,7 @@ async def test_a_cancelled_block_still_deletes_its_key(autojump_clock: trio.test
 @pytest.mark.parametrize("name", ["", "/a", "a/", "a//b", "/", 7, None, b"a"])
 async def test_invalid_name_is_rejected(name: str, autojump_clock: trio.testing.MockClock) -> None:
     async with process(MemoryStore()) as a:
-        with pytest.raises(ClaimRefused, match="name"):
+        with pytest.raises(LeaseContractViolation, match="name"):
             a.claim(name)
 
 
@@ -589,15 +588,15 @@ async def test_constructor_rejects_invalid_arguments(autojump_clock: trio.testin
         def claim(ttl: int | None = None, value: bytes = b"") -> Claim:
             return Claim(a.client, a.manager, a.hub, "orders", ttl=ttl, value=value)
 
-        with pytest.raises(TtlRefused):
+        with pytest.raises(LeaseContractViolation, match="Invalid TTL"):
             claim(4)
         with pytest.raises(ValueTooLarge):
             claim(value=bytes(101))
         with pytest.raises(ValueTooLarge):
             claim().value = bytes(101)
-        with pytest.raises(ClaimRefused, match="the lease belongs to"):
+        with pytest.raises(LeaseContractViolation, match="the lease belongs to"):
             a.claim(lease=foreign)
-        with pytest.raises(ClaimRefused, match="either `lease` or `ttl`"):
+        with pytest.raises(LeaseContractViolation, match="either `lease` or `ttl`"):
             Claim(a.client, a.manager, a.hub, "orders", ttl=TTL, lease=lease)
         async with claim():
             (granted,) = set(store.state().leases) - {lease.lease_id}

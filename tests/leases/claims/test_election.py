@@ -7,7 +7,7 @@ import trio
 import trio.testing
 
 from actors.testing import eventually
-from leases import NO_LEASE, ClaimLost, CompareFailed, Election, Leader, MemoryClient, NewerFormat, NotHolding, Put
+from leases import NO_LEASE, ClaimLost, CompareFailed, Election, HoldingError, Leader, MemoryClient, NewerFormat, Put
 from leases._claims._wait_queue import key_of
 from leases.memory import MemoryStore
 from tests.leases._claimants import TTL, Process, keys, process
@@ -42,9 +42,9 @@ async def test_a_leader_may_proclaim_another_value_as_long_as_it_leads(autojump_
             effect = Put("plan", b"", lease=NO_LEASE)
             await a.client.commit([leadership.compare()], [effect])
             await leadership.resign()
-            with pytest.raises(NotHolding):
+            with pytest.raises(HoldingError, match="was already released"):
                 await leadership.proclaim(b"a:3")
-            with pytest.raises(NotHolding):
+            with pytest.raises(HoldingError, match="was already released"):
                 leadership.check()
             async with election(b).campaign(b"b:1") as next_one:
                 assert next_one.token > leadership.token

@@ -120,7 +120,7 @@ async def test_clean_exit_hands_over_immediately(etcd_default: EtcdServer) -> No
         assert await first.done("leave") == "done"
         await second.token(within=TTL / 2)
         assert await eventually(lambda: first.heard("left"), within=START) == await first.token()
-        assert await first.done("check") == "NotHolding"
+        assert await first.done("check") == "HoldingError"  # released, and not ClaimLost
         assert await first.done("write late") == "CompareFailed"
         with pytest.raises(LeaseNotFound):
             await store.time_to_live(lease)

@@ -18,11 +18,10 @@ from leases import (
     ArgumentRefused,
     IdAllocator,
     IdCounterBound,
-    IdCounterDamaged,
     IdsClosed,
     IdsContended,
     IdsSnapshot,
-    KeyRefused,
+    LeaseContractViolation,
     LeaseNotFound,
     OutcomeUnknown,
     StoreError,
@@ -127,7 +126,7 @@ async def test_counter_accepts_a_bare_number(store: CoordinationStore) -> None:
     ids = IdAllocator(store, "orders", block=1)
     assert await ids.next() == 1
     await store.put(ids.key, b"what is this", lease=NO_LEASE)
-    with pytest.raises(IdCounterDamaged):
+    with pytest.raises(StoreError, match="is corrupt and was not modified"):
         await ids.next()
     await store.put(ids.key, b"1000", lease=NO_LEASE)
     assert await ids.next() == 1001
@@ -184,7 +183,7 @@ async def test_invalid_arguments_are_rejected(autojump_clock: trio.testing.MockC
         all_of_them: dict[str, Any] = {"name": "orders", **arguments}
         with pytest.raises(ArgumentRefused):
             IdAllocator(store, **all_of_them)
-    with pytest.raises(KeyRefused):
+    with pytest.raises(LeaseContractViolation, match="Invalid key"):
         IdAllocator(store, "x" * store.limits.max_key)
     ids = IdAllocator(store, "orders")
     for count in (0, -1, MAX_IDS + 1, 1.0, "1"):

@@ -10,7 +10,7 @@ import attrs
 import pytest
 from hypothesis import HealthCheck, event, given, settings, strategies as st
 
-from leases import ArgumentRefused, IdCounterBound, IdCounterDamaged, IdsExhausted, KeyValue, NewerFormat
+from leases import ArgumentRefused, IdCounterBound, KeyValue, NewerFormat, StoreError
 from leases._ids._block import AllocatorState, CachedIds, IdBlock, IdRewind
 from leases._ids._counter import COUNTER_FORMAT, MAX_ID, MAX_NONCES, CounterLocation, IdCounter, counter_key
 from tests._scale import scaled
@@ -53,9 +53,9 @@ def test_newer_format_error_reports_both_versions() -> None:
      b"ids/1 9223372036854775808", b"9223372036854775808", b"\xff"],
 )  # fmt: skip
 def test_corruption_error_names_the_key_and_hides_the_value(value: bytes) -> None:
-    with pytest.raises(IdCounterDamaged) as caught:
+    with pytest.raises(StoreError, match="is corrupt and was not modified") as caught:
         IdCounter.of(PLACE, stored(value))
-    assert caught.value.key == PLACE.key
+    assert f"Counter {PLACE.key!r}" in str(caught.value)
     assert "secret" not in str(caught.value)
 
 
@@ -63,7 +63,9 @@ def test_corruption_error_names_the_key_and_hides_the_value(value: bytes) -> Non
 def test_arbitrary_bytes_parse_or_raise_a_typed_error(value: bytes) -> None:
     try:
         counter = IdCounter.of(PLACE, stored(value))
-    except (IdCounterDamaged, NewerFormat):
+    except StoreError as error:
+        if not isinstance(error, NewerFormat) and "is corrupt" not in str(error):
+            raise
         return
     assert IdCounter.of(PLACE, stored(counter.pack())) == counter
 
@@ -164,12 +166,12 @@ def test_start_overrides_a_lower_counter_and_cache() -> None:
 
 def test_ids_are_exhausted_at_the_maximum() -> None:
     store, blocks = Store(b"%d" % (MAX_ID - 3)), AllocatorState(PLACE, 1)
-    with pytest.raises(IdsExhausted) as caught:
+    with pytest.raises(StoreError, match="cannot allocate") as caught:
         take(blocks, store, 4)
-    assert (caught.value.highest, caught.value.wanted) == (MAX_ID - 3, 4)
+    assert f"is at {MAX_ID - 3} and cannot allocate 4 more" in str(caught.value)
     assert take(blocks, store, 2, size=100) == (MAX_ID - 2, MAX_ID - 1)
     assert take(blocks, store) == (MAX_ID,)
-    with pytest.raises(IdsExhausted):
+    with pytest.raises(StoreError, match="cannot allocate"):
         take(blocks, store)
 
 
@@ -233,7 +235,7 @@ def test_corrupt_counter_is_preserved_and_reread() -> None:
     take(blocks, store, 4)
     store.value = b"?"
     for _ in range(2):
-        with pytest.raises(IdCounterDamaged):
+        with pytest.raises(StoreError, match="is corrupt and was not modified"):
             take(blocks, store)
     assert store.value == b"?"
     store.value = b"20"

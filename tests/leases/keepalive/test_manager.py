@@ -13,23 +13,21 @@ from trio.testing import MockClock
 
 from leases import (
     ArgumentRefused,
-    HandlesExhausted,
     KeepaliveSettings,
+    LeaseContractViolation,
     LeaseGrant,
     LeaseLost,
     LeaseManager,
     LeaseNotFound,
+    LeasesError,
     LoginRefused,
-    ManagerAlreadyRunning,
     ManagerClosed,
-    ManagerNotRunning,
     OutcomeUnknown,
     ServerError,
     StoreClosed,
     StoreLimits,
     StoreUnavailable,
     TtlMismatch,
-    TtlRefused,
 )
 from leases._keepalive._suspend_clock import SuspendMeter
 from leases.memory import MemoryStore
@@ -181,16 +179,16 @@ async def test_ttl_mismatch_is_rejected(autojump_clock: MockClock) -> None:
 
 
 @pytest.mark.parametrize(
-    ("lease_id", "ttl", "error"),
-    [(0, 90, ArgumentRefused), (-1, 90, ArgumentRefused), (True, 90, ArgumentRefused), (2**63, 90, ArgumentRefused),
-     (1, 4, TtlRefused), (1, True, TtlRefused), (1, 90.0, TtlRefused), (1, 0, TtlRefused)],
+    ("lease_id", "ttl", "what"),
+    [(0, 90, "lease"), (-1, 90, "lease"), (True, 90, "lease"), (2**63, 90, "lease"),
+     (1, 4, "TTL"), (1, True, "TTL"), (1, 90.0, "TTL"), (1, 0, "TTL")],
 )  # fmt: skip
 async def test_invalid_registration_makes_no_call(
-    autojump_clock: MockClock, lease_id: int, ttl: int, error: type[Exception]
+    autojump_clock: MockClock, lease_id: int, ttl: int, what: str
 ) -> None:
     backend = FakeBackend(limits=StoreLimits(min_ttl=5))
     async with running() as manager:
-        with pytest.raises(error):
+        with pytest.raises(LeaseContractViolation, match=f"^Invalid {what}"):
             await manager.register(lease_id, ttl, backend)
         assert manager.snapshot().leases == ()
     assert backend.calls == []
@@ -201,9 +199,9 @@ async def test_handles_are_bounded(autojump_clock: MockClock) -> None:
     async with running(KeepaliveSettings(max_handles=3)) as manager:
         handles = [await manager.register(backend.make(n, TTL), TTL, backend) for n in (1, 2, 3)]
         for n in (1, 4):
-            with pytest.raises(HandlesExhausted) as caught:
+            with pytest.raises(LeasesError, match="increase max_handles") as caught:
                 await manager.register(n, TTL, backend)
-            assert caught.value.limit == 3
+            assert "its limit of 3 handles" in str(caught.value)
         assert len(backend.calls) == 3
         handles.pop().release()
         await manager.register(backend.make(4, TTL), TTL, backend)
@@ -411,7 +409,7 @@ async def test_late_grant_is_revoked(autojump_clock: MockClock) -> None:
 async def test_a_ttl_below_the_minimum_is_not_granted(autojump_clock: MockClock) -> None:
     store = MemoryStore(limits=StoreLimits(min_ttl=5))
     async with running() as manager:
-        with pytest.raises(TtlRefused):
+        with pytest.raises(LeaseContractViolation, match="Invalid TTL"):
             await manager.grant(store, 4)
         assert store.state().leases == ()
 
@@ -422,16 +420,16 @@ async def test_a_ttl_below_the_minimum_is_not_granted(autojump_clock: MockClock)
 async def test_a_manager_that_does_not_run_registers_nothing(autojump_clock: MockClock) -> None:
     manager = LeaseManager()
     backend = FakeBackend()
-    with pytest.raises(ManagerNotRunning):
+    with pytest.raises(LeaseContractViolation, match=r"Lease manager .* is not running"):
         await manager.register(backend.make(1, TTL), TTL, backend)
-    with pytest.raises(ManagerNotRunning):
+    with pytest.raises(LeaseContractViolation, match=r"Lease manager .* is not running"):
         await manager.grant(MemoryStore(), TTL)
     assert backend.calls == []
     assert trio.current_time() == 2
     async with trio.open_nursery() as nursery:
         nursery.start_soon(manager.run)  # not yet scheduled when registration starts
         await manager.register(1, TTL, backend)
-        with pytest.raises(ManagerAlreadyRunning):
+        with pytest.raises(LeaseContractViolation, match=r"Lease manager .* is already running"):
             await manager.run()
         nursery.cancel_scope.cancel()
 

@@ -7,15 +7,7 @@ from random import Random
 
 import pytest
 
-from leases import (
-    HandlesExhausted,
-    KeepaliveSettings,
-    ServerError,
-    StoreClosed,
-    StoreLimits,
-    StoreUnavailable,
-    TtlMismatch,
-)
+from leases import KeepaliveSettings, LeasesError, ServerError, StoreClosed, StoreLimits, StoreUnavailable, TtlMismatch
 from leases._keepalive._registry import Registry
 from leases._keepalive._registry_entry import REBUILD_SLACK, HandleState, LeaseEntry
 
@@ -191,7 +183,7 @@ def test_another_ttl_and_too_many_handles_are_refused() -> None:
     with pytest.raises(TtlMismatch):
         add(leases, backend, 1, ttl=60)
     add(leases, backend, 2)
-    with pytest.raises(HandlesExhausted):
+    with pytest.raises(LeasesError, match="increase max_handles"):
         add(leases, backend, 1)
     leases.release(first)
     add(leases, backend, 1, ttl=60)

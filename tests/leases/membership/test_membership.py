@@ -13,24 +13,23 @@ import trio.testing
 from leases import (
     ArgumentRefused,
     CompareFailed,
+    HoldingError,
     HubSettings,
     Joined,
     KeyExists,
+    LeaseContractViolation,
     LeaseLost,
     LeaseManager,
     Left,
     MemberInfo,
     Members,
     Membership,
-    MembershipLost,
     OutcomeUnknown,
     RecordDamaged,
     Resynced,
     StoreUnavailable,
-    TtlRefused,
     Updated,
     ValueTooLarge,
-    ViewClosed,
     WatchHub,
     join,
     members,
@@ -45,6 +44,16 @@ if TYPE_CHECKING:
     from leases import MemoryClient
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
+
+
+def reason_in(error):
+    """Return the reason that the message of a lost membership gives."""
+    reasons = {
+        "lease was lost or released.": "lease",
+        "record was deleted.": "deleted",
+        "record was replaced.": "replaced",
+    }
+    return reasons[str(error).partition(" because its ")[2]]
 
 
 class Process:
@@ -222,21 +231,24 @@ async def test_partitioned_member_detects_the_loss_before_its_peers() -> None:
 
         async with trio.open_nursery() as nursery:
             nursery.start_soon(watch)
-            with pytest.raises(MembershipLost) as caught:
+            with pytest.raises(HoldingError, match="dropped out of cluster") as caught:
                 async with one.join(ttl=10) as membership:
                     await trio.sleep(20)
                     one.client.partition(patience=1000)
                     await trio.sleep_forever()
             knew = trio.current_time()
         assert knew == pytest.approx(membership.lease.deadline, abs=0.1)  # without trying to delete the lost record
-        assert caught.value.reason == membership.reason == "lease"
-        assert (caught.value.cluster, caught.value.name) == ("main", "a")
-        assert caught.value.incarnation == membership.incarnation
+        assert membership.reason == "lease"
+
+        assert str(caught.value) == (
+            f"Member 'a' (incarnation {membership.incarnation}) dropped out of cluster 'main' "
+            "because its lease was lost or released."
+        )
         assert isinstance(caught.value.__cause__, LeaseLost)
         assert knew < gone[0] <= knew + 5
-        with pytest.raises(MembershipLost):
+        with pytest.raises(HoldingError, match="dropped out of cluster"):
             membership.check()
-        with pytest.raises(MembershipLost):
+        with pytest.raises(HoldingError, match="dropped out of cluster"):
             await membership.update(address="elsewhere")
 
 
@@ -244,7 +256,7 @@ async def test_partitioned_member_detects_the_loss_before_its_peers() -> None:
 async def test_deleted_record_raises_membership_lost(how: str) -> None:
     async with processes(1) as (one,):
         ended: list[str] = []
-        with pytest.raises(MembershipLost) as caught:
+        with pytest.raises(HoldingError, match="dropped out of cluster") as caught:
             async with one.join() as membership:
                 key = membership.member.key
                 if how == "revoked":
@@ -260,7 +272,7 @@ async def test_deleted_record_raises_membership_lost(how: str) -> None:
                     await trio.sleep_forever()
                 finally:
                     ended.append("cleaned up")
-        assert caught.value.reason in ({"replaced": {"replaced", "deleted"}}.get(how) or {"deleted", "lease"})
+        assert reason_in(caught.value) in ({"replaced": {"replaced", "deleted"}}.get(how) or {"deleted", "lease"})
         assert ended == ["cleaned up"]
         if how == "replaced":
             assert await keys(one.store) == [key]  # another owner's key is not deleted
@@ -275,10 +287,10 @@ async def test_deletion_before_the_watch_opens_is_detected() -> None:
             await one.store.delete_prefix("members/")
 
         nursery.start_soon(delete)
-        with pytest.raises(MembershipLost) as caught:
+        with pytest.raises(HoldingError, match="dropped out of cluster") as caught:
             async with one.join():
                 await trio.sleep(100)
-        assert caught.value.reason == "deleted"
+        assert reason_in(caught.value) == "deleted"
         assert trio.current_time() < 3
 
 
@@ -305,15 +317,15 @@ async def test_body_exception_propagates_unchanged() -> None:
 
 async def test_normal_exit_after_a_loss_raises() -> None:
     async with processes(1) as (one,):
-        with pytest.raises(MembershipLost):
+        with pytest.raises(HoldingError, match="dropped out of cluster"):
             async with one.join() as membership:
                 await one.store.delete(membership.member.key)
                 with trio.CancelScope(shield=True):
                     await trio.sleep(1)
-        with pytest.raises(MembershipLost) as caught:
+        with pytest.raises(HoldingError, match="dropped out of cluster") as caught:
             async with one.join() as membership:
                 membership.lease.release()
-        assert caught.value.reason == "lease"
+        assert reason_in(caught.value) == "lease"
 
 
 # -- metadata updates
@@ -385,7 +397,7 @@ async def test_foreign_write_is_reported_before_being_overwritten() -> None:
 @pytest.mark.parametrize("how", ["deleted", "replaced"])
 async def test_an_update_finds_the_record_gone_before_the_hub_does(how: str) -> None:
     async with processes(1) as (one,):
-        with pytest.raises(MembershipLost):
+        with pytest.raises(HoldingError, match="dropped out of cluster"):
             async with one.join() as membership:
                 one.client.faults.next("watch", "slow", delay=4.0)
                 one.client.lose_watches()
@@ -393,9 +405,9 @@ async def test_an_update_finds_the_record_gone_before_the_hub_does(how: str) -> 
                 if how == "replaced":
                     await one.store.create(membership.member.key, b"", lease=0)
                 membership.check()
-                with pytest.raises(MembershipLost) as caught:
+                with pytest.raises(HoldingError, match="dropped out of cluster") as caught:
                     await membership.update(address="back")
-                assert caught.value.reason == how
+                assert reason_in(caught.value) == how
                 assert trio.current_time() < 1
         assert len(await keys(one.store)) == (how == "replaced")
 
@@ -475,7 +487,7 @@ async def test_invalid_join_makes_no_call() -> None:
         with pytest.raises(ArgumentRefused):
             async with join(MemoryStore(), one.manager, one.hub, "main", info, lease=lease):
                 pytest.fail("it is a lease of another store")
-        with pytest.raises(TtlRefused):
+        with pytest.raises(LeaseContractViolation, match="Invalid TTL"):
             async with join(one.client, one.manager, one.hub, "main", info, ttl=0):
                 pytest.fail("it is no TTL")
         large = MemberInfo("a", "x", metadata={"x": "y" * 20_000})
@@ -530,7 +542,7 @@ async def test_slow_reader_gets_one_resynced_event() -> None:
 
 async def test_store_reset_replaces_all_members() -> None:
     async with processes(2) as (one, two), members(two.hub, "main") as seen:
-        with pytest.raises(MembershipLost):
+        with pytest.raises(HoldingError, match="dropped out of cluster"):
             async with one.join() as membership:
                 assert await event(seen) == ("Joined", "a", membership.incarnation)
                 one.store.restart(empty=True)
@@ -559,9 +571,9 @@ async def test_view_is_closed_after_its_block() -> None:
     async with processes(1) as (one,):
         async with members(one.hub, "main") as seen:
             pass
-        with pytest.raises(ViewClosed):
+        with pytest.raises(LeaseContractViolation, match="outside its `async with` block"):
             await anext(seen)
-        with pytest.raises(ViewClosed):
+        with pytest.raises(LeaseContractViolation, match="outside its `async with` block"):
             await seen.until(lambda _: True)
         assert one.hub.snapshot().prefixes == ()
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 import trio
 
-from leases import CompareFailed, MemberInfo, MembershipLost, MemoryStore, open_leases
+from leases import CompareFailed, HoldingError, MemberInfo, MemoryStore, open_leases
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 
@@ -24,7 +24,7 @@ async def test_write_fenced_by_an_earlier_incarnation_fails():
 
 async def test_member_notices_a_replacement_of_its_record():
     async with MemoryStore() as store, open_leases(store) as leases:
-        with pytest.raises(MembershipLost):
+        with pytest.raises(HoldingError, match="dropped out of cluster"):
             async with leases.join(INFO) as membership:
                 record = await store.get(membership.member.key)
                 store.faults.rate("watch", "slow", 1.0, delay=(1, 1))

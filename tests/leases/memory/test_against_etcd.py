@@ -17,13 +17,13 @@ from leases import (
     DeletePrefix,
     Get,
     KeyValue,
+    LeaseContractViolation,
     LeaseNotFound,
     List,
     Page,
     Put,
     Removed,
     StoreLimits,
-    TransactionRefused,
 )
 from leases.memory import MemoryStore
 from tests._scale import scaled
@@ -160,7 +160,9 @@ class StorePair:
 async def outcome(store: CoordinationStore, name: str, *arguments: object, **options: object) -> object:
     try:
         return await getattr(store, name)(*arguments, **options)
-    except (LeaseNotFound, TransactionRefused) as error:
+    except (LeaseNotFound, LeaseContractViolation) as error:
+        if not isinstance(error, LeaseNotFound) and "Invalid transaction" not in str(error):
+            raise
         return type(error)
 
 

@@ -17,7 +17,6 @@ import trio
 from actors.testing import eventually
 from leases import (
     CertificateRefused,
-    CoredisMissing,
     LeaseManager,
     LeaseNotFound,
     LoginRefused,
@@ -28,6 +27,7 @@ from leases import (
     RecordDamaged,
     RedisPayloads,
     StoreClosed,
+    StoreError,
     StoreFull,
     StoreUnavailable,
 )
@@ -335,7 +335,7 @@ async def test_redis_over_tls(redis_server: RedisServer) -> None:
 
 async def test_missing_coredis_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "coredis", None)
-    with pytest.raises(CoredisMissing, match=r"pip install coredis"):
+    with pytest.raises(StoreError, match=r"pip install coredis"):
         async with RedisPayloads("redis://127.0.0.1:1"):
             pass
 

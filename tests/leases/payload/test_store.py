@@ -12,12 +12,11 @@ import trio
 from actors.testing import eventually
 from leases import (
     ArgumentRefused,
-    KeyRefused,
+    LeaseContractViolation,
     LeaseExists,
     LeaseNotFound,
     PayloadUsage,
     StoreClosed,
-    TtlRefused,
     ValueRefused,
     ValueTooLarge,
 )
@@ -157,11 +156,11 @@ async def test_names_may_be_any_text(payloads: PayloadStore) -> None:
 async def test_invalid_name_is_rejected(payloads: PayloadStore, name: str) -> None:
     lease_id = await lease(payloads)
     refused = "ü" * (payloads.limits.max_key // 2 + 1) if name == "long" else name
-    with pytest.raises(KeyRefused):
+    with pytest.raises(LeaseContractViolation, match="Invalid key"):
         await payloads.put(lease_id, {"good": (b"1",), refused: (b"1",)})
-    with pytest.raises(KeyRefused):
+    with pytest.raises(LeaseContractViolation, match="Invalid key"):
         await payloads.get(lease_id, [refused])
-    with pytest.raises(KeyRefused):
+    with pytest.raises(LeaseContractViolation, match="Invalid key"):
         await payloads.delete(lease_id, [refused])
     assert (await payloads.usage(lease_id)).count == 0
 
@@ -169,9 +168,9 @@ async def test_invalid_name_is_rejected(payloads: PayloadStore, name: str) -> No
 async def test_invalid_prefix_is_rejected(payloads: PayloadStore) -> None:
     lease_id = await lease(payloads)
     for prefix in ("\ud800", "a" * (payloads.limits.max_key + 1)):
-        with pytest.raises(KeyRefused):
+        with pytest.raises(LeaseContractViolation, match="Invalid key"):
             await payloads.names(lease_id, prefix)
-        with pytest.raises(KeyRefused):
+        with pytest.raises(LeaseContractViolation, match="Invalid key"):
             await payloads.usage(lease_id, prefix)
 
 
@@ -252,7 +251,7 @@ async def test_ids_of_leases(payloads: PayloadStore) -> None:
     assert one != other
     with pytest.raises(LeaseExists):
         await payloads.grant(60, lease_id=one)
-    with pytest.raises(TtlRefused):
+    with pytest.raises(LeaseContractViolation, match="Invalid TTL"):
         await payloads.grant(0)
     for bad in (0, -1, 2**63, True, "1"):
         with pytest.raises(ArgumentRefused):

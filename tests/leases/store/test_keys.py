@@ -11,7 +11,6 @@ from leases import (
     NO_LEASE,
     ArgumentRefused,
     KeyExists,
-    KeyRefused,
     KeyValue,
     LeaseContractViolation,
     LeaseNotFound,
@@ -168,11 +167,11 @@ async def test_invalid_key_is_rejected(store: CoordinationStore, key: Any) -> No
     if key != "":  # the empty prefix is every key
         calls += [lambda: store.range(key), lambda: store.range("", after=key), lambda: store.count(key)]
     for call in calls:
-        with pytest.raises(KeyRefused) as caught:
+        with pytest.raises(LeaseContractViolation, match="Invalid key") as caught:
             await call()
-        assert caught.value.key is key
+        assert f"Invalid key {repr(key)[:77]}" in str(caught.value)
     if key != "":
-        with pytest.raises(KeyRefused):
+        with pytest.raises(LeaseContractViolation, match="Invalid key"):
             async with store.watch(key, after=1):
                 pass
     assert await store.count("") == 0

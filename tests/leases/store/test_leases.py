@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from leases import NO_LEASE, ArgumentRefused, LeaseExists, LeaseNotFound, Put, Removed, TtlRefused
+from leases import NO_LEASE, ArgumentRefused, LeaseContractViolation, LeaseExists, LeaseNotFound, Put, Removed
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -62,9 +62,9 @@ async def test_the_caller_chooses_an_id(store: CoordinationStore, lease_id: int)
 
 @pytest.mark.parametrize("ttl", [0, -1, 1, 9_000_000_001, True, False, 2.0, 2.5, "5", None, float("inf"), float("nan")])
 async def test_a_ttl_outside_the_limits_is_refused(store: CoordinationStore, ttl: Any) -> None:
-    with pytest.raises(TtlRefused) as caught:
+    with pytest.raises(LeaseContractViolation, match="Invalid TTL") as caught:
         await store.grant(ttl, lease_id=77)
-    assert (caught.value.ttl, caught.value.least, caught.value.most) == (ttl, 2, 9_000_000_000) or ttl != ttl
+    assert f"TTL {ttl!r}: must be an integer from 2 to 9000000000 " in str(caught.value)
     with pytest.raises(LeaseNotFound):
         await store.time_to_live(77)
 

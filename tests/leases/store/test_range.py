@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import pytest
 from hypothesis import HealthCheck, given, settings, strategies as st
 
-from leases import NO_LEASE, Compacted, KeyRefused, Page, Put, RevisionNotReached
+from leases import NO_LEASE, Compacted, LeaseContractViolation, Page, Put, RevisionNotReached
 from tests._scale import scaled
 
 if TYPE_CHECKING:
@@ -94,7 +94,7 @@ async def test_the_empty_prefix_is_every_key_and_is_never_deleted(store: Coordin
     await fill(store, "\0", "a", HIGHEST * 3)
     assert names(await store.range("")) == ["\0", "a", HIGHEST * 3]
     assert await store.count("") == 3
-    with pytest.raises(KeyRefused):
+    with pytest.raises(LeaseContractViolation, match="Invalid key"):
         await store.delete_prefix("")
     assert await store.count("") == 3
 

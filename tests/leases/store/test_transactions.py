@@ -15,13 +15,12 @@ from leases import (
     Delete,
     DeletePrefix,
     Get,
-    KeyRefused,
     KeyValue,
+    LeaseContractViolation,
     LeaseNotFound,
     List,
     Page,
     Put,
-    TransactionRefused,
     TransactionResult,
     ValueRefused,
     ValueTooLarge,
@@ -163,7 +162,7 @@ async def test_failed_commit_returns_its_reads(store: CoordinationStore) -> None
 async def test_a_commit_that_fails_writes_nothing(store: CoordinationStore, otherwise: Action) -> None:
     await store.put("a", b"", lease=NO_LEASE)
     for compare in (Compare.absent("a"), Compare.present("a")):
-        with pytest.raises(TransactionRefused):
+        with pytest.raises(LeaseContractViolation, match="Invalid transaction"):
             await store.commit([compare], [put("c")], [Get("a"), cast("Any", otherwise)])
     assert await written(store) == {"a": b""}
 
@@ -186,9 +185,9 @@ async def test_operation_limit_is_128(store: CoordinationStore) -> None:
         ([], [], [*others, put("x")]),
     ]
     for arguments in over:
-        with pytest.raises(TransactionRefused):
+        with pytest.raises(LeaseContractViolation, match="Invalid transaction"):
             await store.transact(*arguments)
-    with pytest.raises(TransactionRefused):
+    with pytest.raises(LeaseContractViolation, match="Invalid transaction"):
         await store.commit([], [*others, put("x")])
     assert await store.count("b/") == 0
     assert await store.get("x") is None
@@ -207,9 +206,9 @@ async def test_operation_limit_is_128(store: CoordinationStore) -> None:
 )
 async def test_one_key_is_not_written_twice(store: CoordinationStore, branch: list[Action]) -> None:
     await store.put("p/there", b"", lease=NO_LEASE)
-    with pytest.raises(TransactionRefused):
+    with pytest.raises(LeaseContractViolation, match="Invalid transaction"):
         await store.transact([], branch)
-    with pytest.raises(TransactionRefused):
+    with pytest.raises(LeaseContractViolation, match="Invalid transaction"):
         await store.transact([], [], branch)
     assert await written(store) == {"p/there": b""}
 
@@ -263,37 +262,37 @@ async def test_total_transaction_size_is_limited(store: CoordinationStore) -> No
 
 
 @pytest.mark.parametrize(
-    ("compares", "actions", "error"),
+    ("compares", "actions", "error", "text"),
     [
-        ([Compare.absent("")], [], KeyRefused),
-        ([Compare.absent("\ud800")], [], KeyRefused),
-        ([], [put("")], KeyRefused),
-        ([], [Get("")], KeyRefused),
-        ([], [Delete("")], KeyRefused),
-        ([], [DeletePrefix("")], KeyRefused),
-        ([], [List("\ud800")], KeyRefused),
-        ([], [put("x" * 4097)], KeyRefused),
-        ([], [put("a", cast("Any", "text"))], ValueRefused),
-        ([Compare.value_is("a", cast("Any", "text"))], [], ValueRefused),
-        ([Compare.version_is("a", cast("Any", b"1"))], [], ArgumentRefused),
-        ([Compare.version_is("a", True)], [], ArgumentRefused),
-        ([Compare.version_is("a", -1)], [], ArgumentRefused),
-        ([Compare("a", cast("Any", "size"), "=", 1)], [], TransactionRefused),
-        ([Compare("a", "version", cast("Any", ">="), 1)], [], TransactionRefused),
-        ([], [put("a", lease=True)], ArgumentRefused),
-        ([], [put("a", lease=-1)], ArgumentRefused),
-        ([], [List("", limit=-1)], ArgumentRefused),
-        ([], [cast("Any", "put")], TransactionRefused),
-        ([cast("Any", "a")], [], TransactionRefused),
+        ([Compare.absent("")], [], LeaseContractViolation, "Invalid key"),
+        ([Compare.absent("\ud800")], [], LeaseContractViolation, "Invalid key"),
+        ([], [put("")], LeaseContractViolation, "Invalid key"),
+        ([], [Get("")], LeaseContractViolation, "Invalid key"),
+        ([], [Delete("")], LeaseContractViolation, "Invalid key"),
+        ([], [DeletePrefix("")], LeaseContractViolation, "Invalid key"),
+        ([], [List("\ud800")], LeaseContractViolation, "Invalid key"),
+        ([], [put("x" * 4097)], LeaseContractViolation, "Invalid key"),
+        ([], [put("a", cast("Any", "text"))], ValueRefused, None),
+        ([Compare.value_is("a", cast("Any", "text"))], [], ValueRefused, None),
+        ([Compare.version_is("a", cast("Any", b"1"))], [], ArgumentRefused, None),
+        ([Compare.version_is("a", True)], [], ArgumentRefused, None),
+        ([Compare.version_is("a", -1)], [], ArgumentRefused, None),
+        ([Compare("a", cast("Any", "size"), "=", 1)], [], LeaseContractViolation, "Invalid transaction"),
+        ([Compare("a", "version", cast("Any", ">="), 1)], [], LeaseContractViolation, "Invalid transaction"),
+        ([], [put("a", lease=True)], ArgumentRefused, None),
+        ([], [put("a", lease=-1)], ArgumentRefused, None),
+        ([], [List("", limit=-1)], ArgumentRefused, None),
+        ([], [cast("Any", "put")], LeaseContractViolation, "Invalid transaction"),
+        ([cast("Any", "a")], [], LeaseContractViolation, "Invalid transaction"),
     ],
 )
 async def test_bad_parts_are_refused_and_nothing_is_done(
-    store: CoordinationStore, compares: list[Compare], actions: list[Action], error: type[Exception]
+    store: CoordinationStore, compares: list[Compare], actions: list[Action], error: type[Exception], text: str | None
 ) -> None:
     good = put("good")
-    with pytest.raises(error):
+    with pytest.raises(error, match=text):
         await store.transact(compares, [good, *actions])
-    with pytest.raises(error):
+    with pytest.raises(error, match=text):
         await store.transact([*compares, Compare.absent("good")], [good], actions)
     assert await written(store) == {}
 

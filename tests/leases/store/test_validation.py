@@ -14,15 +14,12 @@ from leases import (
     Delete,
     DeletePrefix,
     Get,
-    KeyRefused,
     KeyValue,
     LeaseContractViolation,
     LeaseNotFound,
     List,
     Put,
     StoreLimits,
-    TransactionRefused,
-    TtlRefused,
     ValueRefused,
     ValueTooLarge,
 )
@@ -74,15 +71,15 @@ def test_a_key_is_given_as_utf_8(key: str) -> None:
     ],
 )
 def test_invalid_key_is_rejected(key: Any, problem: str) -> None:
-    with pytest.raises(KeyRefused, match=problem) as caught:
+    with pytest.raises(LeaseContractViolation, match=problem) as caught:
         check_key(key, LIMITS)
-    assert caught.value.key == key
+    assert f"Invalid key {repr(key)[:77]}" in str(caught.value)
     if key == "":
         assert check_prefix(key, LIMITS) == b""
-        with pytest.raises(KeyRefused, match="every key"):
+        with pytest.raises(LeaseContractViolation, match="every key"):
             check_prefix(key, LIMITS, empty=False)
     else:
-        with pytest.raises(KeyRefused):
+        with pytest.raises(LeaseContractViolation, match="Invalid key"):
             check_prefix(key, LIMITS)
 
 
@@ -118,9 +115,9 @@ def test_a_value_over_the_limit_is_refused_and_not_shown() -> None:
 def test_ttl_must_be_an_integer_within_the_limits(ttl: Any) -> None:
     for right in (2, 60):
         check_ttl(right, LIMITS)
-    with pytest.raises(TtlRefused) as caught:
+    with pytest.raises(LeaseContractViolation, match="Invalid TTL") as caught:
         check_ttl(ttl, LIMITS)
-    assert (caught.value.least, caught.value.most) == (2, 60)
+    assert "from 2 to 60 seconds" in str(caught.value)
 
 
 @pytest.mark.parametrize("number", [-1, 2**63, True, False, 1.0, "1", b"1", None])
@@ -168,9 +165,9 @@ def test_lease_id_bounds() -> None:
     ],
 )
 def test_invalid_transaction_is_rejected(compares: list[Compare], then: list[Action], problem: str) -> None:
-    with pytest.raises(TransactionRefused, match=problem):
+    with pytest.raises(LeaseContractViolation, match=problem):
         check_transaction(compares, then, [], LIMITS)
-    with pytest.raises(TransactionRefused, match=problem.replace("actions", "`otherwise` actions")):
+    with pytest.raises(LeaseContractViolation, match=problem.replace("actions", "`otherwise` actions")):
         check_transaction(compares, [], then, LIMITS)
 
 
@@ -198,7 +195,7 @@ def test_transaction_size_includes_every_part() -> None:
     with pytest.raises(ValueTooLarge):
         check_transaction([Compare.value_is("a", b"x" * 9)], [], [], StoreLimits(max_transaction=9))
     for refused in (Delete(""), DeletePrefix(""), Get(""), put("")):
-        with pytest.raises(KeyRefused):
+        with pytest.raises(LeaseContractViolation, match="Invalid key"):
             check_transaction([], [refused], [], LIMITS)
 
 
@@ -223,7 +220,7 @@ def test_a_branch_is_refused_exactly_if_it_writes_a_key_twice(branch: list[Actio
         or (isinstance(action, DeletePrefix) and key.startswith(action.prefix))
     }
     if len(set(puts)) < len(puts) or covered:
-        with pytest.raises(TransactionRefused):
+        with pytest.raises(LeaseContractViolation, match="Invalid transaction"):
             check_transaction([], branch, [])
     else:
         check_transaction([], branch, [])

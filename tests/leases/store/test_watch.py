@@ -18,8 +18,8 @@ from leases import (
     Compare,
     Delete,
     DeletePrefix,
-    KeyRefused,
     KeyValue,
+    LeaseContractViolation,
     Put,
     Removed,
     RevisionNotReached,
@@ -304,7 +304,7 @@ async def test_block_exit_closes_the_watch_immediately(store: CoordinationStore)
 async def test_a_watch_that_was_not_entered_has_nothing_to_close(store: CoordinationStore) -> None:
     stream = store.watch("", after=0)
     del stream
-    with pytest.raises(KeyRefused):
+    with pytest.raises(LeaseContractViolation, match="Invalid key"):
         async with store.watch("\ud800", after=0):
             pass
 

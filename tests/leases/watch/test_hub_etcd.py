@@ -12,12 +12,12 @@ import trio
 from actors.testing import eventually
 from leases import (
     Changed,
+    HoldingError,
     HubSettings,
     Joined,
     LeaseManager,
     Left,
     MemberInfo,
-    MembershipLost,
     Removed,
     Resynced,
     WatchHub,
@@ -198,7 +198,7 @@ async def test_deleted_record_raises_membership_lost(server: EtcdServer, how: st
     async with on(server) as each:
         manager, hub = LeaseManager(), WatchHub(each.store, settings=SETTINGS)
         async with running(manager.run, hub.run), members(each.hub, "main") as seen:
-            with trio.fail_after(20), pytest.raises(MembershipLost):
+            with trio.fail_after(20), pytest.raises(HoldingError, match="dropped out of cluster"):
                 async with join(each.store, manager, hub, "main", MemberInfo("a", "here"), ttl=6) as membership:
                     await seen.until(len)
                     if how == "revoked":

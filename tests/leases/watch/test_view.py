@@ -9,7 +9,7 @@ import pytest
 import trio
 import trio.testing
 
-from leases import Batch, Changed, KeyValue, PrefixView, Removed, Resynced, ViewClosed
+from leases import Batch, Changed, KeyValue, LeaseContractViolation, PrefixView, Removed, Resynced
 from leases._watch._prefix_cache import PrefixCache
 
 
@@ -219,10 +219,10 @@ async def test_listeners_run_until_unregistered(caplog: pytest.LogCaptureFixture
 async def test_closed_view_raises_for_current_and_new_readers() -> None:
     told = ViewDriver()
     told.put("a")
-    raised: list[ViewClosed] = []
+    raised: list[LeaseContractViolation] = []
 
     async def wait(until: bool) -> None:
-        with pytest.raises(ViewClosed) as caught:
+        with pytest.raises(LeaseContractViolation, match="outside its `async with` block") as caught:
             if until:
                 await told.view.until(lambda _: False)
             else:
@@ -236,7 +236,7 @@ async def test_closed_view_raises_for_current_and_new_readers() -> None:
         await trio.testing.wait_all_tasks_blocked()
         told.view.close()
     assert [str(error) for error in raised] == ["Cannot use the view of 'p/' outside its `async with` block."] * 2
-    with pytest.raises(ViewClosed):
+    with pytest.raises(LeaseContractViolation, match="outside its `async with` block"):
         await told.view.until(lambda _: True)
 
 

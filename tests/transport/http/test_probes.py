@@ -16,7 +16,7 @@ import trio.testing
 from actors.testing import eventually
 from lifecycle import RuntimeConfig, ServiceContext, ServiceLifecycle, open_runtime
 from tests.transport.http._client import Reply, ask, connect, read_all, request, talk
-from transport import AdminTokenRefused, HttpSettings, ListenFailed, ProbeServer, TransportError
+from transport import HttpSettings, ListenFailed, ProbeServer, TransportError
 
 QUIET = RuntimeConfig(signals=False, shutdown_within=10)
 TOKEN = "correct-horse-battery"
@@ -195,10 +195,10 @@ async def test_invalid_token_file_fails_startup(tmp_path: Path, content: bytes |
     async with open_runtime(QUIET) as context:
         service = ServiceLifecycle()
         probe = ProbeServer(service, admin_token_file=path)
-        with pytest.raises(AdminTokenRefused) as refused:
+        with pytest.raises(TransportError, match="Invalid admin token file") as refused:
             await service.start(context, probe)
-        assert (refused.value.path, refused.value.problem) == (str(path), problem)
-        assert isinstance(refused.value, TransportError)
+        assert f"{str(path)!r}: {problem}." in str(refused.value)
+
         if content:
             assert content.strip().decode() not in str(refused.value)
         assert tasks_under(context) == []
@@ -212,9 +212,9 @@ async def test_non_regular_token_file_is_rejected_without_blocking(tmp_path: Pat
     fifo = tmp_path / "fifo"
     os.mkfifo(fifo)
     for path in (fifo, tmp_path):
-        with trio.fail_after(5), pytest.raises(AdminTokenRefused) as refused:
+        with trio.fail_after(5), pytest.raises(TransportError, match="Invalid admin token file") as refused:
             await ProbeServer(ServiceLifecycle(), admin_token_file=path).bind()
-        assert refused.value.problem in ("not a regular file", "Is a directory")
+        assert refused.match(r": (not a regular file|Is a directory)\.")
 
 
 async def test_world_readable_token_logs_warning(token: Path, caplog: pytest.LogCaptureFixture) -> None:

@@ -19,7 +19,7 @@ from lifecycle import ContractViolation
 from lifecycle._util._accept import AcceptPolicy
 from tests._scale import scaled
 from tests.transport.http._client import Reply, ask, connect, read_all, request, talk
-from transport import AcceptFailed, HttpRequest, HttpServer, HttpSettings, HttpSettingsInvalid, NotBound
+from transport import HttpRequest, HttpServer, HttpSettings, HttpSettingsInvalid, TransportError
 from transport._http._request import HttpExchange, HttpGone, HttpRefused
 
 PAGES = {"/ok": lambda: (200, "text/plain", b"fine")}
@@ -365,9 +365,9 @@ async def test_fatal_accept_error_fails_server(
     server._bound = True
     server._listener = BadListener(errors, [])  # type: ignore[assignment]
     server._listener.socket = trio.socket.socket()  # type: ignore[union-attr]
-    with pytest.raises(AcceptFailed) as failed:
+    with pytest.raises(TransportError, match="consecutive failure") as failed:
         await server.serve()
-    assert (failed.value.server, failed.value.failures) == ("probe", failures)
+    assert f"Server 'probe' stopped after {failures} " in str(failed.value)
     assert isinstance(failed.value.__cause__, OSError)
     assert trio.current_time() == pytest.approx(seconds, abs=1)
 
@@ -395,7 +395,7 @@ async def test_after_errors_of_accept_connections_are_served(
 
 async def test_a_server_serves_after_its_bind_and_can_be_bound_again() -> None:
     server = HttpServer(pages=PAGES)
-    with pytest.raises(NotBound):
+    with pytest.raises(TransportError, match="is not bound"):
         await server.serve()
     for _ in range(2):
         async with trio.open_nursery() as nursery:
@@ -405,7 +405,7 @@ async def test_a_server_serves_after_its_bind_and_can_be_bound_again() -> None:
             server.close()
             server.close()
             assert server.address is None
-    with pytest.raises(NotBound):
+    with pytest.raises(TransportError, match="is not bound"):
         await server.serve()
 
 

@@ -12,15 +12,7 @@ from hypothesis import given, strategies as st
 
 from tests.transport.link._link_pair import TOKEN, identity
 from tools.conformance import ROOT
-from transport.link import (
-    HandshakeFailed,
-    OwnNode,
-    PeerGarbled,
-    WrongCluster,
-    WrongFingerprint,
-    WrongToken,
-    WrongVersion,
-)
+from transport.link import HandshakeFailed
 from transport.link._handshake import Handshake
 from transport.link._link import Link
 from transport.link._outbox import Lane
@@ -49,25 +41,25 @@ async def run_handshake(one: Identity, other: Identity) -> list[HandshakeFailed 
     return raised
 
 
-MISTAKES: dict[str, tuple[dict[str, Any], type[HandshakeFailed]]] = {
-    "token": ({"token": b"another token......"}, WrongToken),
-    "no token": ({"token": b""}, WrongToken),
-    "cluster": ({"cluster": "other"}, WrongCluster),
-    "fingerprint": ({"fingerprint": "other"}, WrongFingerprint),
-    "version": ({"versions": (2, 9)}, WrongVersion),
-    "node": ({"node": "a"}, OwnNode),
+MISTAKES: dict[str, tuple[dict[str, Any], str]] = {
+    "token": ({"token": b"another token......"}, "token"),
+    "no token": ({"token": b""}, "token"),
+    "cluster": ({"cluster": "other"}, "cluster"),
+    "fingerprint": ({"fingerprint": "other"}, "fingerprint"),
+    "version": ({"versions": (2, 9)}, "version"),
+    "node": ({"node": "a"}, "own"),
 }
 
 
 @pytest.mark.parametrize("turned", [False, True])
-@pytest.mark.parametrize(("change", "error"), MISTAKES.values(), ids=MISTAKES)
+@pytest.mark.parametrize(("change", "code"), MISTAKES.values(), ids=MISTAKES)
 async def test_handshake_error_reaches_both_sides(
-    autojump_clock: trio.testing.MockClock, change: dict[str, Any], error: type[HandshakeFailed], turned: bool
+    autojump_clock: trio.testing.MockClock, change: dict[str, Any], code: str, turned: bool
 ) -> None:
     pair = [identity("a"), attrs.evolve(identity("b"), **change)]
     began = trio.current_time()
     raised = await run_handshake(*(reversed(pair) if turned else pair))
-    assert [type(exc) for exc in raised] == [error, error]
+    assert [exc and exc.code for exc in raised] == [code, code]
     assert sorted(exc.told for exc in raised if exc is not None) == [False, True]
     assert not any("token..." in str(exc) for exc in raised)
     assert trio.current_time() - began < 2
@@ -104,7 +96,7 @@ def test_the_token_is_never_sent_and_no_proof_can_be_used_again() -> None:
     assert len(set(one[:4] + other[:4])) == 8
     acceptor = Handshake(identity("b"), 1, dials=False)
     acceptor.receive(one[0])  # Replay the hello and its proof.
-    with pytest.raises(WrongToken):
+    with pytest.raises(HandshakeFailed, check=lambda error: error.code == "token"):
         acceptor.receive(one[2])
 
 
@@ -112,7 +104,7 @@ def test_reflected_proof_is_rejected() -> None:
     dialer = Handshake(identity("a"), 1, dials=True)
     stranger = Handshake(identity("b", token=b"guessed, and wrongly"), 1, dials=False)
     proof = dialer.receive(stranger.receive(dialer.begin()))
-    with pytest.raises(WrongToken):
+    with pytest.raises(HandshakeFailed, check=lambda error: error.code == "token"):
         dialer.receive(proof)
     assert dialer.peer is None
 
@@ -121,7 +113,7 @@ def test_unauthenticated_client_receives_no_proof() -> None:
     """A proof sent to an unauthenticated client would allow offline guessing of the token."""
     stranger = Handshake(identity("x", token=b"guessed, and wrongly"), 1, dials=True)
     acceptor = Handshake(identity("b"), 1, dials=False)
-    with pytest.raises(WrongToken):
+    with pytest.raises(HandshakeFailed, check=lambda error: error.code == "token"):
         acceptor.receive(stranger.receive(acceptor.receive(stranger.begin())))
 
 
@@ -132,8 +124,8 @@ def test_arbitrary_handshake_bytes_raise_a_typed_error(data: bytes, dials: bool,
         ours.receive(theirs.receive(ours.begin()))
     elif position:
         ours.receive(theirs.begin())
-    with pytest.raises(PeerGarbled):
+    with pytest.raises(HandshakeFailed, check=lambda error: error.code == "garbled"):
         ours.receive(data)
-    with pytest.raises(PeerGarbled):
+    with pytest.raises(HandshakeFailed, check=lambda error: error.code == "garbled"):
         ours.receive(b"\x91" * 4000 + b"\x00")
     assert ours.peer is None

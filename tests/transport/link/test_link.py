@@ -9,7 +9,7 @@ import trio.testing
 from actors.testing import eventually
 from tests.transport.link._link_pair import LinkEnd, RawPeer, identity, linked
 from transport._framing._frame import Frame, Operation, read_frame
-from transport.link import ConnectFailed, FrameTooLarge, LinkLost, LinkSettings, OutboxFull
+from transport.link import FrameTooLarge, HandshakeFailed, LinkLost, LinkSettings, OutboxFull
 from transport.link._errors import Why
 from transport.link._link import Link
 from transport.link._outbox import Lane
@@ -224,7 +224,7 @@ async def test_close_before_handshake_fails_immediately(autojump_clock: trio.tes
     began = trio.current_time()
     async with trio.open_nursery() as nursery:
         nursery.start_soon(close)
-        with pytest.raises(ConnectFailed):
+        with pytest.raises(HandshakeFailed, check=lambda error: error.code == "connect"):
             await link.run()
     assert trio.current_time() - began <= LinkSettings().close
 

@@ -11,7 +11,7 @@ from hypothesis import given, strategies as st
 from transport._framing._bundle import LAST, PIECE, read_bundle
 from transport._framing._errors import BundleRefused, FrameUnfit
 from transport._framing._frame import Frame, Operation, read_frame
-from transport.link import AlreadyLinked, LinkSettings, LinkSettingsInvalid, StaleIncarnation
+from transport.link import HandshakeFailed, LinkSettings, LinkSettingsInvalid
 from transport.link._dialer import Redial
 from transport.link._heartbeat import FailureDetector, RoundTrip
 from transport.link._inbound import ReceiveWindow
@@ -304,7 +304,7 @@ def test_peer_tables_choose_same_connection() -> None:
             for dialed in (first, not first):
                 try:
                     seats.check(peer(other, dialed=dialed))
-                except AlreadyLinked:
+                except HandshakeFailed:
                     continue
                 seats.take(peer(other, dialed=dialed))
                 seat = me if dialed else other
@@ -320,14 +320,14 @@ def test_stale_incarnation_is_rejected() -> None:
     assert not seats.take(peer("b", dialed=True))  # the same incarnation again
     seats.check(new)
     assert seats.take(new)
-    with pytest.raises(StaleIncarnation):
+    with pytest.raises(HandshakeFailed, check=lambda error: error.code == "stale"):
         seats.check(old)
     seats.leave(old)
     seats.check(peer("b", dialed=False, incarnation=2))  # a redial implies that the dialer's previous link is gone
     seats.leave(new)
     seats.check(old)
     assert seats.take(old)
-    with pytest.raises(StaleIncarnation):
+    with pytest.raises(HandshakeFailed, check=lambda error: error.code == "stale"):
         seats.check(new)
 
 

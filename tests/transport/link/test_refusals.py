@@ -19,7 +19,7 @@ from actors.testing import eventually
 from tests._missing import skip_or_fail
 from tests.project.tutorial_runner import marked_blocks
 from tests.transport.link.test_nodes import Node, accepting, contexts
-from transport.link import StaleIncarnation, TcpAddress, TlsFailed
+from transport.link import TcpAddress
 
 AUTHORITY = trustme.CA()
 EXPIRED = {"not_after": datetime(2020, 1, 1, tzinfo=UTC)}
@@ -111,7 +111,7 @@ async def test_dialer_suspects_its_certificate_if_the_server_sends_no_alert():
         async with dialing(Node("a"), address, client_context()) as dialer:
             failure = await eventually(lambda: dialer.failure)
         nursery.cancel_scope.cancel()
-    assert type(failure) is TlsFailed
+    assert failure.code == "tls"
     assert "may have rejected this node's certificate" in str(failure)
 
 
@@ -171,7 +171,7 @@ async def test_node_reconnects_after_another_with_its_name_has_gone(caplog, leav
         async with connected(new, new_dials) as dialer:
             if old_dials:
                 await eventually(lambda: redialer.dials > 3)
-                assert type(redialer.failure) is StaleIncarnation
+                assert getattr(redialer.failure, "code", None) == "stale"
                 assert sum("two running nodes have the same name" in text for text in warnings(caplog)) == 2
             assert len(bank.opened) == 2
             assert sum("Two processes are named 'web'" in text for text in warnings(caplog)) == 1

@@ -20,17 +20,7 @@ from wsproto.events import AcceptConnection, BytesMessage, CloseConnection, Ping
 from actors.testing import eventually
 from tests.transport.link._link_pair import LinkEnd, RawPeer, identity, link_to_raw_peer, linked
 from transport._framing._bundle import PIECE, item
-from transport.link import (
-    ConnectFailed,
-    HandshakeFailed,
-    HandshakeTimedOut,
-    LinkLost,
-    LinkSettings,
-    PeerGarbled,
-    TcpAddress,
-    TlsFailed,
-    UnixAddress,
-)
+from transport.link import HandshakeFailed, LinkLost, LinkSettings, TcpAddress, UnixAddress
 from transport.link._acceptor import Acceptor
 from transport.link._address import connect
 from transport.link._errors import Why
@@ -178,7 +168,7 @@ async def test_disconnect_during_handshake_fails_immediately(autojump_clock: tri
         await raw.stream.aclose()
 
     _, raised, took = await link_to_raw_peer(play)
-    assert type(raised) is ConnectFailed
+    assert raised.code == "connect"
     assert took == 0
 
 
@@ -189,7 +179,7 @@ async def test_http_rejection_reaches_only_caller(autojump_clock: trio.testing.M
         await trio.sleep_forever()
 
     _, raised, took = await link_to_raw_peer(play)
-    assert type(raised) is PeerGarbled
+    assert raised.code == "garbled"
     assert "403" in str(raised)
     assert took <= CLOSE
 
@@ -324,7 +314,7 @@ async def test_invalid_handshake_reports_reason(autojump_clock: trio.testing.Moc
         await trio.sleep_forever()
 
     _, raised, took = await link_to_raw_peer(play)
-    assert type(raised) is PeerGarbled
+    assert raised.code == "garbled"
     assert took <= CLOSE
 
 
@@ -371,7 +361,7 @@ async def test_wrong_certificate_fails_immediately() -> None:
     acceptor = Acceptor(Links(identity("b"), ignore), TcpAddress("127.0.0.1", 0), tls=server)
     async with trio.open_nursery() as nursery:
         address = await nursery.start(acceptor.run)
-        with trio.fail_after(4), pytest.raises(TlsFailed) as caught:
+        with trio.fail_after(4), pytest.raises(HandshakeFailed, check=lambda error: error.code == "tls") as caught:
             await connect(address, identity("a"), client, None)
         assert isinstance(caught.value.__cause__, ssl.SSLCertVerificationError)
         await eventually(lambda: acceptor.refused == {"tls": 1})
@@ -498,7 +488,7 @@ async def test_non_node_upgrade_request_is_rejected(
         assert answer.status_code == status
 
     _, raised, took = await link_to_raw_peer(play, dials=False)
-    assert type(raised) is PeerGarbled
+    assert raised.code == "garbled"
     assert took <= CLOSE
 
 
@@ -532,5 +522,5 @@ async def test_link_handshake_times_out(
 ) -> None:
     _, raised, took = await link_to_raw_peer(partial(play), dials=dials)
     assert isinstance(raised, HandshakeFailed)
-    assert type(raised) is HandshakeTimedOut
+    assert raised.code == "late"
     assert took <= 5 + CLOSE

@@ -6,7 +6,7 @@ import pytest
 
 from transport._framing._errors import FrameUnfit
 from transport._framing._frame import LONGEST_NAME, Frame, Operation, read_frame
-from transport.wire import NameRefused, NamesReceived, NamesSent
+from transport.wire import NamesReceived, NamesSent, Refused
 
 
 def atom(number: int, text: bytes) -> Frame:
@@ -79,7 +79,7 @@ def test_a_name_that_the_other_side_would_refuse_is_not_sent(name: str) -> None:
 def test_invalid_atoms_are_rejected(frame: Frame, problem: str) -> None:
     received = NamesReceived()
     received.learn(atom(1, b"first"))
-    with pytest.raises(NameRefused, match=problem):
+    with pytest.raises(Refused, match=problem):
         received.learn(frame)
     assert len(received) == 1
     assert received.name(1) == "first"
@@ -88,11 +88,11 @@ def test_invalid_atoms_are_rejected(frame: Frame, problem: str) -> None:
 def test_name_table_is_bounded() -> None:
     received = NamesReceived(most=1)
     received.learn(atom(1, b"a"))
-    with pytest.raises(NameRefused, match="limited to 1"):
+    with pytest.raises(Refused, match="limited to 1"):
         received.learn(atom(2, b"b"))
 
 
 @pytest.mark.parametrize("number", [1, 2**32 - 1, -1])
 def test_a_number_that_was_never_given_is_refused(number: int) -> None:
-    with pytest.raises(NameRefused, match="never assigned"):
+    with pytest.raises(Refused, match="never assigned"):
         NamesReceived().name(number)

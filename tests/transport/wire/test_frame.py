@@ -8,7 +8,7 @@ import struct
 import pytest
 from hypothesis import given, strategies as st
 
-from transport._framing._errors import FrameRefused, FrameUnfit, OperationUnknown
+from transport._framing._errors import FrameUnfit, OperationUnknown
 from transport._framing._frame import LONGEST_META, LONGEST_NAME, Frame, Operation, Trace, read_frame
 from transport.wire import Refused
 
@@ -105,7 +105,7 @@ def test_unknown_required_operation_is_rejected_and_optional_one_is_skipped() ->
     ],
 )
 def test_a_malformed_frame_is_refused(data: bytes, problem: str) -> None:
-    with pytest.raises(FrameRefused, match=problem):
+    with pytest.raises(Refused, match=problem):
         read_frame(data, 0)
 
 

@@ -15,13 +15,12 @@ from transport._framing._frame import LONGEST_META, Frame, Operation, read_frame
 from transport.wire import (
     ClassNotAdded,
     ClassUnfit,
-    ClassUnknown,
     MessageRefused,
     Messages,
     MessageUnfit,
-    NameRefused,
     NamesReceived,
     NamesSent,
+    Refused,
 )
 
 R = TypeVar("R")
@@ -302,9 +301,9 @@ def test_unknown_class_affects_one_message() -> None:
     link = Link(messages(Deposit, Put), messages(Deposit))
     assert link.carry(Deposit(1)) == Deposit(1)
     for _ in range(2):
-        with pytest.raises(ClassUnknown) as caught:
+        with pytest.raises(Refused, match="Received unknown message class") as caught:
             link.carry(Put("a", b""))
-        assert caught.value.name == f"{__name__}.Put"
+        assert f"class '{__name__}.Put'." in str(caught.value)
     assert link.carry(Deposit(2)) == Deposit(2)
 
 
@@ -353,5 +352,5 @@ def test_invalid_meta_is_rejected(meta: bytes) -> None:
 
 @pytest.mark.parametrize("number", [9, -1])
 def test_unknown_class_atom_is_rejected(number: int) -> None:
-    with pytest.raises(NameRefused):
+    with pytest.raises(Refused, match="Invalid interned name number"):
         messages(Deposit).read(pack([number, {}]), b"", NamesReceived())

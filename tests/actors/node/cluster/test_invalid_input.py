@@ -24,17 +24,7 @@ from tests.actors.node.cluster._actors import Echo, Speaker
 from tests.actors.node.cluster._tls import secured, tls
 from tests.transport.link._link_pair import RawPeer
 from transport._framing._frame import Frame, Operation, read_frame
-from transport.link import (
-    LinkSettings,
-    PeerGarbled,
-    TcpAddress,
-    TlsFailed,
-    WrongCertificate,
-    WrongCluster,
-    WrongFingerprint,
-    WrongToken,
-    WrongVersion,
-)
+from transport.link import LinkSettings, TcpAddress
 from transport.link._dialer import Dialer, Redial
 from transport.link._handshake import Handshake
 from transport.link._link import Link
@@ -104,24 +94,24 @@ async def loopback() -> AsyncGenerator[TargetNode]:
 
 
 @pytest.mark.parametrize(
-    ("wrong", "error"),
+    ("wrong", "code"),
     [
-        ({"token": b"another token...."}, WrongToken),
-        ({"token": b""}, WrongToken),
-        ({"cluster": "elsewhere"}, WrongCluster),
-        ({"fingerprint": "v2"}, WrongFingerprint),
-        ({"versions": (7, 9)}, WrongVersion),
+        ({"token": b"another token...."}, "token"),
+        ({"token": b""}, "token"),
+        ({"cluster": "elsewhere"}, "cluster"),
+        ({"fingerprint": "v2"}, "fingerprint"),
+        ({"versions": (7, 9)}, "version"),
     ],
 )
-async def test_rejected_peer_receives_reason(wrong: dict[str, Any], error: type[Exception]) -> None:
+async def test_rejected_peer_receives_reason(wrong: dict[str, Any], code: str) -> None:
     async with loopback() as there, trio.open_nursery() as nursery:
         me = Identity(**{"node": "stranger", "token": TOKEN, "fingerprint": "v1", **wrong})
         links = Links(attrs.evolve(me, token=TOKEN), lambda *_: None)
         dialer = Dialer(links, there.address, redial=Redial(least=0.01, most=0.02))
         links.me = me
         nursery.start_soon(dialer.run)
-        await eventually(lambda: there.node.refused[error.code] > 1, WITHIN)  # type: ignore[attr-defined]
-        await eventually(lambda: type(dialer.failure) is error, WITHIN)
+        await eventually(lambda: there.node.refused[code] > 1, WITHIN)
+        await eventually(lambda: getattr(dialer.failure, "code", None) == code, WITHIN)
         assert there.node.others == ("friend",)
         nursery.cancel_scope.cancel()
 
@@ -150,8 +140,8 @@ async def test_certificate_determines_node_name_and_grants() -> None:
                 await stop(node)
             assert victim.alive
 
-        await dial(NodeSettings("admin", **tls(authority, "guest")), refused(WrongCertificate.code))
-        await dial(NodeSettings("admin", **tls(trustme.CA(), "admin")), refused(TlsFailed.code))
+        await dial(NodeSettings("admin", **tls(authority, "guest")), refused("certificate"))
+        await dial(NodeSettings("admin", **tls(trustme.CA(), "admin")), refused("tls"))
         await dial(secured(authority, "guest"), may_not)
         await dial(secured(authority, "admin"), stop)
         assert not victim.alive
@@ -168,7 +158,7 @@ async def test_garbage_before_the_handshake(data: bytes) -> None:
         async with await trio.open_tcp_stream("127.0.0.1", there.address.port) as stream:
             await stream.send_all(data)
             await eventually(
-                lambda: sum(there.node.refused[code] for code in (PeerGarbled.code, "connect", "tls")) == 1, WITHIN
+                lambda: sum(there.node.refused[code] for code in ("garbled", "connect", "tls")) == 1, WITHIN
             )
         assert there.node.others == ("friend",)
 

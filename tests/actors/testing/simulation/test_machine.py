@@ -25,7 +25,7 @@ from zoneinfo import ZoneInfo
 import pytest
 import trio
 
-from actors import ExtraMissing, aio, open_system
+from actors import ActorError, aio, open_system
 from actors.node import Node, NodeActor, NodeSettings
 from actors.testing import SimulationFailed, run_simulation, run_virtual
 from lifecycle import (
@@ -77,7 +77,7 @@ def test_a_simulation_refuses_to_run_without_time_machine(monkeypatch):
         pytest.fail("datetime.now would read the real clock")
 
     monkeypatch.setitem(sys.modules, "time_machine", None)
-    with pytest.raises(ExtraMissing, match="pip install time-machine"):
+    with pytest.raises(ActorError, match="pip install time-machine"):
         run_simulation(test, seeds=1)
 
 

@@ -14,17 +14,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from actors.testing import CutState, FailingFiles, PowerCut, PowerCutFailed
-from actors.tubes import (
-    DirectoryDamaged,
-    DirectoryFailed,
-    DirectoryOfBeanstalkd,
-    DirectoryRefused,
-    DirectoryTaken,
-    TopologyDamaged,
-    TopologyDiffers,
-    TopologyMissing,
-    TubesError,
-)
+from actors.tubes import DirectoryFailed, DirectoryOfBeanstalkd, DirectoryRefused, TubesError
 from actors.tubes._datadir._directory import DataDirectory, check_can_open, inspect_directory, lock_slot, open_directory
 from actors.tubes._datadir._topology import Topology, new_topology
 from actors.tubes._datadir._topology_file import encode_topology
@@ -119,8 +109,8 @@ def test_stored_jobs_are_not_served_by_another_topology(full: Path) -> None:
         (new_topology(2, partitions=1024), "partitions", 4096, 1024),
         (new_topology(2, map=places), "partition 9 in slot", 1, 0),
     ):
-        error = refused(full, TopologyDiffers, wanted)
-        assert (error.file, error.what, error.found, error.wanted) == (file, what, found, other)
+        error = refused(full, TubesError, wanted)
+        assert str(error).startswith(f"{str(file)!r} has {what} {found} (expected {other});")
         assert str(error).startswith(f"{str(file)!r} has {what} {found} (expected {other})")
 
 
@@ -236,38 +226,38 @@ def directory_for_topology(path: Path) -> None:
 @pytest.mark.parametrize(
     ("harm", "error", "place"),
     [
-        (without_topology, TopologyMissing, "topology.json"),
-        (cut_topology, TopologyDamaged, "topology.json"),
-        (flipped_bit, TopologyDamaged, "topology.json"),
-        (other_count, TopologyDamaged, "topology.json"),
-        (other_hash, TopologyDiffers, "topology.json"),
-        (new_over_old, TopologyDiffers, "slots/0/label"),
-        (edited_map, TopologyDiffers, "slots/0/label"),
-        (swapped_slots, TopologyDiffers, "slots/0/label"),
-        (slot_from_elsewhere, TopologyDiffers, "slots/1/label"),
-        (ids_from_elsewhere, TopologyDiffers, "ids"),
-        (without_slot, DirectoryDamaged, "slots/0"),
-        (without_slots, DirectoryDamaged, "slots"),
-        (without_label, DirectoryDamaged, "slots/0/label"),
-        (slot_too_many, DirectoryDamaged, "slots/2"),
-        (slot_with_another_name, DirectoryDamaged, "slots/01"),
-        (without_ids, DirectoryDamaged, "ids"),
-        (damaged_ids, DirectoryDamaged, "ids"),
-        (file_for_slot, DirectoryDamaged, "slots/0"),
-        (file_for_slots, DirectoryDamaged, "slots"),
-        (directory_for_ids, DirectoryDamaged, "ids"),
-        (directory_for_topology, DirectoryDamaged, "topology.json"),
+        (without_topology, " is missing although ", "topology.json"),
+        (cut_topology, " is corrupt: ", "topology.json"),
+        (flipped_bit, " is corrupt: ", "topology.json"),
+        (other_count, " is corrupt: ", "topology.json"),
+        (other_hash, "); nothing was changed", "topology.json"),
+        (new_over_old, "); nothing was changed", "slots/0/label"),
+        (edited_map, "); nothing was changed", "slots/0/label"),
+        (swapped_slots, "); nothing was changed", "slots/0/label"),
+        (slot_from_elsewhere, "); nothing was changed", "slots/1/label"),
+        (ids_from_elsewhere, "); nothing was changed", "ids"),
+        (without_slot, "is missing, along", "slots/0"),
+        (without_slots, "is missing.", "slots"),
+        (without_label, "is missing.", "slots/0/label"),
+        (slot_too_many, "is not a valid slot", "slots/2"),
+        (slot_with_another_name, "is not a valid slot", "slots/01"),
+        (without_ids, "is missing", "ids"),
+        (damaged_ids, "is corrupt (", "ids"),
+        (file_for_slot, "is not a directory", "slots/0"),
+        (file_for_slots, "is not a directory", "slots"),
+        (directory_for_ids, "is not a regular file", "ids"),
+        (directory_for_topology, "is not a regular file", "topology.json"),
     ],
 )
 def test_corrupt_directory_is_refused_and_unchanged(
-    full: Path, harm: Callable[[Path], None], error: type[TubesError], place: str
+    full: Path, harm: Callable[[Path], None], text: str, place: str
 ) -> None:
     copy = full.parent / "copy"
     shutil.copytree(full, copy)
     harm(full)
-    found = refused(full, error, 2)
-    assert found.file == full / place
-    assert repr(str(full / place)) in str(found)
+    found = refused(full, TubesError, 2)
+    assert str(found).startswith(repr(str(full / place)))
+    assert text in str(found)
     # Restoring the files makes the directory usable again.
     shutil.rmtree(full)
     copy.rename(full)
@@ -323,10 +313,10 @@ def test_locks_are_released_when_their_process_is_killed(full: Path, what: str) 
         try:
             assert holder.stdout is not None
             assert holder.stdout.readline() == b"held\n"
-            with pytest.raises(DirectoryTaken) as caught:
+            with pytest.raises(TubesError, match="is in use by") as caught:
                 take()
-            assert caught.value.holder == holder.pid
-            assert caught.value.slot == (None if what == "all" else 1)
+            assert f"in use by process {holder.pid}." in str(caught.value)
+            assert str(caught.value).startswith("Data directory " if what == "all" else "Slot 1 ")
             lock_slot(FILES, full, 0).release()  # another slot is free
         finally:
             holder.send_signal(signal.SIGKILL)
@@ -338,11 +328,11 @@ def test_locks_are_released_when_their_process_is_killed(full: Path, what: str) 
 def test_slot_lock_is_exclusive_within_a_process(full: Path) -> None:
     with open_directory(FILES, full) as directory:
         with directory.claim(0):
-            with pytest.raises(DirectoryTaken, match="Slot 0"):
+            with pytest.raises(TubesError, match="Slot 0"):
                 directory.claim(0)
             directory.claim(1).release()
         directory.claim(0).release()
-        with pytest.raises(DirectoryTaken, match="Data directory"):
+        with pytest.raises(TubesError, match="Data directory"):
             open_directory(FILES, full)
     open_directory(FILES, full).close()
 

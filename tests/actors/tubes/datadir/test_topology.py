@@ -13,7 +13,7 @@ from hypothesis import given, strategies as st
 
 from actors.tubes._datadir import _topology
 from actors.tubes._datadir._topology import Topology, check_hash, difference, new_topology
-from actors.tubes._errors import HashBroken, TopologyRefused
+from actors.tubes._errors import TopologyRefused, TubesError
 from tests._scale import scaled
 from tools.conformance import ROOT
 
@@ -157,6 +157,6 @@ def test_incompatible_hash_function_is_detected(monkeypatch: pytest.MonkeyPatch)
 
     check_hash()
     monkeypatch.setattr(_topology, "xxh3_64_intdigest", xxhash.xxh64_intdigest)
-    with pytest.raises(HashBroken) as caught:
+    with pytest.raises(TubesError, match="xxhash package is incompatible") as caught:
         new_topology()
     assert str(caught.value).startswith("The hash of b'default' is cb14bd8a5c561c96 (expected 6c5b964d9473ac1a)")

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from hypothesis import given, strategies as st
 
-from actors.tubes import DirectoryDamaged, TopologyDamaged, TopologyDiffers, TopologyTooNew, TubesError
+from actors.tubes import TubesError
 from actors.tubes._datadir._file_header import check_label, label_of
 from actors.tubes._datadir._ids_file import IdsFile, create_ids, read_ids
 from actors.tubes._datadir._topology import Topology, new_topology
@@ -85,9 +85,9 @@ MISTAKES: dict[str, tuple[bytes, str]] = {
 @pytest.mark.parametrize("name", MISTAKES)
 def test_invalid_file_error_names_the_problem_and_path(name: str) -> None:
     data, problem = MISTAKES[name]
-    with pytest.raises(TopologyDamaged) as caught:
+    with pytest.raises(TubesError, match="is corrupt:") as caught:
         decode_topology(FILE, data)
-    assert caught.value.problem == problem
+    assert f"is corrupt: {problem}. Restore" in str(caught.value)
     assert str(caught.value).startswith(f"'/data/topology.json' is corrupt: {problem}")
     assert len({problem for _, problem in MISTAKES.values()}) >= len(MISTAKES) - 1  # empty and blank share a message
 
@@ -96,18 +96,18 @@ def test_invalid_file_error_names_the_problem_and_path(name: str) -> None:
 @pytest.mark.row("tubes:C5")
 @pytest.mark.parametrize(("key", "found", "wanted"), [("hash", "xxh64", "xxh3_64"), ("seed", 1, 0)])
 def test_hash_mismatch_reports_both_values(key: str, found: object, wanted: object) -> None:
-    with pytest.raises(TopologyDiffers) as caught:
+    with pytest.raises(TubesError, match=r"\); nothing was changed") as caught:
         decode_topology(FILE, changed(**{key: found}))
     error = caught.value
-    assert (error.file, error.what, error.found, error.wanted) == (FILE, key, found, wanted)
+
     assert str(error).startswith(f"'/data/topology.json' has {key} {found} (expected {wanted})")
 
 
 @pytest.mark.row("tubes:C5")
 def test_newer_format_error_reports_both_versions() -> None:
-    with pytest.raises(TopologyTooNew) as caught:
+    with pytest.raises(TubesError, match="but this version reads up to") as caught:
         decode_topology(FILE, changed(format=2, regions=["eu"]))
-    assert (caught.value.found, caught.value.supported) == (2, 1)
+    assert "has format 2, but this version reads up to 1." in str(caught.value)
 
 
 @pytest.mark.row("tubes:C6")
@@ -123,13 +123,13 @@ def test_every_topology_file_bit_flip_is_detected() -> None:
 @pytest.mark.row("tubes:C6")
 def test_truncated_file_is_refused() -> None:
     for size in range(len(TEXT) - 1):  # the last byte is the end of the line
-        with pytest.raises(TopologyDamaged):
+        with pytest.raises(TubesError, match="is corrupt:"):
             decode_topology(FILE, TEXT[:size])
 
 
 @given(st.binary(max_size=300) | st.recursive(st.none() | st.integers() | st.text(), st.lists).map(str).map(str.encode))
 def test_any_bytes_are_refused_as_damaged(data: bytes) -> None:
-    with pytest.raises(TopologyDamaged):
+    with pytest.raises(TubesError, match="is corrupt:"):
         decode_topology(FILE, data)
 
 
@@ -153,11 +153,11 @@ def test_label_identifies_cluster_and_slot() -> None:
         (edited, 1, "fingerprint", TOPOLOGY.fingerprint.hex(), edited.fingerprint.hex()),
         (TOPOLOGY, 2, "slot", 1, 2),
     ):
-        with pytest.raises(TopologyDiffers) as caught:
+        with pytest.raises(TubesError, match=r"\); nothing was changed") as caught:
             check_label(FILE, label_of(TOPOLOGY, 1), topology, slot)
-        assert (caught.value.what, caught.value.found, caught.value.wanted) == (what, found, wanted)
+        assert f"has {what} {found} (expected {wanted})" in str(caught.value)
     for label in (b"", b"cluster", label_of(TOPOLOGY), label_of(TOPOLOGY, 1)[:-1]):
-        with pytest.raises(DirectoryDamaged):
+        with pytest.raises(TubesError, match="Restore it from a backup"):
             check_label(FILE, label, TOPOLOGY, 1)
 
 
@@ -172,7 +172,7 @@ def test_id_file_is_readable_with_one_intact_page(tmp_path: Path, page: int) -> 
     assert ids.end == 7
     data[(1 - page) * 4096 + 9] ^= 1
     path.write_bytes(data)
-    with pytest.raises(DirectoryDamaged, match="checksum"):
+    with pytest.raises(TubesError, match="checksum"):
         read_ids(files, path, TOPOLOGY)
     ids.reserve(1007)
     ids.release()

@@ -12,7 +12,7 @@ from hypothesis import given, strategies as st
 
 from actors.testing import PowerCut
 from actors.tubes import TubeClient
-from actors.tubes._errors import ImportRefused
+from actors.tubes._errors import TubesError
 from actors.tubes._job_store._saved_job import in_order
 from actors.tubes._offline._binlog import read_beanstalkd
 from lifecycle import LocalFiles
@@ -173,11 +173,11 @@ def test_rewritten_job_keeps_its_burial_order(tmp_path: Path) -> None:
 def test_another_format_is_refused(tmp_path: Path) -> None:
     write(tmp_path, 1, record(1))
     write(tmp_path, 2, record(2), version=5)
-    with pytest.raises(ImportRefused, match="format 5; expected 7"):
+    with pytest.raises(TubesError, match="format 5; expected 7"):
         read_beanstalkd(FILES, tmp_path)
     (tmp_path / "binlog.2").write_bytes(b"")  # killed while it was made
     assert list(read_beanstalkd(FILES, tmp_path).jobs) == [1]
-    with pytest.raises(ImportRefused, match=r"no beanstalkd binlog\.N"):
+    with pytest.raises(TubesError, match=r"no beanstalkd binlog\.N"):
         read_beanstalkd(FILES, tmp_path.parent)
 
 

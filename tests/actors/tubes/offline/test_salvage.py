@@ -11,9 +11,9 @@ from typing import Any
 import pytest
 
 from actors.testing import FailingFiles
-from actors.tubes import DirectoryDamaged, DirectoryOfBeanstalkd, DirectoryRefused, DirectoryTaken, TubesError
+from actors.tubes import DirectoryOfBeanstalkd, DirectoryRefused, TubesError
 from actors.tubes._datadir._directory import open_directory
-from actors.tubes._errors import ImportRefused, ImportStopped
+from actors.tubes._errors import ImportStopped
 from actors.tubes._job_store._saved_job import SavedJob
 from actors.tubes._offline._check import check_directory, salvage
 from actors.tubes._offline._export import decode_export, encode_export
@@ -129,7 +129,7 @@ JOB = b'{"id":4,"tube":"a","priority":1,"delay":0,"ttr":1,"created":1.5,"body":"
     ],
 )
 def test_invalid_export_is_refused(data: bytes, problem: str) -> None:
-    with pytest.raises(ImportRefused) as caught:
+    with pytest.raises(TubesError, match="Cannot import") as caught:
         decode_export(Path("jobs"), BufferedReader(BytesIO(data)))
     assert problem in str(caught.value)
     assert decode_export(Path("jobs"), BufferedReader(BytesIO(HEAD + JOB)))[0][4].body == b"hi"
@@ -163,7 +163,7 @@ def test_partially_imported_directory_is_refused(tmp_path: Path) -> None:
             with open_directory(FILES, path, 2) as directory:
                 is_whole = directory.ids.end == 21
             assert len(found_in(path)) == (20 if is_whole else 0)
-        except DirectoryDamaged as error:
+        except TubesError as error:
             refused += 1
             assert "possibly after an interrupted import" in str(error)
     assert refused > 2
@@ -282,7 +282,7 @@ async def test_a_missing_file_is_named(tmp_path: Path) -> None:
 
 
 def test_check_requires_an_offline_data_directory(imported: Path, tmp_path: Path) -> None:
-    with open_directory(FILES, imported), pytest.raises(DirectoryTaken):
+    with open_directory(FILES, imported), pytest.raises(TubesError, match="is in use by"):
         check_directory(FILES, imported)
     shutil.copytree(imported, tmp_path / "copy", ignore=shutil.ignore_patterns(".tenure-lock"))
     with open_directory(FILES, imported):

@@ -14,11 +14,10 @@ import trio
 from actors import StartFailed
 from actors.testing import eventually
 from actors.tubes import (
-    DirectoryTaken,
     GetAddresses,
-    TopologyDiffers,
     TubeClient,
     TubeRefused,
+    TubesError,
     TubeServer,
     TubeSettings,
     TubeSettingsInvalid,
@@ -90,10 +89,11 @@ async def test_start_errors_are_public_and_explain_how_to_change_the_slot_count(
     async with serving(actor_system, directory=tmp_path):
         with pytest.raises(StartFailed) as failed:
             await actor_system.spawn(TubeServer, TubeSettings(directory=tmp_path))
-        assert isinstance(failed.value.cause, DirectoryTaken)
+        assert isinstance(failed.value.cause, TubesError)
+        assert "is in use by" in str(failed.value.cause)
     with pytest.raises(StartFailed) as failed:
         await actor_system.spawn(TubeServer, TubeSettings(2, tmp_path))
-    assert isinstance(failed.value.cause, TopologyDiffers)
+    assert isinstance(failed.value.cause, TubesError)
     assert "tubes import jobs.jsonl -b NEW --slots 2" in str(failed.value.cause)
 
 

@@ -15,15 +15,7 @@ import pytest
 import trio
 
 from actors.testing import eventually
-from actors.tubes import (
-    DirectoryTaken,
-    TubeClient,
-    TubeDisconnected,
-    TubeDraining,
-    TubeNotFound,
-    TubeRefused,
-    TubeTimedOut,
-)
+from actors.tubes import TubeClient, TubeDisconnected, TubeDraining, TubeNotFound, TubeRefused, TubesError, TubeTimedOut
 from actors.tubes._datadir._directory import inspect_directory, lock_slot
 from actors.tubes._multiprocess._ipc_connection import IpcConnection
 from lifecycle import LocalFiles
@@ -156,9 +148,9 @@ async def test_killed_owner_recovers_while_others_keep_serving(directory: Path) 
         assert await outcome(holder.touch(job)) is TubeDisconnected
         await other.watch(one)
         assert (await other.reserve(0)).body == b"held"
-        with pytest.raises(DirectoryTaken) as taken:
+        with pytest.raises(TubesError, match="is in use by") as taken:
             lock_slot(LocalFiles(), server.directory, 0)
-        assert taken.value.holder == server.pid("owner-0")
+        assert f"in use by process {server.pid('owner-0')}." in str(taken.value)
         await other.delete(job)
         assert await outcome(other.delete(job)) is TubeNotFound
     async with family(directory) as server, await server.program.connect() as client:

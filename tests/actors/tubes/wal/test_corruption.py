@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from actors.tubes import LogDamaged, LogFailed, LogFileMissing, LogForeign, LogTooNew
+from actors.tubes import LogDamaged, LogFailed, TubesError
 from actors.tubes._job_store._saved_job import SavedJob
 from actors.tubes._wal._records import END_SIZE, FLOOR_SIZE, HEADER_SIZE, LogHeader, read_header
 from actors.tubes._wal._settings import LogLabel, LogSettings
@@ -128,8 +128,9 @@ async def test_a_missing_file_is_noticed(tmp_path: Path) -> None:
     for path in used:
         data = path.read_bytes()
         path.unlink()
-        error = refused(tmp_path, LogFileMissing if path != files[-1] else LogDamaged)
-        assert error.file == path
+        error = refused(tmp_path, TubesError)
+        problem = "is corrupt at byte" if path == files[-1] else "is missing."
+        assert f"{str(path)!r} {problem}" in str(error)
         path.write_bytes(data)
     assert all_kept(found(tmp_path)) == harness.recorder.history[-1]
 
@@ -146,22 +147,22 @@ async def test_foreign_segment_is_refused(tmp_path: Path) -> None:
         path.write_bytes(change(old) + data[HEADER_SIZE:])
 
     header(lambda old: LogHeader(LogLabel(b"other" * 5, 3), old.number, old.seed).pack())
-    error = refused(tmp_path, LogForeign)
-    assert (error.what, error.found, error.expected) == ("the topology", (b"other" * 5).hex(), LABEL.fingerprint.hex())
+    error = refused(tmp_path, TubesError)
+    assert f"has the topology {(b'other' * 5).hex()} at byte 0 (expected {LABEL.fingerprint.hex()})" in str(error)
     header(lambda old: LogHeader(LogLabel(LABEL.fingerprint, 4), old.number, old.seed).pack())
-    error = refused(tmp_path, LogForeign)
-    assert (error.what, error.found, error.expected) == ("slot", 4, 3)
+    error = refused(tmp_path, TubesError)
+    assert "has slot 4 at byte 0 (expected 3)" in str(error)
     header(lambda old: LogHeader(LABEL, 7, old.seed).pack())
-    error = refused(tmp_path, LogForeign)
-    assert (error.what, error.found, error.expected) == ("file number", 7, 1)
+    error = refused(tmp_path, TubesError)
+    assert "has file number 7 at byte 0 (expected 1)" in str(error)
 
 
 async def test_newer_format_error_reports_both_versions(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with monkeypatch.context() as newer:
         newer.setattr("actors.tubes._wal._records.LOG_FORMAT", 2)
         await write(tmp_path, 5)
-    error = refused(tmp_path, LogTooNew)
-    assert (error.found, error.supported) == (2, 1)
+    error = refused(tmp_path, TubesError)
+    assert "has format 2, but this version reads up to 1." in str(error)
     assert "format 2" in str(error)
     assert "up to 1" in str(error)
 
@@ -172,7 +173,7 @@ async def test_a_job_whose_tube_belongs_elsewhere_is_refused(tmp_path: Path) -> 
         await harness.put(b"here")
         await harness.put(b"there", tube=b"moved")
     assert len(found(tmp_path, owns=lambda name: name in (b"a", b"moved"))) == 2
-    error = refused(tmp_path, LogForeign, owns=lambda name: name == b"a")
+    error = refused(tmp_path, TubesError, owns=lambda name: name == b"a")
     assert "tube moved at byte" in str(error)
     assert "slot 3" in str(error)
     assert error.offset > HEADER_SIZE + FLOOR_SIZE
