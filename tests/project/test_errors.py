@@ -32,7 +32,7 @@ IRREGULAR_CONSTRUCTORS = {
     # They pass on the arguments of their subclasses.
     "BudgetRefusal", "LaneRefusal", "LaneTimedOut",
     # Their `args` or attributes differ from their parameters.
-    "ClaimTaken", "FrameTooLarge",  "LaneFull", "MemoryVariableInvalid", "RestartLimitExceeded",
+    "ClaimTaken", "FrameTooLarge", "HandshakeFailed", "LaneFull", "MemoryVariableInvalid", "RestartLimitExceeded",
     "Retry",
 }  # fmt: skip
 

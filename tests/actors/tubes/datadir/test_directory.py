@@ -224,7 +224,7 @@ def directory_for_topology(path: Path) -> None:
 @pytest.mark.row("tubes:A8")
 @pytest.mark.row("tubes:T7")
 @pytest.mark.parametrize(
-    ("harm", "error", "place"),
+    ("harm", "text", "place"),
     [
         (without_topology, " is missing although ", "topology.json"),
         (cut_topology, " is corrupt: ", "topology.json"),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import re
 from collections.abc import Callable
 from pathlib import Path
 from random import Random
@@ -176,7 +177,7 @@ async def test_a_job_whose_tube_belongs_elsewhere_is_refused(tmp_path: Path) -> 
     error = refused(tmp_path, TubesError, owns=lambda name: name == b"a")
     assert "tube moved at byte" in str(error)
     assert "slot 3" in str(error)
-    assert error.offset > HEADER_SIZE + FLOOR_SIZE
+    assert int(re.findall(r"at byte (\d+)", str(error))[0]) > HEADER_SIZE + FLOOR_SIZE
 
 
 async def test_an_unknown_kind_of_record_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
