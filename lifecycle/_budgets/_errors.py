@@ -48,13 +48,6 @@ def invalid_amount(path: str) -> InvalidArgument:
     return InvalidArgument(f"Invalid amount for budget {path!r}: count must be at least 1 and bytes at least 0")
 
 
-def different_tree(path: str, target: str) -> InvalidArgument:
-    return InvalidArgument(
-        f"Cannot move a permit from budget {path!r} to {target!r}, which is in another tree. Reserve from the target, "
-        "then release this permit."
-    )
-
-
 def permit_spent() -> ContractViolation:
     return ContractViolation("The permit was already released. Reserve a new one.")
 

@@ -116,13 +116,6 @@ class RunBacklog:
         self.drop_pending()
         self._manual_run_due = None
 
-    def change(self, slots: int, missed: MissedTicks) -> None:
-        """Apply new limits. Active runs continue, and the oldest queued runs beyond the limit are skipped."""
-        self.slots, self.missed, self.limit = slots, missed, _limit(missed)
-        while len(self._pending) > self.limit:
-            self._pending.popleft()
-            self.skips += 1
-
     def _reserve(self, starts: int) -> None:
         if starts:
             self.overlaps += starts if self.active else starts - 1

@@ -129,19 +129,9 @@ class Cron:
         if due:
             tick = Tick(tick.number + due, now.time - (now.wall - mark), wall=mark)
         expected = now.time - (now.wall - self._start(mark, name))
-        start = self._start(upcoming, name)
-        tick, left = attrs.evolve(tick, following=(upcoming, start)), start - now.wall
+        left = self._start(upcoming, name) - now.wall
         # Sleep at least a millisecond, because the two clocks differ slightly.
         return TriggerResult(due, tick, expected, now.time + left, now.time + min(max(left, 0.001), MAX_POLL_INTERVAL))
-
-    def take_over(self, last: TriggerState, now: Now) -> TriggerState:
-        """Return the state to use when this trigger replaces another.
-
-        It counts from now, but keeps a tick of both triggers whose run the jitter has delayed until now.
-        """
-        delayed, start = (math.inf, math.inf) if last.tick is None else last.tick.following
-        is_kept = delayed <= now.wall < start and self.after(delayed - 1) == delayed and self.after(delayed) > now.wall
-        return TriggerState(now, Tick(-1, now.time, wall=delayed - 1 if is_kept else now.wall), last.ended)
 
     def after(self, wall: float) -> float:
         """Return the Unix time of the first tick after Unix time `wall`, or `inf` if there is none within 50 years."""

@@ -40,8 +40,6 @@ class Tick:
     """The time of tick 0. Computing each tick from it avoids drift."""
     wall: float = 0.0
     """The Unix time, for cron triggers."""
-    following: tuple[float, float] = (math.inf, math.inf)
-    """The Unix times of the next cron tick and of its run, which differ by the jitter."""
 
 
 @attrs.frozen
@@ -49,7 +47,7 @@ class TriggerState:
     """The history that a trigger needs to compute the next tick."""
 
     begun: Now
-    """The time at which the schedule started or this trigger was installed."""
+    """The time at which the schedule started."""
     tick: Tick | None = None
     """The last consumed tick."""
     ended: float | None = None
@@ -101,10 +99,6 @@ class FixedDelay:
             return TriggerResult(0, last.tick, start, start, start)
         return TriggerResult(1, Tick(number, start), start, math.inf, math.inf)
 
-    def take_over(self, last: TriggerState, now: Now) -> TriggerState:
-        """Return the state to use when this trigger replaces another. It counts from the last run, if any."""
-        return attrs.evolve(last, tick=None)
-
 
 @attrs.frozen
 class FixedRate:
@@ -151,15 +145,6 @@ class FixedRate:
             return TriggerResult(0, tick, upcoming, upcoming, upcoming)
         taken = Tick(reached, anchor + reached * self.period, anchor)
         return TriggerResult(reached - number, taken, self._start(anchor, reached, name), upcoming, upcoming)
-
-    def take_over(self, last: TriggerState, now: Now) -> TriggerState:
-        """Return the state to use when this trigger replaces another: due a period after the last tick, or now."""
-        if last.tick is None:
-            first = last.begun.time + self.initial_delay
-        else:
-            first = last.tick.time + self.period
-        begun = attrs.evolve(now, time=max(first, now.time) - self.initial_delay)
-        return TriggerState(begun, None, last.ended)
 
     def _reached(self, anchor: float, now: float) -> int:
         """Return the index of the last tick at or before `now`, which is negative before the first tick."""

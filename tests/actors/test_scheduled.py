@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from typing import Any
 
-import attrs
 import pytest
 import trio
 
 from actors import ActorCrashed, Backoff, Child, Ref, StartFailed, System, one_for_one
-from actors.scheduled import GetSnapshot, Pause, Reconfigure, Resume, RunNow, ScheduledTask
+from actors.scheduled import GetSnapshot, Pause, Resume, RunNow, ScheduledTask
 from actors.testing import FaultPlan, InjectedCrash
 from lifecycle import ContractViolation, FixedDelay, FixedRate, Schedule, ScheduleControl, bounded_catch_up
 
@@ -134,13 +133,12 @@ async def test_control_messages_match_the_schedule_methods() -> None:
         assert await ref.ask(RunNow()) == "started"
         assert [await ref.ask(Pause()), await ref.ask(Pause())] == [True, False]
         assert [await ref.ask(Resume()), await ref.ask(Resume())] == [True, False]
-        await ref.ask(Reconfigure(attrs.evolve(schedule.settings, trigger=FixedDelay(5))))
-        await trio.sleep(9.5)
+        await trio.sleep(12)
         ref.tell(Pause())
         await settled()
         assert schedule.paused
-    assert job.starts == [0, 4, 9, 18]
-    assert all(message.shield for message in (RunNow, Pause, Resume, Reconfigure, GetSnapshot))
+    assert job.starts == [0, 4, 9, 20]
+    assert all(message.shield for message in (RunNow, Pause, Resume, GetSnapshot))
 
 
 @virtual

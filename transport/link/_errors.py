@@ -52,7 +52,7 @@ class InsecureRefused(LinkError, ValueError):
 
 
 class OutboxFull(LinkError):
-    """A send queue to `peer` is full, with `queued` bytes. Use `post_wait` for backpressure."""
+    """A send queue to `peer` is full, with `queued` bytes."""
 
     def __init__(self, peer: str, queued: int) -> None:
         super().__init__(peer, queued)
@@ -60,7 +60,7 @@ class OutboxFull(LinkError):
         self.queued = queued
 
     def __str__(self) -> str:
-        return f"Send queue for {self.peer} is full ({self.queued} bytes). Use post_wait() to wait for capacity."
+        return f"Send queue for {self.peer} is full ({self.queued} bytes). Send it again when the queue has drained."
 
 
 class FrameTooLarge(LinkError):

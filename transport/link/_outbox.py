@@ -5,7 +5,6 @@ from __future__ import annotations
 import enum
 import math
 from collections import deque
-from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, TypeAlias, final
 
 from transport._framing._bundle import BEGIN, LAST, PIECE, length_of
@@ -62,27 +61,10 @@ def item_of(frame: Frame, now: float) -> Item:
 
 
 @final
-class BlockedFrame:
-    """A frame that is waiting for capacity."""
-
-    __slots__ = ("_admitted", "frame", "number")
-
-    def __init__(self, frame: Item, admitted: Callable[[], None]) -> None:
-        self.frame = frame
-        self.number = 0
-        """The frame's number once admitted, or 0."""
-        self._admitted = admitted
-
-    def give(self, number: int) -> None:
-        self.number = number
-        self._admitted()
-
-
-@final
 class SendQueue:
     """The send queue of one priority. Frames are numbered from 1."""
 
-    __slots__ = ("_first", "_limit", "_maximum", "barriers", "frames", "left", "posted", "refused", "size", "waiting")
+    __slots__ = ("_first", "_limit", "_maximum", "barriers", "frames", "left", "posted", "refused", "size")
 
     def __init__(self, limit: int, most: int, first: SendQueue | None = None) -> None:
         self._limit = limit
@@ -100,14 +82,13 @@ class SendQueue:
         """The number of the last frame that expired or was at least partly written."""
         self.refused = False
         """Whether a frame was rejected since capacity last recovered."""
-        self.waiting: deque[BlockedFrame] = deque()
 
     def post(self, frame: Item, preamble: Item | None = None) -> int:
-        """Queue a frame and return its number, or 0 if the queue is full or has blocked frames.
+        """Queue a frame and return its number, or 0 if the queue is full.
 
         An empty queue accepts a frame of any size. `preamble` is queued directly before the frame, and only with it.
         """
-        if self.waiting or (self.size + len(frame) > self._limit and self.frames):
+        if self.size + len(frame) > self._limit and self.frames:
             self.refused = True
             return 0
         if preamble is not None:
@@ -125,28 +106,6 @@ class SendQueue:
             return False
         self.refused = False
         return True
-
-    def add_blocked(self, frame: Item, admitted: Callable[[], None]) -> BlockedFrame:
-        """Add a frame to the wait list. `admitted` is called when it is queued or the queue closes."""
-        blocked = BlockedFrame(frame, admitted)
-        self.waiting.append(blocked)
-        return blocked
-
-    def leave(self, blocked: BlockedFrame) -> None:
-        """Remove a frame from the wait list."""
-        self.waiting.remove(blocked)
-        self.admit()
-
-    def admit(self) -> None:
-        """Queue blocked frames in order while they fit."""
-        while self.waiting and (self.size + len(self.waiting[0].frame) <= self._limit or not self.frames):
-            blocked = self.waiting.popleft()
-            blocked.give(self._take(blocked.frame))
-
-    def close(self) -> None:
-        """Wake all blocked senders without queuing their frames."""
-        while self.waiting:
-            self.waiting.popleft().give(0)
 
     def _take(self, frame: Item) -> int:
         self.frames.append(frame)
@@ -234,8 +193,6 @@ class Outbox:
             number += 1
         queue.left += number
         queue.size -= self._message - room + number * FRAME_OVERHEAD
-        if queue.waiting:
-            queue.admit()
 
     def _take_bulk(self, parts: list[bytes | memoryview], now: float) -> None:
         queue, room = self.bulk, min(self._chunk, self.credit)
@@ -267,8 +224,6 @@ class Outbox:
             queue.frames.popleft()
             queue.barriers.popleft()
             queue.size -= len(frame) + FRAME_OVERHEAD
-            if queue.waiting:
-                queue.admit()
 
     def _drop(self, queue: SendQueue, item: Item) -> None:
         queue.left += 1
@@ -278,5 +233,3 @@ class Outbox:
             self.overdue.append(item.frame)
         if queue is self.bulk and len(item) > self.peer_limit:
             self.oversized.append(len(item))
-        if queue.waiting:
-            queue.admit()

@@ -6,7 +6,7 @@ from collections import deque
 
 import pytest
 from hypothesis import given, strategies as st
-from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
+from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
 from lifecycle import MissedTicks, bounded_catch_up
 from lifecycle._schedules._backlog import RunBacklog
@@ -85,9 +85,9 @@ class Machine(RuleBasedStateMachine):
         )
         assert is_manual_run_queued(self.backlog)
 
-    @rule(slots=st.integers(min_value=1, max_value=4), missed=policies)
-    def change(self, slots: int, missed: MissedTicks) -> None:
-        self.backlog.change(slots, missed)
+    @initialize(slots=st.integers(min_value=1, max_value=4), missed=policies)
+    def create(self, slots: int, missed: MissedTicks) -> None:
+        self.backlog = RunBacklog(slots, missed)
 
     @rule()
     def drop(self) -> None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import attrs
 import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
@@ -10,10 +9,8 @@ from trio.testing import wait_all_tasks_blocked
 from lifecycle import (
     FixedDelay,
     FixedRate,
-    InvalidSchedule,
     Schedule,
     ScheduleNotRunning,
-    ScheduleSettings,
     bounded_catch_up,
 )
 from tests.lifecycle._schedules import Job, running_schedule, virtual
@@ -110,78 +107,3 @@ async def test_pause_drops_queued_runs_and_fixed_delay_is_due_on_resume() -> Non
         await trio.sleep(1.5)
     assert delayed.starts == [0, 30]
     assert schedule.snapshot().passed_over == 0
-
-
-# -- reconfiguration
-
-
-@pytest.mark.row("runtime:R73")
-@virtual
-async def test_new_rate_counts_from_the_last_tick() -> None:
-    job = Job()
-    async with running_schedule(Schedule("job", job, FixedRate(10))) as schedule:
-        await trio.sleep(12)
-        schedule.reconfigure(attrs.evolve(schedule.settings, trigger=FixedRate(4)))
-        await trio.sleep(11)  # 14, 18, 22
-        schedule.reconfigure(attrs.evolve(schedule.settings, trigger=FixedRate(20, initial_delay=99)))
-        await trio.sleep(40)  # 42, 62
-    assert job.starts == [0, 10, 14, 18, 22, 42, 62]
-
-
-@pytest.mark.row("runtime:R73")
-@virtual
-async def test_new_rate_with_an_overdue_tick_runs_once_immediately() -> None:
-    job = Job()
-    async with running_schedule(Schedule("job", job, FixedRate(100), missed=bounded_catch_up(50))) as schedule:
-        await trio.sleep(50)
-        schedule.reconfigure(attrs.evolve(schedule.settings, trigger=FixedRate(7)))
-        await trio.sleep(15)
-    assert job.starts == [0, 50, 57, 64]
-    assert schedule.snapshot().skips == 0
-
-
-@pytest.mark.row("runtime:R73")
-@virtual
-async def test_trigger_type_can_be_changed() -> None:
-    job = Job(1)
-    async with running_schedule(Schedule("job", job, FixedRate(10))) as schedule:
-        await trio.sleep(12)
-        schedule.reconfigure(ScheduleSettings(FixedDelay(5)))
-        await trio.sleep(11)  # 16 and 22
-        schedule.reconfigure(ScheduleSettings(FixedRate(3)))
-        await trio.sleep(3.5)  # 25
-    assert job.starts == [0, 10, 16, 22, 25]
-
-
-@pytest.mark.row("runtime:R73")
-@virtual
-async def test_reconfigure_while_runs_are_active() -> None:
-    job = Job(98)
-    async with running_schedule(Schedule("job", job, FixedRate(10), missed=bounded_catch_up(5))) as schedule:
-        await trio.sleep(45)
-        assert (schedule.active, schedule.snapshot().pending) == (1, 4)
-        schedule.reconfigure(attrs.evolve(schedule.settings, max_active=3, max_run_time=7))
-        await wait_all_tasks_blocked()
-        assert (schedule.active, schedule.snapshot().pending) == (3, 2)
-        schedule.reconfigure(attrs.evolve(schedule.settings, max_active=1, missed="skip"))
-        assert schedule.snapshot().pending == 0
-        await trio.sleep(8)
-        assert (schedule.active, schedule.snapshot().timed_out) == (1, 2)  # the first run still has no timeout
-        await trio.sleep(60)
-    assert schedule.snapshot().overlaps == 2
-    assert schedule.snapshot().skips == 7  # two queued runs, plus the ticks from 50 to 90
-    assert job.starts == [0, 45, 45, 100, 110]
-
-
-@pytest.mark.row("runtime:R73")
-@virtual
-async def test_invalid_change_leaves_the_schedule_unchanged() -> None:
-    job = Job()
-    async with running_schedule(Schedule("job", job, FixedRate(10), max_active=2)) as schedule:
-        await trio.sleep(5)
-        before = schedule.settings
-        with pytest.raises(InvalidSchedule):
-            schedule.reconfigure(attrs.evolve(before, trigger=FixedDelay(1)))
-        assert schedule.settings is before
-        await trio.sleep(6)
-    assert job.starts == [0, 10]

@@ -341,7 +341,7 @@ def test_clock_slew_runs_each_tick_once(steps: list[tuple[float, float]]) -> Non
 
 @pytest.mark.row("runtime:R73")
 @virtual
-async def test_cron_supports_jitter_run_now_pause_and_change() -> None:
+async def test_cron_supports_jitter_run_now_and_pause() -> None:
     wall = FakeWallClock(utc(2026, 7, 3, 12, 10, 30))
     job = Job(wall=wall)
     schedule = Schedule("job", job, Cron("0 * * * *", jitter=600), wall_clock=wall)
@@ -358,25 +358,9 @@ async def test_cron_supports_jitter_run_now_pause_and_change() -> None:
         await trio.sleep(2 * HOUR)
         schedule.resume()
         assert schedule.snapshot().passed_over == 2
-        schedule.reconfigure(attrs.evolve(schedule.settings, trigger=Cron("*/30 * * * *")))
         await trio.sleep(HOUR)
-    assert job.times[4:] == ["03 17:30:00", "03 18:00:00"]
+    assert [time[:6] for time in job.times[4:]] == ["03 18:"]
     assert schedule.snapshot().mode == "cron"
-
-
-@pytest.mark.row("runtime:R73")
-@virtual
-async def test_schedule_can_switch_between_cron_and_other_triggers() -> None:
-    wall = FakeWallClock(utc(2026, 7, 3, 12, 10))
-    job = Job(wall=wall)
-    schedule = Schedule("job", job, Cron("0 * * * *"), wall_clock=wall)
-    async with running_schedule(schedule):
-        await trio.sleep(HOUR)  # 13:00
-        schedule.reconfigure(attrs.evolve(schedule.settings, trigger=FixedRate(0.75 * HOUR)))
-        await trio.sleep(HOUR)  # 13:45
-        schedule.reconfigure(attrs.evolve(schedule.settings, trigger=Cron("15 * * * *")))
-        await trio.sleep(HOUR)
-    assert job.times == ["03 13:00:00", "03 13:45:00", "03 14:15:00"]
 
 
 def test_wildcard_seconds_do_not_skip_the_day_of_the_spring_gap():
@@ -401,19 +385,6 @@ async def test_handover_within_the_jitter_neither_drops_nor_repeats_a_run(jitter
     expected = await runs(210)
     assert len(expected) >= 3
     assert [await runs(term) for term in (5, 7, 30, 70)] == [expected] * 4
-
-
-@pytest.mark.parametrize(("old", "new"), [(6, 180), (180, 6), (180, 0), (0, 180)])
-@virtual
-async def test_changing_the_jitter_neither_drops_nor_repeats_a_run(old, new) -> None:
-    for after in 30, 61, 70, 150, 230:
-        wall = FakeWallClock(utc(2026, 7, 3, 2, 59))
-        job = Job()
-        async with running_schedule(Schedule("job", job, Cron("0 3 * * *", jitter=old), wall_clock=wall)) as schedule:
-            await trio.sleep(after)
-            schedule.reconfigure(attrs.evolve(schedule.settings, trigger=Cron("0 3 * * *", jitter=new)))
-            await trio.sleep(250 - after)
-        assert len(job.starts) == 1, after
 
 
 @virtual

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Awaitable, Callable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 
 import trio
 import trio.testing
 from wsproto import ConnectionType, WSConnection
 from wsproto.events import AcceptConnection, Request
 
-from transport.link import HandshakeFailed, LinkSettings
+from transport.link import HandshakeFailed, LinkSettings, OutboxFull
 from transport.link._handshake import Handshake
 from transport.link._link import Link
 from transport.link._outbox import Lane
@@ -41,6 +41,15 @@ class LinkEnd:
         assert link is self.link
         self.lanes.append(lane)
         (self.frames if lane is Lane.CONTROL else self.bulk).append(frame)
+
+
+async def post_when_possible(link: Link, frame: bytes) -> None:
+    """Post a bulk frame as soon as its queue has room."""
+    while True:
+        with suppress(OutboxFull):
+            link.post(frame, Lane.BULK)
+            return
+        await trio.sleep(0.001)
 
 
 @asynccontextmanager

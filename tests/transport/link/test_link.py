@@ -7,7 +7,7 @@ import trio
 import trio.testing
 
 from actors.testing import eventually
-from tests.transport.link._link_pair import LinkEnd, RawPeer, identity, linked
+from tests.transport.link._link_pair import LinkEnd, RawPeer, identity, linked, post_when_possible
 from transport._framing._frame import Frame, Operation, read_frame
 from transport.link import FrameTooLarge, HandshakeFailed, LinkLost, LinkSettings, OutboxFull
 from transport.link._errors import Why
@@ -22,7 +22,7 @@ async def test_frames_come_whole_and_in_the_order_of_their_lane(autojump_clock: 
         for frame in small:
             dialer.link.post(frame)
         for frame in large:
-            await dialer.link.post_wait(frame, Lane.BULK)
+            await post_when_possible(dialer.link, frame)
         acceptor.link.post(b"back")
         await eventually(lambda: len(acceptor.bulk) == 20)
         assert acceptor.frames == small
@@ -72,33 +72,11 @@ async def test_close_flushes_queued_frames(autojump_clock: trio.testing.MockCloc
     assert acceptor.link.lost.why is Why.PEER_CLOSED
 
 
-async def test_blocked_post_raises_when_link_closes(autojump_clock: trio.testing.MockClock) -> None:
-    async with linked(LinkSettings(bulk_queue=1000, window=1 << 20)) as (dialer, acceptor):
-        acceptor.link.hold(1 << 30)  # accepts the outstanding credit and grants no more
-        heard: list[Why] = []
-
-        async def post() -> None:
-            try:
-                while True:
-                    await dialer.link.post_wait(bytes(1 << 18), Lane.BULK)
-            except LinkLost as exc:
-                heard.append(exc.why)
-
-        async with trio.open_nursery() as nursery:
-            for _ in range(3):
-                nursery.start_soon(post)
-            await eventually(lambda: len(acceptor.bulk) == 4)
-            await trio.sleep(10)
-            assert len(acceptor.bulk) == 4
-            acceptor.link.cut()
-    assert heard == [Why.BROKEN] * 3
-
-
 async def test_a_slow_consumer_of_bulk_stops_bulk_only(autojump_clock: trio.testing.MockClock) -> None:
     async with linked(LinkSettings(window=1 << 20)) as (dialer, acceptor):
         acceptor.link.hold(1 << 20)
         for _ in range(4):
-            await dialer.link.post_wait(bytes(1 << 18), Lane.BULK)
+            await post_when_possible(dialer.link, bytes(1 << 18))
         await eventually(lambda: len(acceptor.bulk) == 4)
         dialer.link.post(bytes(1 << 20), Lane.BULK)
         for number in range(10):
@@ -271,7 +249,7 @@ async def test_queue_time_counts_against_frame_deadline(
     late, timely = (Frame(Operation.ASK, id, deadline=now + id) for id in (2, 10))
     for lane in Lane:
         link.post(late, lane)
-    await link.post_wait(timely)
+    link.post(timely)
     await trio.sleep(3)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(acceptor.link.run)

@@ -177,21 +177,6 @@ def test_lane_bounds_tiny_frames_and_tracks_sent() -> None:
     assert box.control.post(b"x" * 5000) == 12  # an empty queue has room for any frame
 
 
-def test_blocked_frames_are_admitted_in_order() -> None:
-    box, admitted = outbox(bulk=200), list[str]()
-    box.bulk.post(b"a" * 100)
-    large = box.bulk.add_blocked(b"b" * 190, lambda: admitted.append("large"))
-    small = box.bulk.add_blocked(b"c", lambda: admitted.append("small"))
-    assert box.bulk.post(b"d") == 0  # would fit, but must not overtake waiters
-    for _ in range(2):
-        box.next(0)
-    assert admitted == ["large"]
-    box.bulk.leave(small)
-    while not box.empty:
-        box.next(0)
-    assert (large.number, small.number, admitted) == (2, 0, ["large"])
-
-
 @given(
     st.lists(st.tuples(st.booleans(), st.binary(max_size=300)), max_size=40), st.lists(st.integers(0, 200), max_size=40)
 )
@@ -251,14 +236,14 @@ def test_expired_frame_releases_capacity() -> None:
     box = outbox(control=4 * FRAME_OVERHEAD, message=1)
     late, timely = Frame(Operation.ASK, 1, deadline=110), Frame(Operation.ASK, 2, deadline=111)
     for queue in (box.control, box.bulk):
-        admitted = list[int]()
         while queue.post(item_of(late, 100)):
             pass
-        place = queue.add_blocked(item_of(timely, 100), lambda admitted=admitted: admitted.append(1))
         posted = queue.posted
+        assert box.next(110) == b""
+        assert queue.capacity_recovered()
+        assert queue.post(item_of(timely, 100)) == posted + 1
         assert asks(box.next(110)) == [(2, 1)]
-        assert admitted == [1]
-        assert (queue.left, place.number, queue.size) == (posted + 1, posted + 1, 0)
+        assert (queue.left, queue.size) == (posted + 1, 0)
         assert box.overdue == [late] * posted
         box.overdue.clear()
     assert box.empty

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
-import random
 import socket
 import ssl
 from collections.abc import Awaitable, Callable
@@ -18,7 +16,7 @@ from trio_websocket import WebSocketConnection
 from wsproto.events import AcceptConnection, BytesMessage, CloseConnection, Ping, Pong, RejectConnection, Request
 
 from actors.testing import eventually
-from tests.transport.link._link_pair import LinkEnd, RawPeer, identity, link_to_raw_peer, linked
+from tests.transport.link._link_pair import LinkEnd, RawPeer, identity, link_to_raw_peer, linked, post_when_possible
 from transport._framing._bundle import PIECE, item
 from transport.link import HandshakeFailed, LinkLost, LinkSettings, TcpAddress, UnixAddress
 from transport.link._acceptor import Acceptor
@@ -47,50 +45,6 @@ def test_overridden_websocket_methods_exist() -> None:
         assert callable(getattr(WebSocketConnection, name))
 
 
-async def test_canceled_post_does_not_corrupt_stream() -> None:
-    """Under repeated cancellation, every accepted frame arrives complete and in order."""
-    dice = random.Random(1)
-    ours, theirs = streams()
-    came: list[bytes] = []
-
-    def receive(link: Link, frame: bytes, lane: Lane) -> None:
-        assert hashlib.sha256(frame[32:]).digest() == frame[:32]
-        came.append(frame[:32])
-
-    settings = LinkSettings(bulk_queue=200_000)
-    dialer = Link(ours, identity("a"), ignore, dials=True, settings=settings)
-    taken: list[bytes] = []
-    cancelled = 0
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(Link(theirs, identity("b"), receive, dials=False).run)
-        await nursery.start(dialer.run)
-
-        async def post(scope: trio.CancelScope, body: bytes) -> None:
-            nonlocal cancelled
-            frame = hashlib.sha256(body).digest() + body
-            with scope:
-                await dialer.post_wait(frame, Lane.BULK)
-                taken.append(frame[:32])
-            cancelled += scope.cancelled_caught
-
-        for _ in range(60):
-            scopes = [trio.CancelScope() for _ in range(8)]
-            async with trio.open_nursery() as posting:
-                for scope in scopes:
-                    posting.start_soon(post, scope, dice.randbytes(dice.choice((0, 100, 70_000, 500_000))))
-                for _ in range(dice.randrange(4)):
-                    await trio.lowlevel.checkpoint()
-                for scope in scopes:
-                    if dice.random() < 0.6:
-                        scope.cancel()
-        await eventually(lambda: len(came) == len(taken), within=30)
-        dialer.close()
-    assert sorted(came) == sorted(taken)
-    assert cancelled > 20
-    assert dialer.lost is not None
-    assert dialer.lost.why is Why.CLOSED
-
-
 async def test_saturated_peers_do_not_deadlock() -> None:
     ours, theirs = streams()
     came = {"a": 0, "b": 0}
@@ -105,7 +59,7 @@ async def test_saturated_peers_do_not_deadlock() -> None:
 
     async def flood(link: Link) -> None:
         for _ in range(40):
-            await link.post_wait(bytes(1 << 20), Lane.BULK)
+            await post_when_possible(link, bytes(1 << 20))
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(other.run)
