@@ -314,7 +314,7 @@ def test_the_conformance_page_shows_each_row_with_its_tests(tmp_path: Path) -> N
     assert f"| R135 | {SUITES['runtime']['R135']} | `tests/test_planted.py::test_it` |" in page
     assert f"| G | {SUITES['tubes']['G']} | `tests/test_planted.py::test_it` |" in page
     assert f"| A7 | {SUITES['channels']['A7']}<br>**Deliberate difference:** " in page
-    assert "1 of 135 rows have tests" in page
+    assert "1 of 128 rows have tests" in page
 
 
 @pytest.mark.parametrize(
