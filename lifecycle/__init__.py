@@ -17,7 +17,7 @@ if TYPE_CHECKING:
         QueueClosed as QueueClosed,
         WaitExpired as WaitExpired,
     )
-    from ._budgets._key import BudgetKey as BudgetKey, KeyRetirement as KeyRetirement
+    from ._budgets._key import BudgetKey as BudgetKey
     from ._budgets._limits import BudgetLimits as BudgetLimits, Rate as Rate, Reserve as Reserve
     from ._budgets._permit import Permit as Permit
     from ._budgets._snapshot import BudgetSnapshot as BudgetSnapshot
@@ -114,12 +114,10 @@ if TYPE_CHECKING:
         FailedBeforeCommit as FailedBeforeCommit,
         LoadedMetadata as LoadedMetadata,
         MetadataOutcome as MetadataOutcome,
-        MetadataResource as MetadataResource,
         MetadataSettings as MetadataSettings,
         MetadataShutdown as MetadataShutdown,
         MetadataSnapshot as MetadataSnapshot,
         MetadataWrite as MetadataWrite,
-        Retirement as Retirement,
         Settled as Settled,
         TargetConflict as TargetConflict,
         Unobserved as Unobserved,
@@ -180,8 +178,8 @@ if TYPE_CHECKING:
     from ._service._tasks import ServiceServer as ServiceServer
     from ._tasks._deadline import ShutdownDeadline as ShutdownDeadline
     from ._tasks._group import TaskGroup as TaskGroup
-    from ._tasks._operation import Operation as Operation, OperationEnd as OperationEnd
-    from ._tasks._spawner import SpawnedTask as SpawnedTask, StopToken as StopToken, TaskSpawner as TaskSpawner
+    from ._tasks._operation import Operation as Operation
+    from ._tasks._spawner import TaskSpawner as TaskSpawner
     from ._tasks._task import StopMode as StopMode, TaskHandle as TaskHandle, TaskKind as TaskKind
     from ._util._exceptions import leaves as leaves
     from ._util._logs import EventLog as EventLog

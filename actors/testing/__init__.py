@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from ._eventually import eventually as eventually
     from ._explore._explorer import explore as explore, explored as explored
     from ._faults import Fault as Fault, FaultPlan as FaultPlan
-    from ._files._crash_states import CutState as CutState, CutStates as CutStates
+    from ._files._crash_states import CutState as CutState
     from ._files._failing_files import (
         FailingFiles as FailingFiles,
         FileCall as FileCall,

@@ -337,7 +337,7 @@ def test_the_conformance_page_refuses_a_row_without_a_test_in_a_complete_suite(t
     assert result.returncode == 1
     lines = result.stderr.splitlines()
     assert "runtime:R135 has no test" in lines
-    assert len(lines) == 134
+    assert len(lines) == 127
 
 
 @pytest.mark.parametrize("skip", ["skip(reason='so')", "skipif(True, reason='so')", "skipif(condition=1, reason='so')"])

@@ -15,7 +15,6 @@ from lifecycle import (
     MetadataReceipt,
     MetadataWriter,
     Operation,
-    OperationEnd,
     Outcome,
     Permit,
     Rejected,
@@ -23,12 +22,12 @@ from lifecycle import (
     Schedule,
     ServiceContext,
     ShutdownReport,
-    SpawnedTask,
-    StopToken,
     TargetConflict,
     TaskHandle,
     bounded_catch_up,
 )
+from lifecycle._tasks._operation import OperationEnd
+from lifecycle._tasks._spawner import SpawnedTask, StopToken
 
 
 async def count(first: int, second: str) -> float:

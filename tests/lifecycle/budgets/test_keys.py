@@ -8,16 +8,8 @@ import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from lifecycle import (
-    Budget,
-    BudgetClosed,
-    BudgetedQueue,
-    BudgetExhausted,
-    KeyRetirement,
-    OperationalError,
-    Permit,
-    Rejected,
-)
+from lifecycle import Budget, BudgetClosed, BudgetedQueue, BudgetExhausted, OperationalError, Permit, Rejected
+from lifecycle._budgets._key import KeyRetirement
 from tests.lifecycle._budgets import held
 
 

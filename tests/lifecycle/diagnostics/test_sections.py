@@ -22,7 +22,6 @@ from lifecycle import (
     FixedRate,
     LanePolicy,
     MemoryLimit,
-    MetadataResource,
     MetadataSnapshot,
     MetadataWriter,
     RuntimeConfig,
@@ -33,6 +32,7 @@ from lifecycle import (
     open_runtime,
 )
 from lifecycle._diagnostics._diagnostics import diagnose
+from lifecycle._metadata._types import MetadataResource
 from tests.lifecycle._task_functions import forever
 
 NAMED = DiagnosticsOptions(names=True)

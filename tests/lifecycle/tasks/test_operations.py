@@ -19,7 +19,6 @@ from lifecycle import (
     GroupPoisoned,
     Operation,
     OperationalError,
-    OperationEnd,
     Outcomes,
     ServiceContext,
     TaskDidNotComplete,
@@ -27,7 +26,7 @@ from lifecycle import (
     TaskHandle,
     open_runtime,
 )
-from lifecycle._tasks._operation import OperationOutcomes
+from lifecycle._tasks._operation import OperationEnd, OperationOutcomes
 from tests._scale import scaled
 from tests.lifecycle._task_functions import fail, forever, ignore_cancel, open_component
 

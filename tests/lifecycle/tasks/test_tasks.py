@@ -20,14 +20,13 @@ from lifecycle import (
     RuntimeHandle,
     ServiceContext,
     ShutdownReport,
-    SpawnedTask,
-    StopToken,
     TaskDidNotComplete,
     TaskGroup,
     TaskHandle,
     TaskSpawner,
     open_runtime,
 )
+from lifecycle._tasks._spawner import SpawnedTask, StopToken
 from tests._scale import scaled
 from tests.lifecycle._task_functions import fail, forever, ignore_cancel, open_component
 
