@@ -67,8 +67,8 @@ class Schedules:
             raise schedule_in_use(name)
         if len(self._entries) >= self._capacity:
             raise OperationalError(
-                f"The registry of {self._group.path!r} is full at {self._capacity} schedules. Call remove() or "
-                "clear_completed(), or increase its capacity."
+                f"The registry of {self._group.path!r} is full at {self._capacity} schedules. Call remove(), or "
+                "increase its capacity."
             )
         label = f"scheduled-driver:{name}"
         driver = self._group.spawn(schedule.run, self._group, name=label, kind="scheduled_driver")
