@@ -32,13 +32,14 @@ import os
 import time
 from contextlib import suppress
 from sqlite3 import Error as SqliteError
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias
 
 from leases._errors import LeasesError
 
 from . import _clock
 from ._database import Database
 from ._error_mapping import is_corrupt, is_full, is_locked, store_error
+from ._pacing import MAX_POLL, WatchPacing
 from ._requests import GROUP_REQUESTS
 
 if TYPE_CHECKING:
@@ -48,13 +49,8 @@ if TYPE_CHECKING:
     from ._requests import RequestQueue, SqliteRequest, WatchPosition
     from ._transaction import Transaction
 
-# All in seconds. Polling slows down in proportion to how long no watch has had a change and nothing was written.
-_MIN_POLL: Final = 0.001
-_MAX_POLL: Final = 0.05
-# After a read for the watches, the next one waits for a time per revision that it found, so a busy store is read in
-# batches. The pause ends early if the commits stop, as they do when a full channel waits for this client.
-_PAUSE_PER_REVISION: Final = 0.002
-_MAX_BUSY_PAUSE: Final = 0.02
+# All in seconds.
+# The busy pause ends early if the commits stop, as they do when a full channel waits for this client.
 _QUIET_TIME: Final = 0.004
 _MIN_LOCK_RETRY: Final = 0.0005
 _MAX_LOCK_RETRY: Final = 0.005
@@ -67,6 +63,10 @@ _MAX_WRITE_STREAK: Final = 0.05
 _STREAK_PAUSE: Final = 0.002
 
 _MANY_WATCHES: Final = 8
+
+_Outcome: TypeAlias = Literal["done", "blocked", "store_unchanged"]
+"""The result of a step's writes or reads. If a write finds the store unchanged, the parked watches need no read."""
+_Stage: TypeAlias = Literal["before_commit", "commit", "autocommit"]
 
 
 class SqliteWorker:
@@ -86,47 +86,57 @@ class SqliteWorker:
         self._cluster = ""
         self._revision: int = 0  # The parked watches are up to date as of this revision of `_cluster`.
         self._next_expiry = 0.0
-        self._changed_at = self._streak_start = self._expire_at = time.monotonic()
-        self._batch_at = 0.0  # when the watches were last read with new revisions
-        self._busy_until = 0.0
+        self._streak_start = self._retry_expiry_at = time.monotonic()
+        self._pacing = WatchPacing(time.monotonic())
         self._seems_free = False  # whether the last wait for the lock has ended because no Tenure connection held it
-        self._may_be_behind = False  # whether the watches must be read even if `has_changed` returns False
-        self._has_no_news = False  # whether the write of this step has shown that the parked watches are up to date
 
     def run(self) -> None:
         """The main function of the thread."""
         try:
             while not self._queue.closed:
-                self.step(may_pause_watches=True)
-                self._wait()
+                has_skipped_watches = self.step(may_pause_watches=True)
+                self._wait(has_skipped_watches=has_skipped_watches)
         finally:
             self.close()
 
-    def step(self, *, may_pause_watches: bool = False) -> None:
-        """Serve one group of writes, one group of reads, and all watches unless they may pause."""
-        started, self._has_no_news = time.monotonic(), False
-        write_blocked = self._serve_writes()
-        is_paused = may_pause_watches and time.monotonic() < max(self._busy_until, self._idle_until)
-        self._may_be_behind = is_paused and not self._queue.has("read")
-        read_blocked = not self._may_be_behind and self._serve_reads()
-        self.locked_since = (self.locked_since or started) if write_blocked or read_blocked else None
+    def step(self, *, may_pause_watches: bool = False) -> bool:
+        """Serve one group of writes, one group of reads, and all watches. Return whether a pause has skipped those."""
+        began = time.monotonic()
+        writes = self._serve_writes()
+        is_paused = may_pause_watches and time.monotonic() < self._pause_end()
+        skips_watches = is_paused and not self._queue.has("read")  # A read takes a snapshot anyway.
+        reads = "done" if skips_watches else self._serve_reads(is_store_unchanged=writes == "store_unchanged")
+        self.locked_since = (self.locked_since or began) if "blocked" in (writes, reads) else None
+        return skips_watches
 
     def close(self) -> None:
         """Close the file."""
         if self._database is not None:
             self._database.close()
 
-    def _wait(self) -> None:
+    def _open(self) -> Database:
+        if self._corruption is not None:  # Writing to a corrupt file could spread the damage.
+            raise store_error(self._corruption, self._uid, "open")
+        if self._database is None:
+            self._database = Database(self._path, self._uid)
+        return self._database
+
+    # -- between steps
+
+    def _wait(self, *, has_skipped_watches: bool) -> None:
         queue, now = self._queue, time.monotonic()
         if self.locked_since is not None:
             # Parked watches are read only in a step.
-            self._wait_for_lock(self.locked_since, until=now + (_MAX_LOCK_RETRY if queue.parked else _MAX_POLL))
+            self._wait_for_lock(self.locked_since, until=now + (_MAX_LOCK_RETRY if queue.parked else MAX_POLL))
         elif queue.has("write") or queue.has("read"):
             if now - self._streak_start < _MAX_WRITE_STREAK:
                 return
             time.sleep(_STREAK_PAUSE)
         elif queue.has("watch") or queue.parked:
-            self._poll()
+            with suppress(SqliteError):  # The next step reports it.
+                has_found_work = self._wait_out_pause()
+                if not (has_found_work or has_skipped_watches):
+                    self._poll()
         else:
             queue.wait(None)
         self._streak_start = time.monotonic()
@@ -141,63 +151,58 @@ class SqliteWorker:
                 return
             self._seems_free = not database.has_tenure_writer()
 
-    def _poll(self) -> None:
-        """Sleep until there is a request, a commit by another process, or an expired lease."""
-        queue, database = self._queue, self._database
-        with suppress(SqliteError):  # The next step reports it.
-            if self._wait_for_end_of_pause() or self._may_be_behind:
-                return
-            listener = database and database.listener
-            while not (queue.wait_or_listen(_MAX_POLL, listener) if listener else queue.wait(self._poll_interval())):
-                if database is None or database.has_changed() or _clock.uptime() >= self._next_expiry:
-                    return
-                self.checked_at = time.monotonic()
+    def _pause_end(self) -> float:
+        return self._pacing.pause_end(has_new_watch=self._queue.has("watch"))
 
-    def _poll_interval(self) -> float:
-        return min(max((time.monotonic() - self._changed_at) / 10, _MIN_POLL), _MAX_POLL)
+    def _wait_out_pause(self) -> bool:
+        """Sleep until a request comes or the watches may be read again. Return whether it saw a request or a commit.
 
-    def _wait_for_end_of_pause(self) -> bool:
-        """Sleep until the watches may be read again. Return True if a request comes first."""
-        while (left := max(self._busy_until, idle_until := self._idle_until) - time.monotonic()) > 0:
-            ends_when_quiet = left > _QUIET_TIME and self._busy_until > idle_until
+        `Database.has_changed` reports each commit only once, so `_poll` would miss one that was seen here.
+        """
+        has_seen_commit = False
+        while (left := (end := self._pause_end()) - time.monotonic()) > 0:
+            ends_when_quiet = end == self._pacing.busy_until and left > _QUIET_TIME
             if self._queue.wait(_QUIET_TIME if ends_when_quiet else left):
                 return True
             if ends_when_quiet:
                 if self._database is not None and self._database.has_changed():
-                    self._may_be_behind = True
+                    has_seen_commit = True
                 else:
-                    self._busy_until = 0.0
-        return False
+                    self._pacing.busy_until = 0.0
+        return has_seen_commit
 
-    @property
-    def _idle_until(self) -> float:
-        """The end of the pause that keeps an idle client from waking up for each commit of its busy neighbors."""
-        if self._queue.has("watch"):
-            return 0.0
-        return self._batch_at + min((self._batch_at - self._changed_at) / 10, _MAX_POLL)
+    def _poll(self) -> None:
+        """Sleep until there is a request, a commit by another process, or an expired lease."""
+        database = self._database
+        listener = None if database is None else database.listener
+        while True:
+            if listener is None:
+                has_request = self._queue.wait(self._pacing.poll_interval(time.monotonic()))
+            else:
+                has_request = self._queue.wait_or_listen(MAX_POLL, listener)
+            if has_request or database is None or database.has_changed() or _clock.uptime() >= self._next_expiry:
+                return
+            self.checked_at = time.monotonic()
 
-    def _open(self) -> Database:
-        if self._corruption is not None:  # Writing to a corrupt file could spread the damage.
-            raise store_error(self._corruption, self._uid, "open")
-        if self._database is None:
-            self._database = Database(self._path, self._uid)
-        return self._database
+    # -- writes
 
-    def _serve_writes(self) -> bool:
-        """Commit one group of writes with one fsync. Return whether a lock prevented it."""
+    def _serve_writes(self) -> _Outcome:
+        """Commit one group of writes with one fsync."""
         if not self._queue.has("write"):
-            return False
+            return "done"
         group: list[SqliteRequest[Any]] = []
-        single: SqliteRequest[Any] | None = None
-        committing = False
+        stage: _Stage = "before_commit"
+        outcome: _Outcome = "done"
         try:
             database = self._open()
             database.prepare_write()
-            # A lone statement is its own transaction, which saves the BEGIN and the COMMIT.
+            # A lone statement is its own transaction, which saves the BEGIN and the COMMIT. But it leaves the queue
+            # before it has the lock.
             is_probably_free = self.locked_since is None or self._seems_free
-            if is_probably_free and (single := self._queue.take_statement()) and single.statement:
-                group, committing = [single], True
-                single.result = database.autocommit(*single.statement)
+            lone = self._queue.take_statement() if is_probably_free else None
+            if lone is not None and lone.statement is not None:
+                group, stage = [lone], "autocommit"
+                lone.result = database.autocommit(*lone.statement)
             else:
                 is_durable = self._queue.has_durable_write()
                 with database.transaction(write=True, is_durable=is_durable) as transaction:
@@ -207,67 +212,83 @@ class SqliteWorker:
                         transaction.clean_up()
                     for request in group:
                         _run(request, transaction)
-                    committing = True
+                    stage = "commit"
                     transaction.commit()
-                if self._is_known(transaction):
-                    self._has_no_news, self.checked_at = True, time.monotonic()
+                if self._is_store_unchanged(transaction):
+                    outcome, self.checked_at = "store_unchanged", time.monotonic()
         except Exception as error:
-            if is_locked(error) and (single or not group):
-                self._fail(self._queue.retry_alone(group) if single else (), error)
-                return True
-            if is_full(error) and self._database is not None:
-                with suppress(SqliteError, OSError, LeasesError):
-                    self._database.checkpoint()
-            if len(group) > 1 and (is_full(error) or not committing):
-                # One oversized put must not fail the lease renewals in its group.
-                group = self._queue.retry_alone(group)
-            else:
-                group = group or self._queue.take("write")
-            self._fail(group, error, committing=committing)
-        else:
-            self._queue.complete(group)
-            # Renewals and heartbeats alone must not keep the polling fast.
-            if group and group[0].operation != "keep_alive" and group[0].is_durable:
-                self._changed_at = time.monotonic()
-        return False
+            return self._retry_or_fail(group, stage, error)
+        self._queue.complete(group)
+        # Renewals and heartbeats alone must not keep the polling fast.
+        if group and group[0].operation != "keep_alive" and group[0].is_durable:
+            self._pacing.active_at = time.monotonic()
+        return outcome
 
-    def _is_known(self, transaction: Transaction) -> bool:
+    def _retry_or_fail(self, group: list[SqliteRequest[Any]], stage: _Stage, error: Exception) -> _Outcome:
+        """Requeue the requests of a failed write if that is safe and may help, and otherwise fail them."""
+        if is_locked(error) and not group:  # The requests are still queued.
+            return "blocked"
+        if is_locked(error) and stage == "autocommit":
+            refused = self._queue.retry_alone(group)
+            self._fail(refused, error)
+            return "blocked"
+        if is_full(error) and self._database is not None:
+            with suppress(SqliteError, OSError, LeasesError):
+                self._database.checkpoint()
+        is_rolled_back = stage == "before_commit" or is_full(error)
+        if len(group) > 1 and is_rolled_back:  # One oversized put must not fail the lease renewals in its group.
+            refused = self._queue.retry_alone(group)
+        else:  # If the error came before any request was taken, it fails those that were next.
+            refused = group or self._queue.take("write")
+        self._fail(refused, error, committing=stage != "before_commit")
+        return "done"
+
+    def _is_store_unchanged(self, transaction: Transaction) -> bool:
         """Return whether a transaction has found and left the keys and leases as `_serve_reads` last saw them."""
         state = transaction.cluster, transaction.keys.revision, transaction.next_expiry
         is_same = state == (self._cluster, self._revision, self._next_expiry)
         return is_same and not (transaction.has_changes or transaction.has_expired_leases)
 
-    def _serve_reads(self) -> bool:
-        """Serve reads and watches from one snapshot. Return whether a lock prevented it."""
-        if not (self._queue.has("read") or self._queue.has("watch") or (self._queue.parked and not self._has_no_news)):
-            return False
+    # -- reads and watches
+
+    def _serve_reads(self, *, is_store_unchanged: bool) -> _Outcome:
+        """Serve reads and watches from one snapshot."""
+        queue = self._queue
+        may_have_changes = bool(queue.parked) and not is_store_unchanged
+        if not (queue.has("read") or queue.has("watch") or may_have_changes):
+            return "done"
         # List the requests before taking the snapshot: a read must see every commit that preceded its call.
-        reads, watches = self._queue.peek("read")[:GROUP_REQUESTS], self._queue.peek("watch")
+        reads, watches = queue.peek("read")[:GROUP_REQUESTS], queue.peek("watch")
         try:
             database = self._open()
-            state = database.peek()
-            if state.has_expired_leases and time.monotonic() >= self._expire_at:
-                self._expire_leases(database)
-                state = database.peek()
-            self._next_expiry = state.next_expiry
-            if state.keys.revision > self._revision > 0:
-                self._batch_at, revisions = time.monotonic(), state.keys.revision - self._revision
-                self._busy_until = self._batch_at + min(revisions * _PAUSE_PER_REVISION, _MAX_BUSY_PAUSE)
-            if not self._queue.parked:
-                self._cluster, self._revision = state.cluster, state.keys.revision
+            latest = self._latest_position(database)
+            if not queue.parked:  # No watch is left at the old revision.
+                self._cluster, self._revision = latest
             positions = {(watch.position.cluster, watch.position.after) for watch in watches if watch.position}
-            if reads or {(state.cluster, state.keys.revision), *positions} != {(self._cluster, self._revision)}:
+            are_watches_current = {(self._cluster, self._revision), *positions} == {latest}
+            if reads or not are_watches_current:
                 self._read(database, reads, watches)
             else:
-                self._queue.park(watches)
+                queue.park(watches)
             self.checked_at = time.monotonic()
         except Exception as error:
             if is_locked(error):
-                return True
-            self._queue.unpark(None, self._revision)
-            watches = self._queue.peek("watch")
-            self._fail([request for request in (*reads, *watches) if self._queue.withdraw(request)], error)
-        return False
+                return "blocked"
+            queue.unpark(None, self._revision)
+            watches = queue.peek("watch")
+            self._fail([request for request in (*reads, *watches) if queue.withdraw(request)], error)
+        return "done"
+
+    def _latest_position(self, database: Database) -> tuple[str, int]:
+        """Return the store's cluster and revision, after deleting expired leases. New revisions begin a pause."""
+        state = database.peek()
+        if state.has_expired_leases and time.monotonic() >= self._retry_expiry_at:
+            self._expire_leases(database)
+            state = database.peek()
+        self._next_expiry = state.next_expiry
+        if state.keys.revision > self._revision > 0:
+            self._pacing.pause(state.keys.revision - self._revision, time.monotonic())
+        return state.cluster, state.keys.revision
 
     def _read(self, database: Database, reads: list[SqliteRequest[Any]], watches: list[SqliteRequest[Any]]) -> None:
         positions: list[tuple[WatchPosition, int]] = []
@@ -286,7 +307,7 @@ class SqliteWorker:
         self._cluster, self._revision = transaction.cluster, transaction.keys.revision
         finished = [watch for watch in watches if watch.result is not None or watch.error is not None]
         if finished:
-            self._changed_at = time.monotonic()
+            self._pacing.active_at = time.monotonic()
         self._queue.complete([request for request in (*reads, *finished) if self._queue.withdraw(request)])
         self._queue.park(watches)
 
@@ -310,7 +331,7 @@ class SqliteWorker:
             if is_corrupt(error):
                 raise
             if not is_locked(error):  # Every write runs the same cleanup and reports the error to its caller.
-                self._expire_at = time.monotonic() + _EXPIRY_RETRY
+                self._retry_expiry_at = time.monotonic() + _EXPIRY_RETRY
 
     def _fail(self, requests: Sequence[SqliteRequest[Any]], error: Exception, *, committing: bool = False) -> None:
         if is_corrupt(error):

@@ -18,6 +18,7 @@ from leases import (
     LeaseNotFound,
     OutcomeUnknown,
     Put,
+    ServerError,
     StoreClosed,
     StoreUnavailable,
     open_payloads,
@@ -50,6 +51,44 @@ async def test_queued_writes_share_one_synchronous_commit_and_fail_separately(ur
                 await trio.testing.wait_all_tasks_blocked()
         assert sorted(item.mod_revision for item in (await store.range("")).items) == list(range(2, 52))
     assert commits == [(2, "wal")]  # 2 is FULL
+
+
+async def write_as_one_group(path, *writes):
+    """Return the type of each write's error, or None."""
+    errors = [None] * len(writes)
+
+    async def run(index):
+        try:
+            await writes[index]()
+        except (ServerError, OutcomeUnknown) as error:
+            errors[index] = type(error)
+
+    async with trio.open_nursery() as nursery:
+        with write_lock(path):
+            for index in range(len(writes)):
+                nursery.start_soon(run, index)
+            await trio.testing.wait_all_tasks_blocked()
+    return errors
+
+
+async def test_a_write_that_rolls_its_group_back_fails_alone(url, path):
+    async with open_store(url) as store:
+        put = partial(store.put, "a", b"", lease=NO_LEASE)
+        invalid = partial(store.write_sql_, "write", "DELETE FROM missing", ())
+        assert await write_as_one_group(path, put, invalid, put) == [None, ServerError, None]
+        assert (await store.get("a")).version == 2
+
+
+async def test_a_group_whose_commit_fails_is_not_written_again(url, path, monkeypatch):
+    def commit(self, original=Transaction.commit):
+        original(self)
+        raise sqlite3.OperationalError("disk I/O error")
+
+    async with open_store(url) as store:
+        monkeypatch.setattr(Transaction, "commit", commit)
+        put = partial(store.put, "a", b"", lease=NO_LEASE)
+        assert await write_as_one_group(path, put, put) == [OutcomeUnknown] * 2
+        assert (await store.get("a")).version == 2
 
 
 async def test_batched_deletes_keep_their_order_and_individual_results(url):

@@ -8,7 +8,7 @@ import pytest
 import trio
 
 from leases import NO_LEASE, open_store
-from leases.sqlite import _database
+from leases.sqlite import _database, _pacing, _worker
 
 
 async def receive(stream, count):
@@ -48,6 +48,18 @@ async def test_a_watch_receives_every_commit_including_the_last(url, wakeups, pa
         async with store.watch("jobs/", after=start) as stream, trio.open_nursery() as nursery:
             nursery.start_soon(put_with_pauses, store if is_own else other, keys, pauses)
             assert await receive(stream, len(keys)) == keys
+
+
+@pytest.mark.parametrize("is_own", [False, True], ids=["other connection", "own"])
+async def test_a_commit_during_the_pause_after_an_unrelated_one_is_not_missed(url, wakeups, monkeypatch, is_own):
+    monkeypatch.setattr(_pacing, "_PAUSE_PER_REVISION", 1)
+    monkeypatch.setattr(_pacing, "_MAX_BUSY_PAUSE", 1)
+    monkeypatch.setattr(_worker, "_QUIET_TIME", 0.1)
+    async with open_store(url) as store, open_store(url) as other:
+        start = (await store.status()).revision
+        async with store.watch("jobs/", after=start) as stream, trio.open_nursery() as nursery:
+            nursery.start_soon(put_with_pauses, store if is_own else other, ["a", "b", "jobs/1"], [0.1, 0.3, 0.06])
+            assert await receive(stream, 1) == ["jobs/1"]
 
 
 async def test_a_commit_during_the_pause_after_unrelated_ones_is_not_missed(url, wakeups):
