@@ -98,6 +98,14 @@ async def test_creation_survives_a_lost_reply(shared: SharedStores, a: Process, 
         assert await channels(shared) == {str(producer.channel)}
 
 
+async def test_sole_consumer_whose_reply_is_lost_is_not_refused_by_its_own_record(a: Process, b: Process) -> None:
+    async with a.kv.producer("frames", kind="mpsc") as producer:
+        b.store.faults.next("commit", "lost_reply")
+        async with b.kv.consumer("frames") as frames:
+            await producer.put(b"0")
+            assert await consume(frames, 1) == [b"0"]
+
+
 @pytest.mark.row("channels:A60")
 @pytest.mark.parametrize("how", ["error", "cancelled"])
 async def test_unresolved_creation_does_not_delete_a_used_channel(
