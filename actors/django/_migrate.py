@@ -17,8 +17,8 @@ from actors.app._registry._imports import APPS
 from lifecycle._util._parse import environment_variable, is_postgres_url
 
 from ._databases import is_same_database, store_of
+from ._linked_stores import collect_jobs
 from ._project import configured_apps, is_testing, module_apps
-from ._sqlite_store import collect_jobs
 
 if TYPE_CHECKING:
     from actors.app import App
