@@ -45,7 +45,13 @@ MIN_BLOCK: Final = 4
 REUSE_PROBABILITY: Final = 0.75
 """The probability that a client picks a shard that already holds a block after a conflict."""
 
-_ABSENT: Final = (Total(), 0)
+
+class _Counter(NamedTuple):
+    total: Total
+    revision: int
+
+
+_ABSENT: Final = _Counter(Total(), 0)
 
 
 class CounterWrite(NamedTuple):
@@ -83,13 +89,14 @@ class CapacityTracker:
         self._lease = meta.shared_lease
         self.max_count: float = meta.capacity or inf
         self.max_size: float = meta.capacity_bytes or inf
-        self._known: dict[str, tuple[Total, int]] = {}  # each value with its revision
+        self._known: dict[str, _Counter] = {}
         self._freed: Total = Total()  # the sum over all sub-channels
         self._spare: dict[str, Total] = {}  # shards with capacity
         self._block_bytes: int = 0  # put through blocks; shards record them as negative sizes
-        self._prefixes: tuple[str, str] = (keys.freed(""), keys.spare(""))
+        self._freed_prefix = keys.freed("")
+        self._spare_prefix = keys.spare("")
         self._reserves_blocks: bool = False
-        self._has_seen: bool = False  # whether all shards are known
+        self._knows_all_shards: bool = False
         self._shard: str = self._random_shard()
 
     def _random_shard(self) -> str:
@@ -113,26 +120,26 @@ class CapacityTracker:
     def learn(self, items: Iterable[KeyValue]) -> None:
         """Update counters from stored values, ignoring outdated ones."""
         for item in items:
-            if self._known.get(item.key, _ABSENT)[1] < item.mod_revision and item.key != self._keys.freed(DEAD):
+            if self._known.get(item.key, _ABSENT).revision < item.mod_revision and item.key != self._keys.freed(DEAD):
                 self._note(item.key, read(Total, self._store, item), item.mod_revision)
 
     def replace_all(self, items: Iterable[KeyValue], revision: int) -> None:
         """Apply a complete listing of the counters at `revision`."""
-        there = {item.key: item for item in items}
+        listed = {item.key: item for item in items}
         for key, (_, written) in list(self._known.items()):
             # A listing that is older than a value it should include comes from a store that was restored.
-            if written <= revision and (key not in there or there[key].mod_revision < written):
+            if written <= revision and (key not in listed or listed[key].mod_revision < written):
                 self._drop(key)
-        self.learn(there.values())
+        self.learn(listed.values())
         self.is_stale = False
-        self._has_seen = True
+        self._knows_all_shards = True
 
     def follow(self, changes: Iterable[Change]) -> None:
         """Apply watch events."""
         for change in changes:
             if isinstance(change, Changed):
                 self.learn((change.item,))
-            elif self._known.get(change.key, _ABSENT)[1] < change.revision:
+            elif self._known.get(change.key, _ABSENT).revision < change.revision:
                 self._drop(change.key)
 
     def forget(self) -> None:
@@ -142,18 +149,17 @@ class CapacityTracker:
         self.is_stale = True
 
     def _note(self, key: str, total: Total, revision: int) -> None:
-        freed, spare = self._prefixes
-        before = self._known.get(key, _ABSENT)[0]
-        if key.startswith(freed):
+        before = self._known.get(key, _ABSENT).total
+        if key.startswith(self._freed_prefix):
             self._freed.count += total.count - before.count
             self._freed.size += total.size - before.size
-        elif key.startswith(spare):
+        elif key.startswith(self._spare_prefix):
             self._block_bytes -= total.size - before.size
             if total.count:
                 self._spare[key] = total
             else:
                 self._spare.pop(key, None)
-        self._known[key] = (total, revision)
+        self._known[key] = _Counter(total, revision)
         self.version += 1
 
     def _drop(self, key: str) -> None:
@@ -187,8 +193,8 @@ class CapacityTracker:
 
     def _unreserved(self, scope: str) -> tuple[float, float]:
         """Return the free messages and bytes outside the blocks, which are negative if the limits are exceeded."""
-        taken = self._known.get(self._keys.taken(scope), _ABSENT)[0]
-        freed = self._known.get(self._keys.freed(scope), _ABSENT)[0] if self.per_sub else self._freed
+        taken = self._known.get(self._keys.taken(scope), _ABSENT).total
+        freed = self._known.get(self._keys.freed(scope), _ABSENT).total if self.per_sub else self._freed
         return self.max_count - taken.count + freed.count, self.max_size - taken.size + freed.size
 
     def _usable_shards(self) -> Mapping[str, Total]:
@@ -202,42 +208,55 @@ class CapacityTracker:
 
     def take(self, scope: str, count: int, size: int) -> list[CounterWrite]:
         """Return the writes that reserve `count` messages and `size` bytes, which must be available."""
-        own = self._known.get(self._shard, _ABSENT)
+        own = self._known.get(self._shard, _ABSENT).total
         free = self._unreserved(scope)[0]
-        if own[0].count >= count and not self.per_sub and free >= 0 and self.max_size == inf:
-            return [self._write(self._shard, own[0].count - count, own[0].size - size)]
-        emptied = {self._shard: own[0]} if own[1] and not self.per_sub else {}
-        lacking = count - own[0].count if emptied else count
-        for shard, total in self._usable_shards().items() if lacking > free else ():
-            if shard != self._shard:
-                emptied[shard] = total
-                lacking -= total.count
-            if lacking <= free:
-                break
-        ahead = self._ahead(free - lacking)
-        taken = self._known.get(self._keys.taken(scope), _ABSENT)[0]
-        filled = self._shards_to_fill() if ahead else []
-        count += taken.count + ahead * len(filled) - sum(total.count for total in emptied.values())
-        size += taken.size - sum(total.size for total in emptied.values())
-        writes = [CounterWrite(shard, self._known[shard][1], None) for shard in emptied if shard not in filled]
-        writes += [self._write(shard, ahead, 0) for shard in filled]
-        return [self._write(self._keys.taken(scope), count, size), *writes]
+        # After a change of the limits, blocks may exceed them, which only the taken counter can prevent.
+        are_blocks_within_limits = free >= 0 and self.max_size == inf
+        if own.count >= count and are_blocks_within_limits and not self.per_sub:
+            return [self._write(self._shard, own.count - count, own.size - size)]
 
-    def _ahead(self, free: float) -> int:
+        emptied = self._blocks_to_empty(count, free)
+        added_count = count - sum(block.count for block in emptied.values())
+        added_size = size - sum(block.size for block in emptied.values())
+        block_size = self._block_size(free - added_count)
+        filled = self._shards_to_fill() if block_size else []
+        added_count += block_size * len(filled)
+
+        key = self._keys.taken(scope)
+        taken = self._known.get(key, _ABSENT).total
+        writes = [self._write(key, taken.count + added_count, taken.size + added_size)]
+        writes += [CounterWrite(shard, self._known[shard].revision, None) for shard in emptied if shard not in filled]
+        writes += [self._write(shard, block_size, 0) for shard in filled]
+        return writes
+
+    def _blocks_to_empty(self, count: int, free: float) -> dict[str, Total]:
+        """Return this client's block, and as many others as `count` messages need beyond the `free` ones."""
+        emptied: dict[str, Total] = {}
+        if self._shard in self._known and not self.per_sub:
+            emptied[self._shard] = self._known[self._shard].total
+            free += emptied[self._shard].count
+        if count > free:
+            for shard, block in self._usable_shards().items():
+                if shard != self._shard and count > free:
+                    emptied[shard] = block
+                    free += block.count
+        return emptied
+
+    def _block_size(self, free: float) -> int:
         """Return the block size to reserve. It is 0 if bytes are limited, because message sizes vary too much."""
         if not self._reserves_blocks or self.per_sub or self.max_size != inf or free == inf:
             return 0
-        ahead = int(free) // SHARDS
-        return ahead if ahead >= MIN_BLOCK else 0
+        size = int(free) // SHARDS
+        return size if size >= MIN_BLOCK else 0
 
     def _shards_to_fill(self) -> list[str]:
         """Return this client's shard and a sample of shards that are known to be empty."""
-        some = self._random.sample(range(SHARDS), self.limits.keys // 2) if self._has_seen else []
+        some = self._random.sample(range(SHARDS), self.limits.keys // 2) if self._knows_all_shards else []
         shards = [self._keys.spare(str(number)) for number in some]
         return [self._shard, *(one for one in shards if one != self._shard and one not in self._known)]
 
     def _write(self, key: str, count: int, size: int) -> CounterWrite:
-        return CounterWrite(key, self._known.get(key, _ABSENT)[1], Total(count=count, size=size))
+        return CounterWrite(key, self._known.get(key, _ABSENT).revision, Total(count=count, size=size))
 
     def action(self, write: CounterWrite) -> Action:
         """Convert a counter write to a transaction action."""
@@ -250,12 +269,12 @@ class CapacityTracker:
         for write in writes:
             if write.total is None:
                 self._drop(write.key)
-            elif self._known.get(write.key, _ABSENT)[1] < revision:
+            elif self._known.get(write.key, _ABSENT).revision < revision:
                 self._note(write.key, write.total, revision)
 
     def on_conflict(self, compares: Iterable[Compare], answers: Mapping[str, Answer]) -> bool:
         """Update the counters from a failed transaction. Return whether another client had changed them."""
-        met = False
+        has_conflict = False
         for compare in compares:
             if not compare.key.startswith(self._keys.room):
                 continue
@@ -263,17 +282,17 @@ class CapacityTracker:
             found = answer if isinstance(answer, KeyValue) else None
             if compare.operand == (found.mod_revision if found else 0):
                 continue
-            met = met or bool(compare.operand)
-            if found is None and compare.key.startswith(self._prefixes[1]):
+            has_conflict = has_conflict or bool(compare.operand)
+            if found is None and compare.key.startswith(self._spare_prefix):
                 self._drop(compare.key)
             elif found is None or found.mod_revision < cast("int", compare.operand):
                 self.forget()
                 self.was_reset = True
             else:
                 self.learn((found,))
-        if met:
+        if has_conflict:
             self._shard = self._random_shard()
-        return met
+        return has_conflict
 
     def enable_blocks(self) -> None:
         """Start reserving blocks in advance, because other clients are contending."""

@@ -100,6 +100,18 @@ def test_stale_counter_update_is_ignored() -> None:
     assert room.left("1")[0] == 11
 
 
+def test_own_block_counts_before_the_blocks_of_other_clients_are_emptied() -> None:
+    room = tracker_of(capacity=5000)
+    room.enable_blocks()
+    taken, own = writes = room.take("all", 1, 0)
+    room.committed(writes, 5)
+    assert own.total is not None
+    other = KEYS.spare("1" if own.key == KEYS.spare("0") else "0")
+    room.learn([total(taken.key, 4999, 0, revision=6), total(other, 10, 0, revision=6)])
+    assert [write.key for write in room.take("all", own.total.count + 1, 0)] == [taken.key, own.key]
+    assert [write.key for write in room.take("all", own.total.count + 2, 0)] == [taken.key, own.key, other]
+
+
 class Client:
     """A client that reserves capacity, and updates its view only on conflicts and occasional reads."""
 
