@@ -79,7 +79,7 @@ class ChannelEndpoint(Generic[E]):
     @property
     def is_closed(self) -> bool:
         """Whether it has left the channel."""
-        return self._engine.is_closed
+        return self._engine.has_left
 
     async def aclose(self) -> None:
         """Leave the channel. Calls that are waiting raise `ChannelClosed`.
@@ -89,7 +89,7 @@ class ChannelEndpoint(Generic[E]):
         continues if the caller is cancelled.
         """
         self._finalizer.detach()  # garbage collection must not interfere with the close
-        if self._actor is not None and not self._engine.is_closed:
+        if self._actor is not None and not self._engine.has_left:
             try:
                 await self._prepare_close()
             finally:  # closing continues even if the caller is cancelled
@@ -98,7 +98,7 @@ class ChannelEndpoint(Generic[E]):
             with internal_stop():
                 await self._actor.stop()
         async with self._closing:
-            if self._actor is not None and not self._engine.is_closed:  # the actor failed to close it
+            if self._actor is not None and not self._engine.has_left:  # the actor failed to close it
                 await self._engine.close("it was closed")
             if self._registration is not None:
                 self._registration.unregister()

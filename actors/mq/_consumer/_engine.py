@@ -102,7 +102,7 @@ class ConsumerEngine(EndpointEngine):
         if (deadline := self._deferred_until) is not None:
             with trio.CancelScope(shield=True), scope_until(deadline, lambda: deadline.return_by_(deadline.end)):
                 async with self._closing:
-                    if not self.is_closed:
+                    if not self.has_left:
                         await self.close("it was closed")
 
     def shut(self, reason: str) -> None:
@@ -194,7 +194,7 @@ class ConsumerEngine(EndpointEngine):
                     self.receiver.drop_feed(feed)
 
     async def _finish_last_session(self) -> None:
-        if self.is_closed:  # abandoned, so nothing is written
+        if self.has_left:  # abandoned, so nothing is written
             self._suspend("its consumer was garbage collected")
         else:
             await self._finish_session()

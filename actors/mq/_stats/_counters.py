@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 class CountedEndpoint(Protocol):
     """A producer or consumer with counters. `on_closed` is called when they are final."""
 
-    is_closed: bool
+    has_left: bool
     on_closed: Callable[[], None]
 
     def snapshot(self) -> ProducerSnapshot | ConsumerSnapshot: ...
@@ -42,7 +42,7 @@ class ClientCounters:
         """Start counting a newly opened endpoint."""
         self._engines[engine] = None
         engine.on_closed = lambda: self._ended(engine)
-        if engine.is_closed:  # it lost its lease immediately
+        if engine.has_left:  # it lost its lease immediately
             self._ended(engine)
 
     def channels(self) -> dict[str, ChannelCounters]:

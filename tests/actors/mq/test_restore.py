@@ -11,6 +11,7 @@ import trio
 
 from actors import Child, one_for_one
 from actors.mq import ChannelClosed, ChannelWorker, open_channels
+from actors.mq._channel._membership import ChannelMembership
 from actors.testing import open_test_system
 from leases import NO_LEASE, open_store
 from tests.leases._etcd import EtcdServer
@@ -138,6 +139,20 @@ async def test_producer_does_not_rejoin_another_channel_that_reuses_its_id(share
             a.store.heal()
             with pytest.raises(ChannelClosed), trio.fail_after(60):
                 await producer.put(b"job")
+
+
+async def test_channel_whose_creation_was_undone_is_created_again_with_its_settings(shared, a, b, monkeypatch):
+    async def was_undone(membership):  # Of the real stores, only PostgreSQL can show that.
+        return True
+
+    monkeypatch.setattr(ChannelMembership, "was_undone", was_undone)
+    backup = MemoryBackup(shared.store)
+    async with b.kv.producer("jobs", retention=600, capacity=3):
+        producer = await a.kv.open_producer("jobs")
+    async with producer:
+        backup.restore("compacted")
+        await trio.sleep(10)
+        await assert_capacity(producer, 3)
 
 
 async def work_through_restore(store, back_up, restore):

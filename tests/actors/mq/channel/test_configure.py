@@ -9,7 +9,7 @@ import pytest
 import trio
 
 from actors import Backoff, Child, RestartLimitExceeded, one_for_one
-from actors.mq import ChannelDiffers, ChannelNotFound, ChannelWorker, PayloadTooLarge, SettingRefused
+from actors.mq import ChannelClosed, ChannelDiffers, ChannelNotFound, ChannelWorker, PayloadTooLarge, SettingRefused
 from actors.testing import open_test_system
 from leases import LeasesError
 
@@ -156,6 +156,24 @@ async def test_running_members_adopt_ttl_without_redelivery(shared, a, b, caplog
         assert [await member_ttl(shared, one.member) for one in (producer, consumer)] == [ttl, ttl]
         assert (await stored(a)).retention == retention
     assert "not written" not in caplog.text
+
+
+async def test_idle_consumer_replaces_its_member_although_the_first_join_fails(a, b):
+    async with a.kv.consumer("jobs") as consumer:
+        old = consumer.member
+        a.store.faults.next("grant", "error")
+        await b.kv.configure("jobs", ttl=60)
+        await trio.sleep(20)
+        assert [one.member for one in (await b.kv.channel("jobs")).consumers] == [consumer.member] != [old]
+
+
+async def test_consumer_that_has_rejoined_can_still_be_evicted(shared, a, b):
+    async with a.kv.consumer("jobs") as consumer:
+        await b.kv.configure("jobs", ttl=60)
+        await trio.sleep(20)
+        assert await shared.store.delete(keys_of(consumer).consumer(consumer.member))
+        with pytest.raises(ChannelClosed, match="member record is gone"), trio.fail_after(20):
+            await consumer.get()
 
 
 @pytest.mark.parametrize(
