@@ -88,6 +88,22 @@ async def test_streaming_handler_ends_when_its_client_closes_and_the_next_messag
     assert (made[0].messages, trio.current_time()) == ([("follow", False), ("next", False)], 10)
 
 
+async def test_write_that_fails_in_started_does_not_end_the_first_handler(system):
+    class Greeting(Echo):
+        async def started(self):
+            for _ in range(2):
+                await self.write("hello")
+                await trio.sleep(1)
+
+        async def received(self, message):
+            self.messages.append((message, self.context.stopping))
+
+    client = await open_raw(await listen(system, [], Greeting, made := []))
+    await client.send(frame(TEXT, b"first") + frame(TEXT, b"second") + frame(CLOSE))
+    await made[0].context.ref.wait_stopped()
+    assert made[0].messages == [("first", False), ("second", False)]
+
+
 async def test_push_after_the_close_does_not_lose_a_stashed_message(system):
     class Gated(Echo):
         async def received(self, message):

@@ -140,6 +140,20 @@ async def test_started_decides_before_the_upgrade(autojump_clock, action, status
         assert (client.status, await client.read_all(), made[0].messages) == (status, frames, [])
 
 
+@pytest.mark.parametrize(("cause", "status"), [("own stop", 403), ("idle_timeout", 503), ("server stop", 503)])
+async def test_status_of_an_actor_that_ends_in_started_says_whether_to_try_again(system, nursery, cause, status):
+    class Slow(Echo):
+        async def started(self):
+            if cause == "server stop":
+                nursery.start_soon(server.ref.drain)
+            await trio.sleep(15 if cause == "idle_timeout" else 1)
+            if cause == "own stop":
+                self.context.stop()
+
+    server = await listen(system, [], Slow, idle_timeout=10, one_way=True)
+    assert (await open_raw(server)).status == status
+
+
 @pytest.mark.parametrize(("proposed", "is_confirmed"), [("a, chat.v1", True), ("chat", False)])
 async def test_subprotocol_is_confirmed_only_if_proposed(system, proposed, is_confirmed):
     class Chat(Echo):
