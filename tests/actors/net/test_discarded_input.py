@@ -9,6 +9,7 @@ import pytest
 import trio
 import trio.testing
 
+from actors import open_system
 from actors.net import listen
 from actors.testing import open_test_system
 from tests.actors.net._clients import (
@@ -16,6 +17,7 @@ from tests.actors.net._clients import (
     Recorder,
     assert_served,
     connect,
+    connect_unbuffered,
     read_all,
     warnings_of,
 )
@@ -73,6 +75,23 @@ async def test_own_stop_discards_input_without_a_warning(autojump_clock, caplog,
         await (client := connect(await listen(system, [], Quitting, one_way=one_way))).send_all(b"quit\nmore\n")
         await trio.sleep(seconds)
     assert (await read_all(client), warnings_of(caplog)) == (b"", [])
+
+
+@pytest.mark.actor_system(unread_failures=LookupError)
+async def test_client_that_is_lost_after_its_actor_has_crashed_is_not_logged_too(autojump_clock, caplog):
+    class Crashing(Echo):
+        async def received(self, line):
+            await self.write(b"unread\n")
+            raise LookupError(line)
+
+    async with open_system() as system:
+        client = connect_unbuffered(await listen(system, [], Crashing))
+        await client.send_all(b"first\nsecond\n")
+        await trio.sleep(1)
+        await client.aclose()
+        await trio.sleep(1)
+    assert "LookupError" in caplog.text
+    assert "lost a client" not in caplog.text
 
 
 async def test_input_of_clients_that_were_not_yet_accepted_is_logged(caplog):
