@@ -14,7 +14,7 @@ import trio.testing
 
 from actors._job_table import _values
 from actors._job_table._open import open_job_store
-from actors._job_table._postgres import _cleanup, _floors, _insert
+from actors._job_table._postgres import _cleanup, _floors, _insert, _worker_routines
 from actors._job_table._postgres._blocking import BlockingPostgres
 from actors._job_table._postgres._hints import WINDOW
 from actors._job_table._values import Failure, QueueDeclaration, State, WorkerDeclaration
@@ -277,6 +277,40 @@ async def test_claims_keep_their_order_above_the_floors(table, worker, monkeypat
         expected = (await table.listed(State.READY))[: (count := choose.randint(1, 4))]
         running += (claimed := await worker.claim(count))
         assert ids(claimed) == expected
+
+
+async def test_no_floor_passes_the_jobs_of_a_paused_queue(table, worker, monkeypatch):
+    monkeypatch.setattr(_floors, "MARGIN", 0.0)
+    await table.add("a")
+    for is_paused, expected in (True, []), (False, ["a"]):
+        await table.jobs.control.set_paused("q", LARGE, is_paused=is_paused)
+        assert ids(await worker.claim()) == expected
+
+
+async def test_no_floor_passes_the_jobs_that_do_not_fit_into_a_reply(table, worker, monkeypatch):
+    limit = str(_worker_routines.MAX_CLAIM_BYTES)
+    [(definition,)] = await table.sql(
+        "SELECT pg_get_functiondef(oid) FROM pg_proc "
+        f"WHERE pronamespace = current_schema()::regnamespace AND prosrc LIKE '%budget := {limit}%'"
+    )
+    await table.sql(definition.replace(limit, "1000"))
+    monkeypatch.setattr(_worker_routines, "MAX_CLAIM_BYTES", 1000)
+    monkeypatch.setattr(_floors, "MARGIN", 0.0)
+    await table.add("a", "b", arguments=bytes(1000))
+    assert [ids(await worker.claim()) for _ in range(2)] == [["a"], ["b"]]
+
+
+async def test_a_join_discards_the_floors_although_a_survey_is_under_way(table, worker, monkeypatch):
+    async def join_before_the_reply(operation, *args, write=table.jobs.write, **options):
+        reply = await write(operation, *args, **options)
+        if operation == "survey":
+            await add_late(table, "rolled back", HOUR)  # like a job whose claim had an unknown outcome
+            await worker.join()
+        return reply
+
+    monkeypatch.setattr(table.jobs, "write", join_before_the_reply)
+    await worker.session.survey()
+    assert ids(await worker.claim()) == ["rolled back"]
 
 
 async def test_a_job_that_another_worker_promotes_long_after_its_time_is_found(table, worker, mock_clock, monkeypatch):
