@@ -71,6 +71,7 @@ class _Call:
         self.is_write = is_write
         self.is_small = len(jobs) == 1 and len(jobs[0].arguments) <= MAX_STATEMENT_BYTES
         self.result: Inserted | LeasesError | None = None
+        """None until the call has ended. For a `function`, success is an empty `Inserted`."""
         self.value: Any = None
         """What `function` has returned."""
 
@@ -90,7 +91,8 @@ class BlockingSqlite:
         self._open: tuple[Database, sqlite3.Connection] | None = None
         self._is_closed = False
         self._has_connected = False
-        self._is_writing = False
+        self._is_in_call = False
+        """Whether a call has the connection. Only a signal handler in the same thread can get the lock meanwhile."""
         self._was_interrupted = False
         self._streak_start = self._written_at = 0.0
 
@@ -143,7 +145,7 @@ class BlockingSqlite:
     def close(self) -> None:
         with self._lock:
             self._is_closed = True
-            if not self._is_writing:
+            if not self._is_in_call:
                 self._disconnect()
 
     def hold_for_fork(self) -> Callable[[], object]:
@@ -152,7 +154,7 @@ class BlockingSqlite:
             self._lock.release()
 
         self._lock.acquire()
-        if not self._is_writing:
+        if not self._is_in_call:
             self._disconnect()  # SQLite's locks do not survive a fork.
         return release
 
@@ -166,39 +168,41 @@ class BlockingSqlite:
 
     def _try(self, call: _Call) -> None:
         """Set the result of a call, unless it must try again."""
-        if self._is_writing:
+        if self._is_in_call:
             self._interrupt(call)
             return
-        was_open, keep = self._open is not None, False
+        was_open, stays_open = self._open is not None, False
         try:
-            self._is_writing = True
-            self._write(call)
-            keep = not isinstance(call.result, LeasesError)
+            self._is_in_call = True
+            self._execute(call)
+            stays_open = not isinstance(call.result, LeasesError)
             if was_open and isinstance(call.result, NotAStore):  # The file may have been replaced since the last call.
                 call.result = None
         finally:
             try:
-                if not keep or self._was_interrupted or self._is_closed:
+                if not stays_open or self._was_interrupted or self._is_closed:
                     self._disconnect()
             finally:
-                self._is_writing = self._was_interrupted = False
+                self._is_in_call = self._was_interrupted = False
 
     def _interrupt(self, call: _Call) -> None:
+        """Make the call of a signal handler, and force the interrupted call to start again."""
         if self._open is None:  # The other call is about to connect, or has just disconnected.
             try:
-                return self._write(call)
+                return self._execute(call)
             finally:
                 self._disconnect()
         _, connection = self._open
         try:
             connection.set_authorizer(None)
             connection.rollback()
-            self._write(call)
+            self._execute(call)
         finally:
             self._was_interrupted = True
             connection.set_authorizer(_deny)
 
-    def _write(self, call: _Call) -> None:
+    def _execute(self, call: _Call) -> None:
+        """Make a call, together with the small inserts of waiting threads if it is one too, and set their results."""
         group, committing = [call], False
         try:
             database = self._connect()
@@ -206,6 +210,7 @@ class BlockingSqlite:
                 database.prepare_write()
             if call.is_small and self._waiting:
                 group += [each for each in [*self._waiting] if each.is_small and each.result is None][:_MAX_GROUP]
+            # A lone job first tries a single statement, which commits by itself, but may decline to store it.
             now, jobs, committing = time.time(), call.jobs, True
             if len(group) == len(jobs) == 1 and database.autocommit(*insert_statement(self._app, jobs[0], now, now)):
                 results = [Inserted([jobs[0].id])]
@@ -213,29 +218,35 @@ class BlockingSqlite:
                 committing = False
                 with database.transaction(write=call.is_write) as transaction:
                     results = transaction.run_sql(self._apply, (group,))
-                    if committing := call.is_write:
+                    if call.is_write:
+                        committing = True
                         transaction.commit()
         except (sqlite3.Error, OSError, LeasesError) as error:
             if isinstance(error, OSError) and error.errno is None:  # such as the TimeoutError of a signal handler
                 raise
-            code = getattr(error, "sqlite_errorcode", 0) & 0xFF
-            committing = committing and code not in _REFUSALS
-            if not is_locked(error) and not (self._was_interrupted and code == sqlite3.SQLITE_AUTH):
-                for each in group if committing else [call]:
-                    each.result = store_error(error, self.uid, call.operation, committing=committing)
+            self._fail(group, error, committing=committing)
         except BaseException:
-            for each in group[1:] if committing else ():
-                each.result = OutcomeUnknown(self.uid, "enqueue", "the thread that stored it was interrupted")
+            if committing:
+                for each in group[1:]:
+                    each.result = OutcomeUnknown(self.uid, "enqueue", "the thread that stored it was interrupted")
             raise
         else:
-            has_stored = False
             for each, result in zip(group, results, strict=True):
                 each.result = result
-                has_stored = has_stored or not result.full_queue
             if call.is_write:
-                if has_stored:
+                if not all(result.full_queue for result in results):
                     send_signal(self._url.path)
                 self._written_at = time.monotonic()
+
+    def _fail(self, group: list[_Call], error: Exception, *, committing: bool) -> None:
+        """Give the error to the first call, or to all if they may be stored. A call without a result tries again."""
+        code = getattr(error, "sqlite_errorcode", 0) & 0xFF
+        was_denied_by_handler = self._was_interrupted and code == sqlite3.SQLITE_AUTH
+        if is_locked(error) or was_denied_by_handler:
+            return
+        may_be_stored = committing and code not in _REFUSALS
+        for each in group if may_be_stored else group[:1]:
+            each.result = store_error(error, self.uid, group[0].operation, committing=may_be_stored)
 
     def _apply(self, connection: sqlite3.Connection, calls: list[_Call]) -> list[Inserted]:
         tx = begin(connection, self.uid, self._app)
