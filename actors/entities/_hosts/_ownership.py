@@ -70,6 +70,8 @@ LONG_TURN: Final = 0.5
 """A turn of this length postpones rebalancing, because a drain stalls the other keys of its partition."""
 LEAVE_TIMEOUT: Final = 2.0
 
+_NEVER_OWNED: Final = (0, "")
+
 
 @final
 class Ownership:
@@ -88,8 +90,11 @@ class Ownership:
         self._interval = min(record.ttl / 5, MAX_RENEWAL_INTERVAL)
         self._settles_at = trio.current_time() + SETTLING_TIME
         self._sent_at = self._renewed_at = self._host_lost_at = -inf
-        self._others: dict[str, Host] | None = None
+        self._has_view = False
+        """Whether a renewal has succeeded, and so has filled the next two."""
+        self._others: dict[str, Host] = {}
         self._owners: Mapping[str, tuple[int, str]] = {}
+        """The epoch and the host of each partition."""
         self._unserved = UnservedTypes(self._context, self._partitions.must_renew.set)
         self._is_moving = False
         """Whether a partition is draining, or a request is waiting for one."""
@@ -107,14 +112,14 @@ class Ownership:
         with self._scope:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._watch_memory_store)
-                head_start = HeadStart(self._context, self._partitions, lambda: self._others or {})
+                head_start = HeadStart(self._context, self._partitions, lambda: self._others)
                 await nursery.start(head_start.run)
                 await self._renew_until_stable()
                 if self._context.store_error is not None:  # A mistake in the set-up must not look like an outage.
                     raise self._context.store_error
                 task_status.started()
                 while True:
-                    self._unserved.update(nursery, self._owners, (self._others or {}).values())
+                    self._unserved.update(nursery, self._owners, self._others.values())
                     await self._pause()
                     await self._renew_until_stable()
 
@@ -144,7 +149,7 @@ class Ownership:
             self._partitions.must_renew.set()
 
     async def _pause(self) -> None:
-        partitions, others = self._partitions, self._others or {}
+        partitions, others = self._partitions, self._others
         if partitions.failures:
             with trio.move_on_at(self._sent_at + self._interval):  # Others may be counting the TTL again already.
                 await self._context.back_off(partitions.failures)
@@ -189,7 +194,11 @@ class Ownership:
                 context.store_problem, partitions.failures = "", 0
                 context.store_succeeded("renew the ownership of entity partitions")
             self._renewed_at, partitions.valid_until = trio.current_time(), self._sent_at + self._record.ttl
-            self._apply(renewal, owners, elapsed, was_blocked)
+            context.store_error = None
+            self._follow_hosts(renewal, owners, elapsed)
+            have_peers_changed = self._peers.update(self._others)
+            if have_peers_changed or owners.partitions != self._owners or renewal.moves:
+                self._follow_partitions(renewal, owners, was_blocked=was_blocked)
         partitions.is_store_slow = False
         partitions.renewed.unpark_all()
         return not partitions.failures
@@ -202,25 +211,27 @@ class Ownership:
             self._partitions.is_store_slow = trio.current_time() < scope.deadline + self._interval
             return await self._context.store.renew(renewal)
 
-    def _apply(self, renewal: Renewal, owners: Owners, elapsed: float | None, was_blocked: bool) -> None:
-        context, partitions, me = self._context, self._partitions, self._context.host_id
-        context.store_error = None
-        before, self._others = self._others, observe(self._others, owners, elapsed)
-        self._others.pop(me, None)
-        for host in (before or {}).values():
-            if host.id not in self._others and not host.is_responsive:
+    def _follow_hosts(self, renewal: Renewal, owners: Owners, elapsed: float | None) -> None:
+        before = self._others
+        self._others = observe(before if self._has_view else None, owners, elapsed)
+        self._others.pop(self._context.host_id, None)
+        self._has_view = True
+        for host in [host for host in before.values() if host.id not in self._others]:
+            if not host.is_responsive:
                 self._host_lost_at = trio.current_time()
-            if host.id in renewal.evict and host.id not in self._others:
+            if host.id in renewal.evict:
                 text = "Host %s has not renewed its entity partitions for %g s. Taking them over."
-                context.log.warning(host.id, text, host.record.node, host.record.ttl)
-        if not self._peers.update(self._others) and owners.partitions == self._owners and not renewal.moves:
-            return
+                self._context.log.warning(host.id, text, host.record.node, host.record.ttl)
+
+    def _follow_partitions(self, renewal: Renewal, owners: Owners, *, was_blocked: bool) -> None:
+        """Close the partitions that this host has lost, open those that it has obtained, and route the rest."""
+        context, partitions, me = self._context, self._partitions, self._context.host_id
         self._owners = owners.partitions
         lost = [each for name, each in partitions.open.items() if self._owners.get(name) != (each.epoch, me)]
         partitions.lose(lost, was_blocked=was_blocked)
         head_start_until = self._head_start_end() if renewal.moves else -inf
         for name, (expected, successor) in renewal.moves.items():
-            epoch, owner = self._owners.get(name, (0, ""))
+            epoch, owner = self._owners.get(name, _NEVER_OWNED)
             # An unchanged epoch means that the move was not applied, and old commits could still use that epoch.
             if successor == owner == me and epoch not in (0, expected):
                 partitions.add(name, epoch, head_start_until)
@@ -245,30 +256,35 @@ class Ownership:
     def _plan(self) -> Renewal:
         """Start and call off drains, and return the changes to make in the store."""
         context, partitions, me = self._context, self._partitions, self._context.host_id
-        expired = {host.id: host.stamp for host in (self._others or {}).values() if host.silence >= host.record.ttl}
-        others = {host.id: host for host in (self._others or {}).values() if host.id not in expired}
+        expired = {host.id: host.stamp for host in self._others.values() if host.silence >= host.record.ttl}
+        others = {host.id: host for host in self._others.values() if host.id not in expired}
         waiting, linked = self._router.waiting(), self._peers.linked()
         self._is_moving = bool(waiting)
-        self._record = record = self._describe(waiting, others)
+        self._record = self._next_record(waiting, others)
         moves = self._unserved.moves(self._owners, others)
-        for kind in context.kinds if self._others is not None else ():
-            placement = Placement(Host(me, 0, record, 0), others.values(), kind, linked)
+        for kind in context.kinds if self._has_view else ():
+            placement = Placement(Host(me, 0, self._record, 0), others.values(), kind, linked)
             for name in partitions_of(kind, context.settings.partitions):
-                if name in partitions.open and (others or partitions.open[name].draining_since != inf):
-                    self._drain_or_resume(partitions.open[name], placement)
-                epoch, owner = self._owners.get(name, (0, ""))
+                partition = partitions.open.get(name)
+                if partition is not None and (others or partition.draining_since != inf):
+                    self._drain_or_resume(partition, placement)  # This may close it.
+                epoch, owner = self._owners.get(name, _NEVER_OWNED)
                 if name in partitions.open or owner in others:
                     continue
-                if owner == me:
-                    is_free_to_go = name in partitions.drained or name not in waiting
-                    moves[name] = epoch, (is_free_to_go and self._successor(name, placement)) or me
+                if owner == me:  # It is closed, so it needs a new epoch even if it stays here.
+                    may_hand_over = name in partitions.drained or name not in waiting
+                    successor = self._successor(name, placement) if may_hand_over else ""
+                    moves[name] = epoch, successor or me
                 elif name in waiting or placement.heir(name) == me:
                     moves[name] = epoch, me
         partitions.drained -= {name for name in partitions.drained if self._owners[name][1] != me}
-        return Renewal(me, msgspec.json.encode(record).decode(), expired, moves)
+        return Renewal(me, msgspec.json.encode(self._record).decode(), expired, moves)
 
     def _successor(self, name: str, placement: Placement) -> str:
-        return placement.requester(name) or (placement.heir if self._record.is_leaving else placement.share)(name)
+        """Return the host that should get a partition of this one, or an empty string."""
+        if requester := placement.requester(name):
+            return requester
+        return placement.heir(name) if self._record.is_leaving else placement.share(name)
 
     def _drain_or_resume(self, partition: Partition, placement: Placement) -> None:
         is_optional = not self._record.is_leaving and not placement.requester(partition.name)
@@ -282,33 +298,43 @@ class Ownership:
             self._router.flush()
             self._on_serving()
 
-    def _describe(self, waiting: Mapping[str, Collection[EntityId]], others: Mapping[str, Host]) -> HostRecord:
+    def _next_record(self, waiting: Mapping[str, Collection[EntityId]], others: Mapping[str, Host]) -> HostRecord:
         """Return this host's record. If its turns and those of others need each other's partitions, roll one back."""
-        context, unreachable = self._context, self._peers.unreachable()
-        needs = tuple(name for name in sorted(waiting) if self._owners.get(name, (0, ""))[1] in unreachable)
+        unreachable = self._peers.unreachable()
+        needs = tuple(name for name in sorted(waiting) if self._owners.get(name, _NEVER_OWNED)[1] in unreachable)
         owners = {self._owners[name][1] for name in needs}
-        for host in [host for host in others.values() if host.id in owners and host.silence < LINK_TIMEOUT]:
-            text = (
-                "Cannot connect to entity host %s, so this process asks it for the partitions that it needs. That is "
-                "slow.%s"
-            )
-            setting = "set TENURE_ADDRESS and TENURE_TOKEN" if context.bridge else "pass cluster= to open_entities()"
-            advice = f" For processes on different machines or of different users, {setting}."
-            context.log.warning("unreachable", text, host.record.node, "" if self._record.cluster else advice)
-        callers = [(partition_of(*e, context.settings.partitions), name, e) for name in needs for e in waiting[name]]
-        callers = [each for each in callers if each[0] in self._partitions.open]
-        waits = {(held, needed) for held, needed, _ in callers}
+        for host in others.values():
+            if host.id in owners and host.silence < LINK_TIMEOUT:
+                self._warn_of_missing_link(host)
+        waits = self._break_deadlocks({name: waiting[name] for name in needs}, others)
+        is_settled, is_leaving = trio.current_time() >= self._settles_at, self._partitions.is_leaving
+        return replace(self._record, is_settled=is_settled, is_leaving=is_leaving, needs=needs, waits=waits)
+
+    def _warn_of_missing_link(self, host: Host) -> None:
+        text = (
+            "Cannot connect to entity host %s, so this process asks it for the partitions that it needs. That is "
+            "slow.%s"
+        )
+        setting = "set TENURE_ADDRESS and TENURE_TOKEN" if self._context.bridge else "pass cluster= to open_entities()"
+        advice = f" For processes on different machines or of different users, {setting}."
+        self._context.log.warning("unreachable", text, host.record.node, "" if self._record.cluster else advice)
+
+    def _break_deadlocks(
+        self, callers: Mapping[str, Collection[EntityId]], others: Mapping[str, Host]
+    ) -> tuple[tuple[str, str], ...]:
+        """Roll back those `callers` of each needed partition that close a cycle. Return the `waits` of the rest."""
+        turns = [
+            (held, needed, entity)
+            for needed, entities in callers.items()
+            for entity in entities
+            if (held := partition_of(*entity, self._context.settings.partitions)) in self._partitions.open
+        ]
+        waits = {(held, needed) for held, needed, _ in turns}
         all_waits = waits.union(*(host.record.waits for host in others.values()))
         deadlocked = {wait for wait in waits if closes_cycle(*wait, all_waits)}
-        for held, needed, entity in callers:
+        for held, needed, entity in turns:
             if (held, needed) in deadlocked:
                 text = "Rolling back a turn in %s that needs %s, whose owner needs this partition and has no link."
-                context.log.warning("deadlock", text, held, needed)
+                self._context.log.warning("deadlock", text, held, needed)
                 self._local.discard(entity)
-        return replace(
-            self._record,
-            is_settled=trio.current_time() >= self._settles_at,
-            is_leaving=self._partitions.is_leaving,
-            needs=needs,
-            waits=tuple(sorted(waits - deadlocked)),
-        )
+        return tuple(sorted(waits - deadlocked))

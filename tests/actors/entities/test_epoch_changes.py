@@ -8,8 +8,10 @@ import trio
 from actors.entities._stores._memory import MemoryEntityClient
 from actors.node import NotDelivered
 from leases import StoreFull
+from lifecycle._util._struct import replace
 
 from ._journal import Journal, Script, Write, in_order, read
+from ._servers import TTL
 from .conftest import fence
 
 
@@ -35,6 +37,54 @@ async def test_outbox_message_read_before_a_takeover_is_not_applied_twice(autoju
         released.set()
         await trio.sleep(2)
         assert await read(old, "b") == ["once"]
+
+
+async def test_partition_stays_closed_until_the_store_issues_a_new_epoch(autojump_clock, serve, monkeypatch):
+    async def skip_moves(client, renewal, renew=MemoryEntityClient.renew):
+        await trio.sleep(0.1)
+        return await renew(client, replace(renewal, moves={}))
+
+    async with serve(partitions=1) as entities:
+        ref = entities.ref(Journal, "a")
+        await ref.ask(Write("x"))
+        with monkeypatch.context() as patch:
+            patch.setattr(MemoryEntityClient, "renew", skip_moves)
+            fence(serve.store)
+            await trio.sleep(2)  # A renewal finds the other epoch, and asks for the next.
+            with pytest.raises(trio.TooSlowError):
+                await ref.ask(Write("y"), timeout=3)
+        assert await read(entities, "a") == ["x"]
+
+
+async def test_no_turn_starts_a_ttl_after_the_last_renewal_was_sent(autojump_clock, serve, monkeypatch):
+    """Others count from when the store has applied it, however late the reply arrives."""
+    runs, sent, is_back = [], trio.Event(), trio.Event()
+
+    class Counting(Journal):
+        def write(self, msg):
+            runs.append(msg.line)
+            return super().write(msg)
+
+    async def reply_late_and_then_hang(client, renewal, renew=MemoryEntityClient.renew):
+        if sent.is_set():
+            await is_back.wait()
+        sent.set()
+        owners = await renew(client, renewal)
+        await trio.sleep(1.5)
+        return owners
+
+    async with serve(Counting, partitions=1) as entities, trio.open_nursery() as nursery:
+        ref = entities.ref(Counting, "a")
+        await ref.ask(Write("early"))
+        nursery.start_soon(entities.ref(Counting, "busy").ask, Script(sleep=10))  # An idle host does not renew.
+        monkeypatch.setattr(MemoryEntityClient, "renew", reply_late_and_then_hang)
+        await sent.wait()
+        await trio.sleep(TTL + 0.1)
+        nursery.start_soon(ref.ask, Write("late"))
+        await trio.sleep(1)
+        assert runs == ["early"]
+        is_back.set()
+    assert runs == ["early", "late"]
 
 
 async def test_turn_that_follows_a_failed_commit_is_not_committed(autojump_clock, serve, faults):
