@@ -113,6 +113,16 @@ async def test_request_without_id_applies_once_when_the_link_breaks(simulation):
     assert b.entities.snapshot().types[0].duplicates
 
 
+async def test_turn_without_effects_is_not_repeated_if_the_link_breaks_while_it_runs(simulation):
+    runs = []
+    a, b = await start(simulation, "ab", counting(runs))
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(a.ask_all, Script(sleep=3))
+        await trio.sleep(1)
+        b.host.reset_connections()
+    assert sorted(runs) == sorted(KEYS)
+
+
 async def test_forwarded_request_does_not_overtake_a_refused_one(simulation, monkeypatch):
     """An owner refuses a request and accepts the next one if, for example, a handover is called off in between."""
     refused = set()

@@ -138,6 +138,19 @@ async def test_abandoned_request_is_skipped_unless_running_and_shielded(autojump
         assert await read(entities, "a") == ["running"]
 
 
+async def test_request_that_expires_behind_a_blocking_handler_is_skipped(autojump_clock, serve):
+    class Blocking(Journal):
+        async def script(self, msg):
+            await trio.sleep(0.5)
+            autojump_clock.jump(1)  # No timeout can fire before the next turn.
+            return []
+
+    async with serve(Blocking) as entities:
+        ref = entities.ref(Blocking, "a")
+        _, late = await in_order(ref.ask(Script()), ref.ask(Write("late"), timeout=1))
+        assert (type(late), await ref.ask(Read())) == (trio.TooSlowError, [])
+
+
 async def test_repeated_request_id_returns_the_stored_reply_within_the_window(autojump_clock, serve):
     async with serve(request_window=timedelta(minutes=1)) as entities:
         ref = entities.ref(Journal, "a")
