@@ -12,9 +12,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from ._errors import (
         Deadlocked as Deadlocked,
-        Endless as Endless,
         InjectedCrash as InjectedCrash,
-        NotReplayed as NotReplayed,
         PowerCutFailed as PowerCutFailed,
         UncleanSystem as UncleanSystem,
         Unexpected as Unexpected,

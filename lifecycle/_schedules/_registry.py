@@ -58,7 +58,8 @@ class Schedules:
     def add(self, schedule: Schedule) -> Registered:
         """Register and start `schedule`. If its name is taken, do nothing and return "already_present".
 
-        Raises `GroupClosed`, `GroupPoisoned`, `TooManySchedules` or `ScheduleInUse`, registering nothing.
+        Raises `GroupClosed`, `GroupPoisoned`, `OperationalError` if the registry is full, or `ContractViolation` if the
+        schedule is running. Nothing is registered then.
         """
         name = schedule.name
         if name in self._entries:

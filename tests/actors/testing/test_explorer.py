@@ -14,7 +14,7 @@ import trio
 import trio._core._run as trio_run
 
 from actors import System
-from actors.testing import Deadlocked, Endless, NotReplayed, explore, explored
+from actors.testing import Deadlocked, explore, explored
 from lifecycle import leaves
 from tests._scale import scaled
 
@@ -66,7 +66,7 @@ RELEASED_REPLAYS = {
 def test_a_replay_from_an_earlier_release_finds_the_same_race(name: str) -> None:
     with pytest.raises((AssertionError, ExceptionGroup)) as caught:
         explore(PLANTED[name], unhealthy=True, **RELEASED_REPLAYS[name])
-    assert not isinstance(caught.value, NotReplayed)
+    assert "The replay is out of date" not in str(caught.value)
 
 
 def test_failure_reports_the_task_location() -> None:
@@ -141,7 +141,7 @@ def test_the_first_step_that_differs_is_named() -> None:
 
 
 def test_outdated_replay_fails() -> None:
-    with pytest.raises(NotReplayed, match="step 900 of /one"):
+    with pytest.raises(AssertionError, match="replay is out of date: the test never reached step 900 of /one"):
         explore(lost_update, replay=[("/one", 900, -1)])
     explore(lost_update, replay=[])  # first come, first served
 
@@ -171,9 +171,11 @@ def test_endless_schedule_is_aborted() -> None:
             await trio.sleep(1)
 
     error, again, _ = failure_of(lambda: explore(test, longest=500))
-    assert isinstance(error, Endless)
-    assert error.turns == again["longest"] == 500
-    assert any("test_explorer.py" in task for task in error.tasks)
+    assert isinstance(error, AssertionError)
+    assert str(error).startswith("The test is still running after")
+    assert again["longest"] == 500
+    assert "after 500 steps" in str(error)
+    assert "test_explorer.py" in str(error)
 
 
 def test_endless_report_shows_the_line_that_called_the_framework() -> None:
@@ -187,7 +189,8 @@ def test_endless_report_shows_the_line_that_called_the_framework() -> None:
             await trio.sleep(1)
 
     error, _, _ = failure_of(lambda: explore(test, longest=500))
-    assert isinstance(error, Endless)
+    assert isinstance(error, AssertionError)
+    assert str(error).startswith("The test is still running after")
     assert re.search(r"<locals>\.test \(.*test_explorer\.py:\d+\)", str(error))
 
 

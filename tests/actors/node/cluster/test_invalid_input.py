@@ -120,7 +120,7 @@ async def test_certificate_determines_node_name_and_grants() -> None:
     authority = trustme.CA()
     settings = secured(authority, "bank", listen=["tcp://127.0.0.1:0"], grants={"admin": {"stop"}})
     async with bank(settings, secured(authority, "friend")) as there, trio.open_nursery() as nursery:
-        victim = await there.node.home_.system.spawn(Speaker, "bank", [], name="victim")
+        victim = await there.node.home_.system.public.spawn(Speaker, "bank", [], name="victim")
         there.node.export(victim, "victim")
 
         async def dial(settings: NodeSettings, ready: Callable[[Node], Awaitable[object]]) -> None:
