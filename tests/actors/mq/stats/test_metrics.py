@@ -9,9 +9,9 @@ import pytest
 import trio
 from prometheus_client import CollectorRegistry, generate_latest
 
+from actors._queue_metrics import EVENTS, METRICS
 from actors.mq import ChannelMetrics, open_channels
 from actors.mq._payload._codec import pack
-from actors.mq._stats._metrics import EVENTS, METRICS
 from leases import MemoryPayloads, MemoryStore
 from lifecycle import MetricsUnavailable
 from lifecycle._metrics._label_limit import MAX_NAMES, REST
