@@ -47,9 +47,6 @@ if TYPE_CHECKING:
 
     from ._log_settings import LogSettings
 
-PROTOCOL: Final = 2
-"""Raise it with any change to these functions or their types. An upgrade can replace Tenure under a running worker."""
-
 TIMEOUT_SIGNAL: Final[int] = getattr(signal, "SIGRTMAX", signal.SIGUSR2 + 5) - 5
 CANCEL_SIGNAL: Final[int] = getattr(signal, "SIGRTMAX", signal.SIGXCPU + 6) - 6
 """Jobs and their libraries use SIGALRM and SIGUSR1 themselves."""
@@ -65,9 +62,6 @@ class Setup(NamedTuple):
     imports: list[str]
     script: tuple[str, str | None] | None
     store: str
-    argv: list[str]
-    protocol: int
-    logs: LogSettings | None = None
 
 
 class Contents(NamedTuple):
@@ -108,19 +102,14 @@ class _State:
     interruption: Interruption | None = None
 
 
-def load(setup: Setup, log_fd: int, calls_fd: int) -> Contents | ErrorReport:
+def load(setup: Setup, logs: LogSettings, log_fd: int, calls_fd: int) -> Contents | ErrorReport:
     """Import the app, and return what it has or why that failed."""
-    if setup.protocol != PROTOCOL or setup.logs is None:
-        return report_error(RuntimeError("another version of Tenure has been installed. Restart the worker."))
-    os.set_inheritable(log_fd, False)
-    os.set_inheritable(calls_fd, False)
     _handle_signals()
     os.register_at_fork(after_in_child=_restore_signals)
     with suppress(AttributeError, OSError, RuntimeError, ValueError):  # There may be no standard error.
         faulthandler.enable()
     with suppress(AttributeError):
         cast("Any", sys.stdout).reconfigure(line_buffering=True)  # A crash would lose the buffer.
-    sys.argv[:] = setup.argv
     Imports.is_in_child = True
     try:
         for name in setup.imports:
@@ -133,7 +122,7 @@ def load(setup: Setup, log_fd: int, calls_fd: int) -> Contents | ErrorReport:
     finally:
         Imports.is_in_child = False
     _handle_signals()  # The app's modules may have installed handlers that are meant for the worker.
-    _State.logs = RecordSender(log_fd, setup.logs)
+    _State.logs = RecordSender(log_fd, logs)
     if (app := APPS.get(setup.key)) is None:
         return Contents({}, [])
     route: Route = app._route

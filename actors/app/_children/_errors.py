@@ -13,7 +13,7 @@ from typing import Any, Final, NamedTuple
 from actors._errors import DoNotRetry
 from actors.app._registry._imports import MAIN, MAIN_ALIAS
 from actors.app._retry import Retry
-from lifecycle._lanes._worker_process import RemoteTraceback
+from lifecycle._process._worker import RemoteTraceback
 from lifecycle._util._exception_tree import leaves, members
 from lifecycle._util._text import MAX_DESCRIPTION, describe_error, printable_lines
 from lifecycle._util._tracebacks import application_line, with_traceback_text

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast, final
 import trio
 
 from actors.app._current import CURRENT
-from lifecycle._lanes._worker_process import RemoteTraceback
+from lifecycle._process._worker import RemoteTraceback
 from lifecycle._util._log_lines import safe_traceback
 from lifecycle._util._logs import get_logger
 from lifecycle._util._text import try_format

@@ -15,9 +15,8 @@ from __future__ import annotations
 
 import os
 import pickle
-import socket
 from collections import deque
-from contextlib import ExitStack, suppress
+from contextlib import suppress
 from math import inf
 from typing import TYPE_CHECKING, Any, Final, Never, final
 
@@ -26,9 +25,9 @@ import trio
 from actors._core._inbox import Inbox
 from actors._errors import InvalidSetting
 from leases.sqlite._url import SqliteUrl
-from lifecycle._lanes._worker_process import RemoteTraceback, ReplyTooLarge, WorkerProcess, encode_call
+from lifecycle._process._connections import Connections
+from lifecycle._process._worker import RemoteTraceback, ReplyTooLarge, Worker, encode_call
 from lifecycle._util._background import running
-from lifecycle._util._child_process import arguments
 from lifecycle._util._parse import backend_of
 from lifecycle._util._text import describe_error
 
@@ -71,8 +70,8 @@ class NoChild(Exception):
 class ChildProcess:
     """A child that runs attempts."""
 
-    def __init__(self, worker: WorkerProcess, logs: RecordReceiver) -> None:
-        self.worker: WorkerProcess = worker
+    def __init__(self, worker: Worker, logs: RecordReceiver) -> None:
+        self.worker: Worker = worker
         self.logs: RecordReceiver = logs
         self.contents: Contents = Contents({}, [])
         self.started_at: float = trio.current_time()
@@ -127,7 +126,7 @@ class ChildPool:
         if backend_of(store := app.url) == "sqlite":  # A job may change its working directory.
             url = SqliteUrl.parse(store)
             store = f"sqlite:{url.path}?timeout={url.timeout}"
-        self._setup = Setup(imports.key, imports.for_child(), imports.script, store, arguments(), _child.PROTOCOL)
+        self._setup = Setup(imports.key, imports.for_child(), imports.script, store)
         self._first: Contents | None = None
         """What the first child has found. The worker's own options can depend on more than the code."""
         self._log_threads = trio.CapacityLimiter(MAX_LOG_THREADS)
@@ -270,21 +269,20 @@ class ChildPool:
 
     async def _own_child(self, start: trio.CancelScope) -> None:
         try:
-            with ExitStack() as sockets:
-                log, their_log = map(sockets.enter_context, socket.socketpair())
-                calls, their_calls = map(sockets.enter_context, socket.socketpair())
-                for each in (their_log, their_calls):
-                    each.settimeout(None)  # The application may have set a default.
-                theirs = their_log.detach(), their_calls.detach()
+            with Connections() as connections:
+                log, log_fd = connections.socket_pair()
+                calls, calls_fd = connections.socket_pair()
+                worker = await Worker.start(connections)
+            with log, calls:
                 logs = RecordReceiver(log, self._log_threads)
-                child = ChildProcess(await WorkerProcess.start(*theirs), logs)
+                child = ChildProcess(worker, logs)
                 async with trio.open_nursery() as nursery:
                     reading = trio.CancelScope(shield=True)
                     nursery.start_soon(logs.run, reading)
                     nursery.start_soon(serve_calls, self._app, calls)
                     nursery.start_soon(self._watch, child)
                     try:
-                        if await self._load(child, theirs, start):
+                        if await self._load(child, (log_fd, calls_fd), start):
                             with child.in_service:
                                 await trio.sleep_forever()
                     finally:
@@ -305,7 +303,7 @@ class ChildPool:
         problem, cause = f"took over {START_TIMEOUT:g} s", None
         with start:
             try:
-                result = await child.call(_child.load, self._setup._replace(logs=child.new_log_settings()), *fds)
+                result = await child.call(_child.load, self._setup, child.new_log_settings(), *fds)
             except trio.BrokenResourceError as error:
                 status, cause = await child.worker.kill_and_wait(), error.__cause__  # noqa: ASYNC120
                 # With a cause, the child was alive until this pool killed it, so its status says nothing.
@@ -329,9 +327,9 @@ class ChildPool:
     async def _end(self, child: ChildProcess) -> None:
         if child in self._idle:
             self._idle.remove(child)
-        child.was_killed_by_pool = child.worker.alive
+        child.was_killed_by_pool = child.worker.process.alive
         try:
-            if child.worker.alive and not child.is_busy:
+            if child.worker.process.alive and not child.is_busy:
                 with self.system.cleanup(EXIT_TIMEOUT), suppress(trio.BrokenResourceError):
                     await child.call(_child.finish)
                     await child.worker.exit()

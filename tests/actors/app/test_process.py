@@ -246,6 +246,15 @@ async def test_a_child_that_cannot_import_tenure_reports_that_error(monkeypatch)
 
 
 @pytest.mark.system
+async def test_a_child_of_another_release_asks_for_a_restart(monkeypatch, capfd):
+    monkeypatch.setattr("lifecycle._process._boot.RELEASE", "0.1.0")
+    with pytest.raises(InvalidSetting, match="exited with status 1"):
+        async with app.open(store=URL):
+            pass
+    assert "Restart the program" in capfd.readouterr().err
+
+
+@pytest.mark.system
 async def test_a_hook_that_a_child_would_skip_fails_the_start(monkeypatch):
     monkeypatch.setattr(app._registry.hooks, "around_attempt", [])
 

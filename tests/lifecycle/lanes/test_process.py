@@ -150,6 +150,16 @@ async def test_worker_that_exits_without_replying_is_reported_and_replaced() -> 
         assert await lane.run(work.pid) != pid
 
 
+async def test_worker_of_another_release_asks_for_a_restart(monkeypatch, capfd):
+    monkeypatch.setattr("lifecycle._process._boot.RELEASE", "0.1.0")
+    monkeypatch.setattr("sys.argv", ["x" * 1_000_000])  # The worker exits while this is being sent.
+    async with runtime() as (_, lane, _):
+        with pytest.raises(WorkerDied) as caught:
+            await lane.run(work.pid)
+    assert caught.value.status == 1
+    assert "Restart the program" in capfd.readouterr().err
+
+
 async def test_scope_exit_kills_running_workers(tmp_path: Path) -> None:
     async with open_runtime(CONFIG) as context:
         part = context.component("part")

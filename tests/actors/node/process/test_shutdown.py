@@ -102,7 +102,7 @@ async def test_children_exit_when_parent_is_killed(tmp_path: Path, busy: bool) -
 
 def test_child_exits_with_parent_without_setsig() -> None:
     code = (
-        "import fcntl, sys; from actors.node._process._boot import end_with; vars(fcntl).pop('F_SETSIG', None)\n"
+        "import fcntl, sys; from lifecycle._process._boot import end_with; vars(fcntl).pop('F_SETSIG', None)\n"
         "end_with(int(sys.argv[1]))\nwhile True: pass"
     )
     heard, lifeline = os.pipe()

@@ -9,8 +9,8 @@ import trio
 
 from actors import ActorCrashed, Child, StartFailed, one_for_one
 from actors.node import in_process
-from actors.node._process._boot import RELEASE
 from actors.testing import open_test_system
+from lifecycle._process._boot import RELEASE
 from tests._subprocess import ROOT, collect, start
 from tests.actors.node._pickled_actors import Mirror, Plain
 
@@ -23,7 +23,7 @@ def test_the_release_that_a_child_checks_is_the_version_of_the_project():
 
 @pytest.mark.system
 async def test_child_of_another_release_asks_for_a_restart(monkeypatch, capfd):
-    monkeypatch.setattr("actors.node._process._actor_process.RELEASE", "0.1.0")
+    monkeypatch.setattr("lifecycle._process._boot.RELEASE", "0.1.0")
     async with open_test_system(shutdown_within=LONG) as system:
         with pytest.raises(StartFailed, match="exited with status 1"):
             await system.spawn(in_process(Mirror))

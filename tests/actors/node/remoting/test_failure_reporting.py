@@ -39,8 +39,8 @@ from actors.node import (
     RemoteFailure,
     in_process,
 )
-from actors.node._process._boot import end_with
 from actors.testing import open_test_system
+from lifecycle._process._boot import end_with
 from tests.actors.node._pair import Ask, Note, Recorder, Slowly, open_pair
 from transport._framing._frame import Frame, Operation
 from transport.link._settings import Identity

@@ -1,31 +1,22 @@
-"""The parent's side of a worker process, for process lanes and for the child processes of an app's jobs.
-
-The child's side is `_worker_main`, which runs as a program and therefore stays separate.
-"""
+"""The parent's side of a worker process, for process lanes and for the child processes of an app's jobs."""
 
 from __future__ import annotations
 
 import os
 import pickle
 import sys
-from pathlib import Path
-from typing import final
+from typing import TYPE_CHECKING, Self
 
 import trio
 
 from lifecycle._util._blocking_marks import blocking_call
-from lifecycle._util._child_process import (
-    ChildProcess,
-    arguments,
-    duplicate_resource_tracker,
-    module_path,
-    python_command,
-)
-from lifecycle._util._fork import close_in_child
 
+from . import _worker_main
+from ._child_process import ChildProcess
 from ._worker_main import BEGUN, HEADER
 
-_PROGRAM = Path(__file__).with_name("_worker_main.py")
+if TYPE_CHECKING:
+    from ._connections import Connections
 
 
 class ReplyTooLarge(Exception):
@@ -46,72 +37,35 @@ class RemoteTraceback(Exception):
         return f"\n{self.args[0]}"
 
 
-@final
-class WorkerProcess:
-    """A worker process and its pipes: requests, replies, and a lifeline whose closing kills the worker."""
-
-    __slots__ = (
-        "_lifeline",
-        "_received",
-        "_replies",
-        "_requests",
-        "_tracker",
-        "_unsent",
-        "began",
-        "path_sent",
-        "process",
-    )
+class Worker:
+    """A child process that runs calls, and its pipes for requests and replies."""
 
     def __init__(
-        self, process: ChildProcess, requests_fd: int, replies_fd: int, lifeline_fd: int, tracker: int | None
+        self, process: ChildProcess, requests: trio.lowlevel.FdStream, replies: trio.lowlevel.FdStream
     ) -> None:
-        self.process = process
-        self._tracker = tracker
-        """The number of the worker's descriptor for this process's resource tracker."""
-        self.path_sent = False
-        """Whether `sys.path`, `sys.argv` and the place of the main script have been sent to the worker."""
-        self.began = False
+        self.process: ChildProcess = process
+        self.is_new: bool = True
+        """Whether the worker has had no request yet."""
+        self.began: bool = False
         """Whether the worker acknowledged the latest call. If it died before that, the call did not run."""
-        self._requests = close_in_child(trio.lowlevel.FdStream(requests_fd))
-        self._replies = close_in_child(trio.lowlevel.FdStream(replies_fd))
-        self._lifeline = close_in_child(trio.lowlevel.FdStream(lifeline_fd))
+        self._requests = requests
+        self._replies = replies
         self._unsent = bytearray()
         self._received = bytearray()
 
-    @staticmethod
-    async def start(*inherited: int) -> WorkerProcess:
-        """Start a worker, and close the descriptors that it inherits. Raises `OSError`.
-
-        Cancellation leaves no process behind.
-        """
-        owned = [*inherited]
-        try:
-            if (tracker := duplicate_resource_tracker()) is not None:
-                owned.append(tracker)
-            for _ in range(3):
-                owned += os.pipe()
-            their_requests, requests, replies, their_replies, their_lifeline, lifeline = owned[-6:]
-            theirs = (their_requests, their_replies, their_lifeline, *owned[:-6])
-            owned = [requests, replies, lifeline]  # ChildProcess.start closes the others
-            process = await ChildProcess.start(python_command(_PROGRAM, *theirs), theirs)
-        except BaseException:
-            for fd in owned:
-                os.close(fd)
-            raise
-        return WorkerProcess(process, requests, replies, lifeline, tracker)
-
-    @property
-    def alive(self) -> bool:
-        """Whether the process is still running."""
-        return self.process.alive
+    @classmethod
+    async def start(cls, connections: Connections) -> Self:
+        """Start a worker whose calls can use `connections`. Raises `OSError`. Cancellation leaves no process behind."""
+        requests, requests_fd = connections.pipe_to_child()
+        replies, replies_fd = connections.pipe_from_child()
+        process = await ChildProcess.start(_worker_main, (requests_fd, replies_fd, main_script()), connections)
+        return cls(process, requests, replies)
 
     def submit(self, request: bytes) -> None:
         """Set the request that `reply` sends. The previous one must have had its reply."""
-        self.began = False
-        if not self.path_sent:
-            self.path_sent = True
-            self._add(b"".join(map(pickle.dumps, (module_path(), arguments(), main_script(), self._tracker))))
-        self._add(request)
+        self.is_new = self.began = False
+        self._unsent += HEADER.pack(len(request))
+        self._unsent += request
 
     async def wait_begun(self) -> None:
         """Send the request, and wait until the worker acknowledges it. See `reply`."""
@@ -137,14 +91,10 @@ class WorkerProcess:
 
     async def exit(self) -> None:
         """Let an idle worker exit normally, and wait for that. Raises `trio.BrokenResourceError` if it died."""
-        self._add(b"")
+        self.submit(b"")
         await self._flush()
         with blocking_call("exit"):
             await self.process.wait()
-
-    def _add(self, message: bytes) -> None:
-        self._unsent += HEADER.pack(len(message))
-        self._unsent += message
 
     async def _flush(self) -> None:
         # A cancelled `send_all` would not tell how much it has sent.
@@ -164,17 +114,11 @@ class WorkerProcess:
                 raise trio.BrokenResourceError("the worker closed its reply pipe")
             self._received += part
 
-    def kill(self) -> None:
-        """Send SIGKILL to the process group. Idempotent."""
-        self.process.kill()
-
     async def kill_and_wait(self) -> int | None:
         """Kill the process, wait for it to exit, and return its status. Shielded from cancellation."""
         status = await self.process.kill_and_wait()
-        with trio.CancelScope(shield=True):
-            await self._requests.aclose()
-            await self._replies.aclose()
-            await self._lifeline.aclose()
+        self._requests.close()
+        self._replies.close()
         return status
 
 

@@ -1,18 +1,15 @@
-"""The main program of a process lane worker, which runs one call at a time.
+"""The program of a `Worker`, which runs one call at a time. Like `_boot`, it imports only the standard library.
 
-It is run by file path and does not import the package, so it starts quickly. Messages are length-prefixed. The first
-carries `sys.path`, `sys.argv`, the place of the main script and the parent's resource tracker, and each later one is a
-call. The worker writes `BEGUN` before a call and one reply after it. For its first call, it writes `BEGUN` after the
-imports, so that the parent can leave them out of the call's time. An empty message ends the worker.
+Requests and replies are length-prefixed. The worker writes `BEGUN` before a call and one reply after it. For its first
+call, it writes `BEGUN` after the imports, so that the parent can leave them out of the call's time. An empty request
+ends the worker.
 """
 
 from __future__ import annotations
 
-import fcntl
 import io
 import os
 import pickle
-import select
 import signal
 import struct
 import sys
@@ -44,6 +41,8 @@ IMPORTING = "__tenure_importing__"
 SCRIPT = "__mp_main__"
 """The name of the main script in a worker. It is that of `multiprocessing`, which libraries know."""
 
+_BOOT = sys.modules["__main__"]
+
 _forked = False
 _script: tuple[str | None, str] | None = None
 """The result of `main_script` in the parent."""
@@ -53,20 +52,16 @@ class _NotPortable(Exception):
     """The call needs a function or class of the main script that this worker cannot get."""
 
 
-def main(requests_fd: int, replies_fd: int, lifeline_fd: int, *other_fds: int) -> None:
-    """Serve calls until the parent ends this worker, closes the request pipe or exits. The calls use `other_fds`."""
+def main(requests_fd: int, replies_fd: int, script: tuple[str | None, str] | None) -> None:
+    """Serve calls until the parent ends this worker, closes the request pipe or exits."""
+    global _script
+    _script = script
     # Ignored and blocked signals survive exec, so they would be passed on to every program that a call starts.
     stop_signals = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
     for number in stop_signals:
         signal.signal(number, signal.SIG_DFL)
     signal.pthread_sigmask(signal.SIG_UNBLOCK, stop_signals)
-    for fd in (requests_fd, replies_fd, lifeline_fd, *other_fds):
-        os.set_inheritable(
-            fd, False
-        )  # If the shell of `_exit_with_parent` held one, it would hide this worker's death.
-    _exit_with_parent(lifeline_fd)
     os.register_at_fork(after_in_child=lambda: _close_in_child(requests_fd, replies_fd))
-    _apply_setup(_receive_message(requests_fd))
     is_first = True
     while request := _receive_message(requests_fd):
         # Later calls are acknowledged at once, or one whose import kills a worker would be tried in every idle worker.
@@ -86,24 +81,9 @@ def _flush_output() -> None:
         sys.stdout.flush()
 
 
-def _apply_setup(message: bytes) -> None:
-    global _script
-    pickles = io.BytesIO(message)
-    sys.path[:], sys.argv[:], _script, tracker = (pickle.load(pickles) for _ in range(4))
-    _use_resource_tracker(tracker)
-
-
-def _use_resource_tracker(fd: int | None) -> None:
-    """The same as `use_resource_tracker` in `lifecycle._util._child_process`, which this program does not import."""
-    if fd is not None:
-        os.set_inheritable(fd, False)
-        vars(import_module("multiprocessing.resource_tracker"))["_resource_tracker"]._fd = fd
-
-
 def _main_script() -> ModuleType:
     """Return the parent's main script, and import it if no call has. A script without a guard is never run."""
-    program = sys.modules["__main__"]
-    if vars(program) is not globals():
+    if (program := sys.modules["__main__"]) is not _BOOT:
         return program  # An earlier call has imported it, or a job's child has done so in its own way.
     if _script is None:
         raise _NotPortable(NO_SOURCE)
@@ -115,7 +95,7 @@ def _main_script() -> ModuleType:
     try:
         exec(code, vars(module))
     except BaseException:
-        sys.modules["__main__"] = program  # The next call must not get half of the script.
+        sys.modules["__main__"] = _BOOT  # The next call must not get half of the script.
         raise
     delattr(module, IMPORTING)
     return module
@@ -168,26 +148,6 @@ def _close_in_child(*fds: int) -> None:
         _forked = True
         for fd in fds:
             os.close(fd)
-
-
-def _exit_with_parent(lifeline_fd: int) -> None:
-    """Have this process group killed when the parent's end of the pipe closes.
-
-    A thread could not do this while a call holds the GIL. Linux sends the signal itself; elsewhere a shell waits.
-    """
-    set_signal: int | None = getattr(fcntl, "F_SETSIG", None)
-    if set_signal is None:
-        stdin = [(os.POSIX_SPAWN_DUP2, lifeline_fd, 0)]
-        script = "trap '' INT TERM HUP; read line; kill -s KILL 0"  # A job's child outlives these signals.
-        os.posix_spawn("/bin/sh", ["sh", "-c", script], {}, file_actions=stdin)
-        return
-    fcntl.fcntl(lifeline_fd, fcntl.F_SETOWN, -os.getpgrp())
-    fcntl.fcntl(lifeline_fd, set_signal, signal.SIGKILL)
-    fcntl.fcntl(lifeline_fd, fcntl.F_SETFL, fcntl.fcntl(lifeline_fd, fcntl.F_GETFL) | os.O_ASYNC)
-    closed = select.poll()  # select() rejects descriptors above 1023
-    closed.register(lifeline_fd, select.POLLIN)
-    if closed.poll(0):
-        os.killpg(0, signal.SIGKILL)
 
 
 def _receive_message(fd: int) -> bytes:
@@ -253,7 +213,3 @@ def _traceback_text(exc: BaseException) -> str:
         return "".join(traceback.format_exception(exc))
     except Exception:  # its class overrides `__getattr__` or `__bool__`
         return "".join(traceback.format_tb(exc.__traceback__)) + type(exc).__qualname__
-
-
-if __name__ == "__main__":
-    main(*map(int, sys.argv[1:]))

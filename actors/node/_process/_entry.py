@@ -1,0 +1,31 @@
+"""The program of an actor's process, which imports Tenure and runs `_main`. It is run by its file path."""
+
+from __future__ import annotations
+
+import atexit
+import gc
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from ._main import Setup
+
+
+def main(link: int, setup: Setup) -> None:
+    """Run until the actor has stopped. `link` is the descriptor of the socket to the parent."""
+    set_process_name(setup["name"])
+    # What this import creates lives as long as the process, so collections would only slow the start.
+    gc.disable()
+    from actors.node._process._main import run
+
+    gc.freeze()
+    # Frozen objects would keep the application's globals alive at the exit, so its open files would not be flushed.
+    atexit.register(gc.unfreeze)
+    gc.enable()
+    run(link, setup)
+
+
+def set_process_name(name: str) -> None:
+    """Set the name that `ps` and `top` show on Linux."""
+    with suppress(OSError), open("/proc/self/comm", "wb") as file:
+        file.write(name.encode()[:15])
