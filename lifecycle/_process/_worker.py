@@ -48,6 +48,10 @@ class Worker:
         """Whether the worker has had no request yet."""
         self.began: bool = False
         """Whether the worker acknowledged the latest call. If it died before that, the call did not run."""
+        self.is_busy: bool = True
+        """Whether the worker is starting or lent."""
+        self.in_service: trio.CancelScope = trio.CancelScope()
+        """Cancelling it makes the pool end the worker."""
         self._requests = requests
         self._replies = replies
         self._unsent = bytearray()

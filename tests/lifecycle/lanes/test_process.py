@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import math
 import os
 import re
@@ -158,6 +159,51 @@ async def test_worker_of_another_release_asks_for_a_restart(monkeypatch, capfd):
             await lane.run(work.pid)
     assert caught.value.status == 1
     assert "Restart the program" in capfd.readouterr().err
+
+
+async def test_start_that_the_system_refuses_fails_only_its_own_call(monkeypatch):
+    open_process, outcomes = trio.lowlevel.open_process, []
+
+    async def refuse_once(*arguments, **options):
+        monkeypatch.setattr(trio.lowlevel, "open_process", open_process)
+        raise BlockingIOError(errno.EAGAIN, "no more processes")
+
+    async def call():
+        try:
+            outcomes.append(await lane.run(pow, 2, 3))
+        except LaneFull as error:
+            outcomes.append(error)
+
+    monkeypatch.setattr(trio.lowlevel, "open_process", refuse_once)
+    async with runtime(attrs.evolve(ONE, max_concurrency=2)) as (_, lane, _):
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(call)
+            nursery.start_soon(call)
+        await call()
+    refusal, *results = outcomes
+    assert "no more processes" in str(refusal)
+    assert results == [8, 8]
+
+
+async def test_call_that_kills_a_used_worker_is_not_repeated(tmp_path):
+    async with runtime() as (_, lane, _):
+        await lane.run(work.pid)
+        with pytest.raises(WorkerDied):
+            await lane.run(os.system, f"echo ran >> '{tmp_path}/log'; kill -s KILL 0")
+        assert lane.snapshot().lane_running == 0
+    assert (tmp_path / "log").read_text() == "ran\n"
+
+
+async def test_call_from_outside_ends_if_the_scope_is_killed_before_the_lane_has_started():
+    async def kill():
+        part.group.close("kill")
+
+    async with open_runtime(CONFIG) as context, trio.open_nursery() as nursery:
+        part = context.component("part")
+        lane = part.lanes.processes("work", ONE)
+        nursery.start_soon(kill)
+        with pytest.raises(LaneClosed):
+            await lane.run(work.pid)
 
 
 async def test_scope_exit_kills_running_workers(tmp_path: Path) -> None:
