@@ -38,7 +38,7 @@ class WorkerPool(Generic[W]):
             if it cannot. A slow start must run in the cancel scope that it gets, which the pool cancels when it closes.
         max_starting: The number of workers that may start at the same time.
         idle_timeout: The seconds after which an unused worker ends.
-        start_again_after: For so many seconds after a failed start, a caller that finds no idle worker is refused.
+        start_again_after: The seconds after a failed start in which the pool starts no worker, and lets no caller wait.
     """
 
     def __init__(
@@ -163,7 +163,7 @@ class WorkerPool(Generic[W]):
                 self._start_for_waiters()
                 try:
                     with worker.in_service:
-                        await worker.process.wait()
+                        await worker.process.wait()  # This also kills the programs that a dead worker has left.
                 finally:
                     worker.in_service.cancel()
                     if worker in self.idle:
