@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 
     from actors._core._system import System
+    from actors._core._system_core import SystemCore
     from actors.entities._app_services import AppServices, Bridge, Clock, JobTable, Relay
     from actors.entities._entities import Entities
     from actors.entities._entity_type import EntityType
@@ -90,7 +91,7 @@ class EntityContext:
         self.drain_time: float = 5.0 if app is None else 1.0
         """The seconds before the shutdown deadline at which requests are refused, even if other actors still need
         them. An app serves its jobs nearly to their deadline."""
-        self.system = core_of(system)
+        self.system: SystemCore = core_of(system)
         self.store = store
         self.settings = settings
         self.types: dict[str, EntityType] = {each.name: each for each in types}
