@@ -70,10 +70,14 @@ def log(caplog):
     logger.removeHandler(caplog.handler)
 
 
+def sql(store, statement, *parameters):
+    """Run a statement on the tables of a memory store, and return its rows."""
+    return store._database.execute(statement, parameters).fetchall()
+
+
 def fence(store):
     """Increment all epochs of a memory store behind its hosts' backs, as `tenure entities` does."""
-    partitions = store._tables._partitions
-    partitions.update({name: (epoch + 1, owner) for name, (epoch, owner) in partitions.items()})
+    sql(store, "UPDATE tenure_entity_partitions SET epoch = epoch + 1")
 
 
 @pytest.fixture

@@ -13,11 +13,18 @@ from actors import Request, handles
 from actors.entities import Entity, open_entities
 from actors.entities._runtime._call import Call
 from actors.entities._runtime._overdue import first_made_before
+from actors.entities._stores._sqlite import _queries
 from actors.testing import open_test_system
 from leases import StoreUnavailable
-from lifecycle._util._struct import replace
 
 from ._journal import Journal, Read, Script, Write, in_order, read
+from .conftest import sql
+
+INTERRUPT = "UPDATE tenure_entity_messages SET attempts = 2, unfinished = 2"
+
+
+def find_nothing_due(*_):
+    return [], float("inf")
 
 
 @attrs.frozen
@@ -132,7 +139,7 @@ async def test_a_reminder_that_has_failed_delays_no_request(autojump_clock, serv
                 with trio.fail_after(0.05):
                     assert await read(entities, "a") == []
             await trio.sleep(0.5)
-            assert [m.attempts for _, m in serve.store._tables._messages.values()] == [attempts]
+            assert sql(serve.store, "SELECT attempts FROM tenure_entity_messages") == [(attempts,)]
 
 
 @pytest.mark.parametrize(
@@ -214,14 +221,15 @@ async def test_a_chain_that_falls_behind_delays_a_request_by_a_bounded_time(auto
 
 
 @pytest.mark.parametrize("recipients", [1, 1000])
-async def test_a_reminder_does_not_overtake_a_backlog_of_earlier_messages(autojump_clock, serve, recipients):
+async def test_a_reminder_does_not_overtake_a_backlog_of_earlier_messages(
+    autojump_clock, serve, monkeypatch, recipients
+):
     keys = [str(number % recipients) for number in range(1000)]
     async with serve() as entities:
         await in_order(*(entities.ref(Journal, key).ask(Script(remind="r", after=5)) for key in keys[:recipients]))
-        dispatcher_reads = serve.store._tables.due
-        serve.store._tables.due = lambda *_: ([], float("inf"))  # as if the recipients' owner were down
+        monkeypatch.setattr(_queries, "due", find_nothing_due)  # as if the recipients' owner were down
         await entities.ref(Journal, "sender").ask(Script(tell=tuple((key, "x") for key in reversed(keys))))
-    serve.store._tables.due = dispatcher_reads
+    monkeypatch.undo()
     await trio.sleep(10)
     async with serve() as entities:
         await trio.sleep(30)
@@ -234,14 +242,16 @@ async def test_the_backlog_of_other_entities_does_not_hold_a_reminder(autojump_c
         faults.delay = 0.3
         await entities.ref(Journal, "sender").ask(Script(tell=tuple((str(n), "x") for n in range(6000))))
         await trio.sleep(5)
-        tables = serve.store._tables
-        assert (len(tables._messages) > 1000, ("Journal", b"idle") in tables._reminders) == (True, False)
+        messages = sql(serve.store, "SELECT reminder FROM tenure_entity_messages")
+        assert (len(messages) > 1000, set(messages)) == (True, {(None,)})
         faults.delay = 0
 
 
 @pytest.mark.parametrize("backlog", [0, 600])
 @pytest.mark.parametrize(("sent", "expected"), [(3, ["x", "y", "r"]), (7, ["r", "x", "y"])])
-async def test_a_message_and_a_reminder_keep_the_order_of_their_times(autojump_clock, serve, sent, expected, backlog):
+async def test_a_message_and_a_reminder_keep_the_order_of_their_times(
+    autojump_clock, serve, monkeypatch, sent, expected, backlog
+):
     class Sender(Entity[Write, int]):
         @handles(Write)
         def send(self, msg):
@@ -252,21 +262,20 @@ async def test_a_message_and_a_reminder_keep_the_order_of_their_times(autojump_c
     async with serve(Journal, Sender) as entities:
         await in_order(*(entities.ref(Journal, str(n)).ask(Script(remind="r", after=4)) for n in range(backlog)))
         await entities.ref(Journal, "a").ask(Script(remind="r", after=5))
-        dispatcher_reads = serve.store._tables.due
-        serve.store._tables.due = lambda *_: ([], float("inf"))  # as if the recipient's owner were down
+        monkeypatch.setattr(_queries, "due", find_nothing_due)  # as if the recipient's owner were down
         await trio.sleep(sent)
         await entities.ref(Sender, "s").ask(Write(""))
-    serve.store._tables.due = dispatcher_reads
+    monkeypatch.undo()
     await trio.sleep(10)
     async with serve(Journal, Sender) as entities:
         await trio.sleep(2)
         assert await read(entities, "a") == expected
 
 
-async def test_a_request_brings_forward_the_messages_from_before_the_reminder(autojump_clock, serve):
+async def test_a_request_brings_forward_the_messages_from_before_the_reminder(autojump_clock, serve, monkeypatch):
     async with serve() as entities:
         await entities.ref(Journal, "a").ask(Script(remind="r", after=5))
-        serve.store._tables.due = lambda *_: ([], float("inf"))  # as behind a backlog
+        monkeypatch.setattr(_queries, "due", find_nothing_due)  # as behind a backlog
         await entities.ref(Journal, "b").ask(Script(tell=(("a", "x"),)))
         await trio.sleep(10)
         assert await read(entities, "a") == ["x", "r"]
@@ -303,9 +312,7 @@ async def test_interrupted_reminders_that_ask_each_other_do_not_deadlock(autojum
     async with serve(Ticker) as entities:
         await entities.ref(Ticker, "a").ask(Start(after=5, asks="b"))
         await entities.ref(Ticker, "b").ask(Start(after=6))
-    tables = serve.store._tables
-    for message_id, (_, message) in [*tables._messages.items()]:
-        tables._insert(tables._remove(message_id), replace(message, attempts=2, unfinished=2))
+    sql(serve.store, INTERRUPT)
     await trio.sleep(10)
     async with serve(Ticker) as entities:
         with trio.fail_after(2):
@@ -314,18 +321,19 @@ async def test_interrupted_reminders_that_ask_each_other_do_not_deadlock(autojum
 
 
 @pytest.mark.parametrize("interrupted", [{"x"}, {"y"}, {"r"}, {"x", "y", "r"}], ids=lambda each: "".join(sorted(each)))
-async def test_interrupted_messages_follow_an_earlier_reminder_too(autojump_clock, serve, interrupted):
-    tables = serve.store._tables
+async def test_interrupted_messages_follow_an_earlier_reminder_too(autojump_clock, serve, monkeypatch, interrupted):
     async with serve() as entities:
         await entities.ref(Journal, "a").ask(Script(remind="r", after=5))
-        tables.due = lambda *_: ([], float("inf"))  # as if the recipient's owner were down
+        monkeypatch.setattr(_queries, "due", find_nothing_due)  # as if the recipient's owner were down
         await trio.sleep(7)
         await entities.ref(Journal, "b").ask(Script(tell=(("a", "x"), ("a", "y"))))
-    del tables.due
-    for line, (message_id, (_, message)) in zip("rxy", [*tables._messages.items()], strict=True):
+    monkeypatch.undo()
+    for line, (seq,) in zip(
+        "rxy", sql(serve.store, "SELECT seq FROM tenure_entity_messages ORDER BY seq"), strict=True
+    ):
         if line in interrupted:
-            tables._insert(tables._remove(message_id), replace(message, attempts=2, unfinished=2))
+            sql(serve.store, f"{INTERRUPT} WHERE seq = ?", seq)
     async with serve() as entities:
         await trio.sleep(2)
-        assert not tables._messages
+        assert not sql(serve.store, "SELECT 1 FROM tenure_entity_messages")
         assert await read(entities, "a") == ["r", "x", "y"]

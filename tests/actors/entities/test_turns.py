@@ -15,7 +15,7 @@ from actors.node import DeliveryUnknown, NotDelivered, NotSerializable
 from leases import NotAStore, OutcomeUnknown, PermissionRefused, StoreUnavailable
 
 from ._journal import Journal, Read, Script, Shielded, Write, in_order, read
-from .conftest import fence
+from .conftest import fence, sql
 
 UNKNOWN = OutcomeUnknown("db", "commit", "connection reset")
 DOWN = StoreUnavailable("db", "connect", "connection refused")
@@ -263,7 +263,7 @@ async def test_replaced_owner_neither_reads_nor_writes_stale_state(autojump_cloc
     async with serve() as entities:
         await entities.ref(Journal, "a").ask(Write("1"))
         fence(serve.store)
-        serve.store._tables._states.clear()
+        sql(serve.store, "DELETE FROM tenure_entity_states")
         assert await entities.ref(Journal, "a").ask(message) in ([], 1)
         assert entities.snapshot().fenced
 

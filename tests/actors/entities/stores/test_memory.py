@@ -31,7 +31,7 @@ def test_replies_expire_on_a_clock_that_continues_across_runs():
 
 
 @pytest.mark.parametrize(
-    ("url", "expected"), [(POSTGRES, [1, 2, 3]), ("sqlite:/data/shop.db", [1, 2, 1]), ("embedded:", [1, 1, 1])]
+    ("url", "expected"), [(POSTGRES, [2, 3, 4]), ("sqlite:/data/shop.db", [2, 3, 2]), ("embedded:", [2, 2, 2])]
 )
 async def test_a_database_is_shared_and_a_file_belongs_to_its_host(simulation, url, expected):
     epochs = []

@@ -15,7 +15,8 @@ from actors._mailbox._queue import MessageQueue
 from actors.entities._runtime._activation import Activation
 from actors.entities._runtime._committer import GroupCommitter
 from actors.entities._stores._common import is_empty
-from actors.entities._stores._memory import MemoryTables
+from actors.entities._stores._memory import MemoryEntityClient
+from actors.entities._stores._sqlite import _queries
 from actors.mq._producer._commit_tracker import CommitTracker
 from actors.testing import SimulationFailed, run_simulation
 from actors.tubes._wal import _log
@@ -88,19 +89,20 @@ def notify_watchers_twice(patch):
 
 def split_the_brain(patch, seconds=6):
     """Hide the hosts from each other for a while. Faults alone make a stale owner too rare to test the fence."""
-    renew, views = MemoryTables.renew, {}
+    renew, views = MemoryEntityClient._renew, {}
 
-    def renew_alone(self, renewal, clock):
-        if clock > seconds:
-            return renew(self, renewal, clock)
-        self.hosts.clear()
-        moves = {name: (self._partitions.get(name, (0,))[0], renewal.host) for name in renewal.moves}
-        owners = renew(self, replace(renewal, moves=moves), clock)
-        view = views.setdefault((self, renewal.host), {})
+    def renew_alone(self, database, renewal):
+        if self._clock() > seconds:
+            return renew(self, database, renewal)
+        database.execute("DELETE FROM tenure_entity_hosts")
+        epochs = dict(database.execute("SELECT name, epoch FROM tenure_entity_partitions"))
+        moves = {name: (epochs.get(name, 0), renewal.host) for name in renewal.moves}
+        owners = renew(self, database, replace(renewal, moves=moves))
+        view = views.setdefault((database, renewal.host), {})
         view.update({name: owners.partitions[name] for name in moves})
         return replace(owners, partitions={**view})
 
-    patch(MemoryTables, "renew", renew_alone)
+    patch(MemoryEntityClient, "_renew", renew_alone)
 
 
 @pytest.mark.system
@@ -111,17 +113,17 @@ def test_the_fence_keeps_entities_safe_in_a_split_brain(monkeypatch):
 
 def commit_without_the_fence(patch):
     split_the_brain(patch)
-    commit = MemoryTables.commit
-    patch(MemoryTables, "commit", lambda self, epochs, *args: commit(self, {}, *args))
+    commit = MemoryEntityClient._commit
+    patch(MemoryEntityClient, "_commit", lambda self, database, epochs, batch: commit(self, database, {}, batch))
 
 
 def read_without_the_fence(patch):
     split_the_brain(patch, 15)
-    commit = MemoryTables.commit
+    commit = MemoryEntityClient._commit
     patch(
-        MemoryTables,
-        "commit",
-        lambda self, epochs, batch, now: commit(self, {} if is_empty(batch) else epochs, batch, now),
+        MemoryEntityClient,
+        "_commit",
+        lambda self, database, epochs, batch: commit(self, database, {} if is_empty(batch) else epochs, batch),
     )
 
 
@@ -139,8 +141,8 @@ def reply_before_commit(patch):
 
 
 def skip_deduplication(patch):
-    load = MemoryTables.load
-    patch(MemoryTables, "load", lambda self, entities, requests, clock: load(self, entities, [], clock))
+    load = _queries.load
+    patch(_queries, "load", lambda database, entities, requests, clock: load(database, entities, [], clock))
 
 
 def skip_the_rollback(patch):
