@@ -4,6 +4,9 @@ A connection serves one call at a time and is closed if that call is cancelled, 
 
 After `READONLY`, or a missing key on a replica, which may be behind, the pool closes its connections and resolves the
 address again. A call that still reaches a replica raises `StoreUnavailable`.
+
+coredis's own pool cannot close a connection that is in use without losing its slot, and it turns a cancellation during
+the login into a `ConnectionError`.
 """
 
 from __future__ import annotations

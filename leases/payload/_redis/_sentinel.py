@@ -2,6 +2,8 @@
 
 A Sentinel that hangs delays writes once, by half of `timeout`, and is then ignored until it replies. A grant or
 revocation that is repeated after a failover succeeds if either attempt took effect.
+
+coredis's `Sentinel` trusts the first reply, so it writes to the old primary if that Sentinel has missed a failover.
 """
 
 from __future__ import annotations
