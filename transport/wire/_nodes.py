@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 
 class Support(IntEnum):
-    """What msgspec can do with a type without hooks. A container has the least support of its parts."""
+    """The directions in which msgspec handles a type without hooks. A container has the least support of its parts."""
 
     NONE = 0
     DECODES = 1
@@ -33,7 +33,7 @@ class Support(IntEnum):
 
 class _Node(Struct, eq=False):
     annotation: Kind
-    """What msgspec gets if it supports the type."""
+    """The annotation as it is written, which msgspec gets if it supports the type."""
     support: Support
 
 
