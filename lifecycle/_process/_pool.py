@@ -97,7 +97,7 @@ class WorkerPool(Generic[W]):
             while self.idle:
                 worker = self.idle.pop()
                 if not worker.in_service.cancel_called:  # Otherwise it has just expired.
-                    worker.is_busy, worker.in_service.deadline = True, inf
+                    self._set_busy(worker, True)
                     return worker
             if self._is_closing:
                 raise NoWorker("the pool of child processes is closing.")
@@ -122,7 +122,7 @@ class WorkerPool(Generic[W]):
         if self._is_closing or worker.in_service.cancel_called:
             self.retire(worker)
             return
-        worker.is_busy, worker.in_service.deadline = False, trio.current_time() + self._idle_timeout
+        self._set_busy(worker, False)
         self.idle.append(worker)
         self._wake_one()
 
@@ -130,6 +130,11 @@ class WorkerPool(Generic[W]):
         """Take back a worker that must run no further call. Its block in `open_worker` then ends it."""
         worker.is_busy = False
         worker.in_service.cancel()
+
+    def _set_busy(self, worker: W, is_busy: bool) -> None:
+        worker.is_busy = is_busy
+        if self._idle_timeout < inf:  # Setting a deadline would add measurably to a small call of a lane.
+            worker.in_service.deadline = inf if is_busy else trio.current_time() + self._idle_timeout
 
     def _wake_one(self) -> None:
         if self._waiters:
