@@ -1,4 +1,4 @@
-"""What a process needs to work in a coordination store, and the actors that renew its leases and run its watches.
+"""A process's context in a coordination store, and the actors that renew its leases and run its watches.
 
 An app on the job table uses this alone. A channel client adds its payload store, producers and consumers.
 """

@@ -1,4 +1,4 @@
-"""How the commands and the Django integration reach what is behind an `App`.
+"""Access to the private parts of an `App`, for the commands and the Django integration.
 
 These are functions, so that `help()` and an editor's completion show only the interface of that class.
 """

@@ -1,4 +1,4 @@
-"""What an operator's view knows of the jobs in channels. It does not import `actors.mq`."""
+"""The values with which the monitor describes jobs in channels. This module does not import `actors.mq`."""
 
 from __future__ import annotations
 
