@@ -1,6 +1,6 @@
 """Seeded fault injection for actor messages.
 
-A `FaultPlan` chooses the faults, and `with_faults` applies it by wrapping an actor's handlers or inbox.
+A `FaultPlan` chooses the faults, and an `Injector` applies them by wrapping an actor's handlers or inbox.
 """
 
 from __future__ import annotations
@@ -33,8 +33,6 @@ if TYPE_CHECKING:
 Body = TypeVar("Body", bound="Callable[..., Actor[Any]] | Callable[..., Awaitable[None]]")
 
 FaultKind = Literal["crash", "delay", "drop", "duplicate"]
-
-_KINDS: tuple[FaultKind, ...] = ("crash", "delay", "drop", "duplicate")
 
 
 @attrs.frozen
@@ -134,8 +132,8 @@ class FaultPlan:
         return fault
 
     def _kind(self, draw: float) -> FaultKind | None:
-        for kind in _KINDS:
-            draw -= self.odds[kind]
+        for kind, odds in self.odds.items():
+            draw -= odds
             if draw < 0:
                 return kind
         return None
@@ -147,24 +145,20 @@ class FaultPlan:
         or function actor yields a wrapper; pass that wrapper to `find`. Behaviors installed with `context.become` get
         no faults. Raises `NotABody` for an instance, a supervisor or a class that is not an `Actor`.
         """
-        return with_faults(self, body)
-
-
-def with_faults(plan: FaultPlan, body: Body) -> Body:
-    """See `FaultPlan.wrap`."""
-    injector = Injector(plan)
-    given: object = body
-    if isinstance(given, type):
-        if not issubclass(given, Actor) or issubclass(given, Supervisor):
-            raise NotABody(
-                repr(body), "faults require an Actor class other than Supervisor; wrap a supervisor's children instead"
-            )
-        return cast("Body", _faulty_class(injector, body))
-    if isinstance(given, Actor):
-        raise NotABody(repr(body), "an instance; wrap its class or a factory instead")
-    if takes_inbox(given):
-        return cast("Body", _faulty_function(injector, cast("Any", body)))
-    return cast("Body", _faulty_factory(injector, body))
+        injector = Injector(self)
+        given: object = body
+        if isinstance(given, type):
+            if not issubclass(given, Actor) or issubclass(given, Supervisor):
+                raise NotABody(
+                    repr(body),
+                    "faults require an Actor class other than Supervisor; wrap a supervisor's children instead",
+                )
+            return cast("Body", _faulty_class(injector, body))
+        if isinstance(given, Actor):
+            raise NotABody(repr(body), "an instance; wrap its class or a factory instead")
+        if takes_inbox(given):
+            return cast("Body", _faulty_function(injector, cast("Any", body)))
+        return cast("Body", _faulty_factory(injector, body))
 
 
 def _faulty_class(injector: Injector, cls: Any) -> object:

@@ -83,7 +83,7 @@ class CutState:
 
     def layer(self) -> FileLayer:
         """Return a new in-memory copy of the files, which recovery may modify."""
-        return MemoryFiles({path: (content, mode) for path, content, mode in self._files}, self._directories)
+        return MemoryFiles(self._files, self._directories)
 
     def write_to(self, directory: Path) -> None:
         """Write the files under the real `directory`, which acts as the root, for recovery by an external program."""

@@ -93,7 +93,7 @@ class _FileOnDisk:
             touched = self._touched(change, len(content))
             for number in touched:
                 blocks.setdefault(number, [self._version(content, number)])
-            _apply_write(content, change)
+            change.apply_to(content)
             sizes.append(len(content))
             for number in touched:
                 blocks[number].append(self._version(content, number))
@@ -185,15 +185,6 @@ def apply_name_change(entries: Entries, change: NameChanged) -> None:
     if change.target is not None:
         directory, name = change.target
         entries[directory][name] = change.node
-
-
-def _apply_write(content: bytearray, change: Wrote) -> None:
-    if change.data is None:
-        del content[change.offset :]
-        content.extend(bytes(change.offset - len(content)))
-        return
-    content.extend(bytes(max(0, change.offset - len(content))))
-    content[change.offset : change.offset + len(change.data)] = change.data
 
 
 def _torn(old: bytes, new: bytes) -> Iterator[bytes]:

@@ -17,7 +17,7 @@ import attrs
 from lifecycle import FileStatus
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Callable, Iterable
     from contextlib import AbstractContextManager
     from types import TracebackType
     from typing import Self
@@ -34,6 +34,14 @@ class Wrote:
     node: int
     offset: int
     data: bytes | None
+
+    def apply_to(self, content: bytearray) -> None:
+        """Change `content`. A gap before `offset` is filled with zeros."""
+        content.extend(bytes(max(0, self.offset - len(content))))
+        if self.data is None:
+            del content[self.offset :]
+        else:
+            content[self.offset : self.offset + len(self.data)] = self.data
 
 
 @attrs.frozen
@@ -90,12 +98,7 @@ _Node: TypeAlias = _File | _Directory
 class MemoryFiles:
     """An in-memory file system. `on_change` receives each change and its description while `lock` is held."""
 
-    def __init__(
-        self,
-        files: Mapping[Path, tuple[bytes, int]],
-        directories: tuple[Path, ...],
-        on_change: Callable[[Change, str], object] = lambda change, call: None,
-    ) -> None:
+    def __init__(self, files: Iterable[tuple[Path, bytes, int]], directories: tuple[Path, ...]) -> None:
         self.lock: AbstractContextManager[object, None] = threading.RLock()
         self._nodes = ROOT
         self.generation = 0
@@ -103,9 +106,8 @@ class MemoryFiles:
         self._root = _Directory(ROOT)
         for directory in directories:
             self._make_all(directory)
-        for path, (content, mode) in files.items():
+        for path, content, mode in files:
             self._make_all(path.parent).names[path.name] = _File(self._number(), mode, bytearray(content))
-        self.on_change = on_change
 
     def __repr__(self) -> str:
         return "<files in memory>"
@@ -273,14 +275,10 @@ class _MemoryFile:
     def write(self, data: FileData, offset: int) -> None:
         with self._tree.lock:
             file = self._check_open(write=True)
-            new = bytes(data)
-            if not new:
-                return
-            content = file.content
-            if len(content) < offset:
-                content.extend(bytes(offset - len(content)))
-            content[offset : offset + len(new)] = new
-            self._record(Wrote(file.node, offset, new), f"write {len(new)} bytes at {offset} of")
+            if new := bytes(data):
+                change = Wrote(file.node, offset, new)
+                change.apply_to(file.content)
+                self._record(change, f"write {len(new)} bytes at {offset} of")
 
     def append(self, data: FileData) -> int:
         with self._tree.lock:
@@ -293,9 +291,9 @@ class _MemoryFile:
             file = self._check_open(write=True)
             if size < 0:
                 raise _error(errno.EINVAL, self._path)
-            del file.content[size:]
-            file.content.extend(bytes(size - len(file.content)))
-            self._record(Wrote(file.node, size, None), f"set size {size} of")
+            change = Wrote(file.node, size, None)
+            change.apply_to(file.content)
+            self._record(change, f"set size {size} of")
 
     def preallocate(self, size: int) -> None:
         with self._tree.lock:

@@ -91,7 +91,7 @@ class PowerCut:
     def __init__(self, directory: Path = _DATA, *, block: int = 512, start: CutState | None = None) -> None:
         if block < 1:
             raise InvalidSetting(f"block must be at least 1 byte (got {block})")
-        tree = MemoryFiles({}, (directory,)) if start is None else start.layer()
+        tree = MemoryFiles((), (directory,)) if start is None else start.layer()
         assert isinstance(tree, MemoryFiles)
         self._tree = tree
         self._recording = Recording(*tree.nodes(), block)

@@ -26,7 +26,7 @@ class HostDisk:
     """A file system that tracks what is durable. Initially it holds only the directory `/data`."""
 
     def __init__(self, files: MemoryFiles | None = None) -> None:
-        self.files = files or MemoryFiles({}, (Path("/data"),))
+        self.files = files or MemoryFiles((), (Path("/data"),))
         self._durable = Disk(*self.files.nodes(), BLOCK)
         self._lock, self._depth, self._has_changed = threading.RLock(), 0, False
         self.files.on_change, self.files.lock = self._on_change, self
@@ -51,5 +51,4 @@ class HostDisk:
     def after_power_loss(self, random: Random) -> tuple[HostDisk, tuple[str, ...]]:
         """Return a disk in one of the states that a power loss could leave, and descriptions of the lost changes."""
         image = random.choice(list(CrashPoint(self._durable).sample(6, random)))
-        files = {path: (content, mode) for path, content, mode in image.files}
-        return HostDisk(MemoryFiles(files, image.directories)), image.lost
+        return HostDisk(MemoryFiles(image.files, image.directories)), image.lost

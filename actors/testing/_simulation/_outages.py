@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 import trio
 
 from actors import ActorStopped, MailboxFull, MessageDropped, NoMembers, SystemStopped
@@ -12,14 +14,12 @@ from leases import HoldingError, StoreError
 from lifecycle import OperationalError
 from transport import TransportError
 
-
-def outage_errors() -> tuple[type[BaseException], ...]:
-    """Return their classes. An error that was raised from one of them counts too."""
-    return (
-        *(OSError, trio.TooSlowError, trio.BrokenResourceError, trio.ClosedResourceError),
-        *(OperationalError, StoreError, HoldingError, TransportError, TubesError),
-        *(ActorStopped, SystemStopped, MailboxFull, MessageDropped, NoMembers),
-        *(ChannelClosed, ClientClosed, CloseFailed, DeliveryEnded, PutInterrupted),
-        *(DeliveryUnknown, NodeLost, NodeStopped, NotDelivered),
-        RemoteFailure,  # The simulation judges the original error, on the host that has raised it.
-    )
+OUTAGE_ERRORS: Final[tuple[type[BaseException], ...]] = (
+    *(OSError, trio.TooSlowError, trio.BrokenResourceError, trio.ClosedResourceError),
+    *(OperationalError, StoreError, HoldingError, TransportError, TubesError),
+    *(ActorStopped, SystemStopped, MailboxFull, MessageDropped, NoMembers),
+    *(ChannelClosed, ClientClosed, CloseFailed, DeliveryEnded, PutInterrupted),
+    *(DeliveryUnknown, NodeLost, NodeStopped, NotDelivered),
+    RemoteFailure,  # The simulation judges the original error, on the host that has raised it.
+)
+"""An error that was raised from one of these counts too."""

@@ -16,7 +16,7 @@ import trio
 
 from actors import InvalidSetting
 from actors.testing._explore._ready_list import ready_list
-from actors.testing._locations import task_location
+from actors.testing._locations import failure_sites, task_location
 from actors.testing._observation import TEST, RunObservation
 from actors.testing._open import unshield
 from actors.testing._scheduler import seeded_scheduler, without_automatic_collection
@@ -27,7 +27,7 @@ from lifecycle._util._durations import to_seconds
 from lifecycle._util._environment import ENVIRONMENT
 
 from ._disk import HostDisk
-from ._outages import outage_errors
+from ._outages import OUTAGE_ERRORS
 from ._patches import simulated_machine
 from ._process import Process
 from ._scheduler import Scheduler
@@ -98,8 +98,8 @@ def run_simulation(
         raise InvalidSetting(f"seeds must be at least 1, or a nonempty list (got {seeds!r})")
     if not 0 < time_limit < inf:
         raise InvalidSetting(f"time_limit must be positive and finite (got {time_limit!r})")
-    allowed, outages = allowed_failures(unread_failures, "run_simulation(..., {})"), outage_errors()
-    run = partial(_run_once, test, time_limit, allowed, outages)
+    allowed = allowed_failures(unread_failures, "run_simulation(..., {})")
+    run = partial(_run_once, test, time_limit, allowed)
     traces: list[SimulationTrace] = []
     escapes: dict[str, Escape] = {}
     with simulated_machine():
@@ -144,7 +144,7 @@ def _summarize(error: BaseException) -> str:
 
 def _reduce(run: Callable[[Collection[int]], _Result], best: _Result) -> _Result:
     """Remove ever smaller groups of faults while the run still fails in the same way."""
-    wanted, runs = _signature(best.error), 0
+    wanted, runs = failure_sites(best.error), 0
     size = len(best.trace.faults)
     while size:
         before = list(best.trace.faults)
@@ -153,29 +153,17 @@ def _reduce(run: Callable[[Collection[int]], _Result], best: _Result) -> _Result
                 return best
             runs += 1
             result = run(set(best.trace.faults) - set(before[start : start + size]))
-            if _signature(result.error) == wanted:
+            if failure_sites(result.error) == wanted:
                 best = result
         if size > 1 or len(best.trace.faults) == len(before):
             size //= 2
     return best
 
 
-def _signature(error: BaseException | None) -> set[tuple[type[BaseException], int]]:
-    """Identify a failure by its exception types and the lines that raised them."""
-    found: set[tuple[type[BaseException], int]] = set()
-    for leaf in () if error is None else leaves(error):
-        frame = leaf.__traceback__
-        while frame is not None and frame.tb_next is not None:
-            frame = frame.tb_next
-        found.add((type(leaf), 0 if frame is None else frame.tb_lineno))
-    return found
-
-
 def _run_once(
     test: Callable[[Simulation], Awaitable[object]],
     time_limit: float,
     allowed: AllowedFailures,
-    outages: Collection[type[BaseException]],
     seed: int,
     faults: Collection[int] | None,
 ) -> _Result:
@@ -192,7 +180,7 @@ def _run_once(
     async def main() -> _Result:
         observation = RunObservation(allowed)
         stack.enter_context(observation)  # It also takes the errors of the teardown, which fail no test.
-        observation.failures.outages.update(outages)
+        observation.failures.outages.update(OUTAGE_ERRORS)
         async with trio.open_nursery() as nursery:
             world = World(seed, faults, time_limit, scheduler, nursery)
             world.checks_assertions = not observation.failures.allowed.allows_assertions
