@@ -6,9 +6,8 @@ from math import inf
 from typing import TYPE_CHECKING, Any, final
 
 from lifecycle import ContractViolation
-from lifecycle._util._direct_socket import DEFAULT_RECEIVE_BYTES
+from lifecycle._util._direct_socket import DEFAULT_RECEIVE_BYTES, DirectSocket
 
-from ._client_socket import ClientSocket
 from ._input import ClientInput, Input
 from ._read_ahead import ReadAhead
 
@@ -33,7 +32,7 @@ class ByteInput(Input):
     ) -> None:
         super().__init__(actor, limits, timeouts)
         self._stream = stream
-        self._source: ClientSocket | ReadAhead | trio.abc.Stream = ClientSocket.of(stream) or stream
+        self._source: DirectSocket | ReadAhead | trio.abc.Stream = DirectSocket.of(stream) or stream
         self._on_too_long = on_too_long
         self._buffer = bytearray()
         self._may_hold_frame = False

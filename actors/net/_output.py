@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final, final
 
 import trio
 
-from ._client_socket import ClientSocket
+from lifecycle._util._direct_socket import DirectSocket
 
 if TYPE_CHECKING:
     from actors._mailbox._queue import MessageQueue
@@ -36,7 +36,7 @@ class Output:
 
     def __init__(self, stream: trio.abc.Stream, timeouts: Timeouts, mailbox: MessageQueue, flusher: Flusher) -> None:
         self._stream = stream
-        self._socket = ClientSocket.of(stream)
+        self._socket = DirectSocket.of(stream)
         self._timeouts = timeouts
         self._mailbox = mailbox
         self._flusher = flusher

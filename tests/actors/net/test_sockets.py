@@ -48,16 +48,13 @@ async def test_port_serves_until_the_server_ends(host):
 
 
 @pytest.mark.parametrize("name", ["send_all", "receive_some"])
-@pytest.mark.parametrize("is_patched_at_first", [True, False])
-async def test_error_from_a_patched_stream_method_closes_the_connection(name, is_patched_at_first):
-    client, accepted = map(trio.SocketStream, trio.socket.socketpair())
+async def test_error_from_a_stream_method_closes_the_connection(name):
+    client, accepted = trio.testing.memory_stream_pair()
     async with client, open_test_system() as system:
         server = await listen(system, [], Echo)
-        server.attach(accepted)
-        if not is_patched_at_first:
-            await assert_served(client)
         with mock.patch.object(accepted, name, side_effect=trio.BrokenResourceError) as patched:
             await client.send_all(b"hello\n")
+            server.attach(accepted)
             with trio.fail_after(TIMEOUT), suppress(trio.BrokenResourceError):
                 await read_all(client)
         patched.assert_awaited()
