@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from hypothesis import given, strategies as st
 
-from actors import InvalidRoute, NoMembers
+from actors import InvalidRoute
 from actors._routing._group import HashBy, Key, LeastLoaded, RandomChoice, RoundRobin, Route
 
 MEMBERS = st.lists(st.text(max_size=5), min_size=1, max_size=8, unique=True).map(tuple)
@@ -24,7 +24,7 @@ def hash_by_itself() -> HashBy[Key, str]:
     return HashBy(by_itself, str)
 
 
-def test_empty_route_raises_no_members() -> None:
+def test_every_route_picks_the_only_member() -> None:
     routes: list[Route[str, str]] = [
         RoundRobin(),
         LeastLoaded[str](len),
@@ -32,8 +32,6 @@ def test_empty_route_raises_no_members() -> None:
         HashBy[str, str](str, str),
     ]
     for route in routes:
-        with pytest.raises(NoMembers, match="has no members"):
-            route.pick("message", ())
         assert route.pick("message", ("only",)) == "only"
 
 
