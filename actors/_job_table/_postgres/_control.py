@@ -13,14 +13,13 @@ from .._control import SELECTIONS, UNFINISHED_STATES, WHOLE, QueueOverview, add_
 from . import _control_routines
 from ._admin_routines import RETRY
 from ._borrowed import RESERVE, Location
-from ._encoding import text, texts, unescape, workers_by_queue
+from ._encoding import Reader, text, texts, unescape, workers_by_queue
 from ._insert import RELEASE
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence
 
     from .._control import Action, JobDetails, JobState, Position, Release
-    from ._encoding import Reader
 
 COUNTING_TIME: Final = 30.0
 """Extra seconds for a call that counts whole queues."""
@@ -69,11 +68,11 @@ class PostgresControl:
             *(None if queue is None else text(queue), bigint_array(states), bigint_array(causes), bigint(limit)),
             *(double(after.time), double(after.at), text(after.id), double(at), text(job_id), bigint(prefix)),
         )
-        return reply.all_details()
+        return reply.rest(Reader.details)
 
     async def oldest_failed(self, queue: str, limit: int, after: Position, prefix: int = WHOLE) -> list[JobDetails]:
         arguments = text(queue), bigint(limit), double(after.at), text(after.id), bigint(prefix)
-        return (await self._routines.read("list", _control_routines.OLDEST_FAILED, *arguments)).all_details()
+        return (await self._routines.read("list", _control_routines.OLDEST_FAILED, *arguments)).rest(Reader.details)
 
     async def change(self, action: Action, queue: str, jobs: Sequence[JobDetails]) -> int:
         jobs = [each for each in jobs if action != "cancel" or each.state in UNFINISHED_STATES]

@@ -6,7 +6,7 @@ import codecs
 import json
 from math import isnan
 from struct import Struct
-from typing import TYPE_CHECKING, Final, final
+from typing import TYPE_CHECKING, Final, TypeVar, final
 
 import msgspec
 
@@ -16,12 +16,14 @@ from .._control import JobDetails
 from .._values import MAX_ATTEMPT_RECORDS, AttemptRecord, State, StoredJob, WorkerRecord, decode_attempts
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
+    from collections.abc import Callable, Iterable, Mapping, Sequence
     from typing import Any
 
     from psycopg.pq.abc import PGresult
 
     from .._values import Failure
+
+T = TypeVar("T")
 
 _NUMBER: Final = Struct("!q")
 _JOB: Final = Struct("!dddiihh?")  # at, enqueued_at, scheduled_at, failures, crashes, state, rank, holds
@@ -149,34 +151,16 @@ class Reader:
         self._at = start + _NUMBER.unpack_from(self._data, self._at)[0]
         return unescape(self._data[start : self._at])
 
-    def texts(self) -> list[str]:
-        """Read strings up to the end."""
-        found: list[str] = []
+    def rest(self, read: Callable[[Reader], T]) -> list[T]:
+        """Read items up to the end, each with a method such as `Reader.text`."""
+        found: list[T] = []
         while self:
-            found.append(self.text())
+            found.append(read(self))
         return found
 
     def numbers_by_text(self) -> dict[str, int]:
         """Read pairs up to the end."""
-        found: dict[str, int] = {}
-        while self:
-            key = self.text()
-            found[key] = self.number()
-        return found
-
-    def jobs(self) -> list[StoredJob]:
-        """Read jobs up to the end."""
-        found: list[StoredJob] = []
-        while self:
-            found.append(self.job())
-        return found
-
-    def all_details(self) -> list[JobDetails]:
-        """Read `details` up to the end."""
-        found: list[JobDetails] = []
-        while self:
-            found.append(self.details())
-        return found
+        return dict(self.rest(lambda reader: (reader.text(), reader.number())))
 
     def details(self) -> JobDetails:
         now, started_at, is_cancelled, expires_at, runs, size = self.fields(_DETAILS)
