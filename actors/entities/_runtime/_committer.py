@@ -34,7 +34,7 @@ Rejected:
 from __future__ import annotations
 
 from collections import deque
-from typing import TYPE_CHECKING, Final, Protocol, final
+from typing import TYPE_CHECKING, Final, final
 
 import trio
 
@@ -54,6 +54,7 @@ if TYPE_CHECKING:
     from actors._job_table._values import NewJob
     from actors.entities._stores._protocol import StoredMessage, StoredReply, StoredState
 
+    from ._activation import Activation
     from ._call import Call, Result
     from ._context import EntityContext
     from ._partitions import Partition, PartitionTable
@@ -65,19 +66,14 @@ MAX_BATCH_TURNS: Final = 2048
 MAX_BATCH_BYTES: Final = 8_000_000
 
 
-class Memory(Protocol):
-    """The activation or partition that a turn is based on."""
-
-    is_closed: bool
-
-
 class Turn(Struct):
     """The writes of one turn, and the result to release once they are durable."""
 
     call: Call | None
     """None for the dispatcher's changes to stored messages."""
     partition: Partition
-    memory: Memory
+    memory: Activation | Partition
+    """What the turn is based on."""
     on_end: Callable[[Turn, StoreError | str | None], None]
     """Called with None after the commit, with the store's permanent error, or with the reason to run it again."""
     result: Result = b""
