@@ -23,15 +23,21 @@ STORE_HELP = (
 )
 
 
-class UsageError(Exception):
-    """An invalid argument. `_program` reports one that a command raises."""
+class CommandError(Exception):
+    """The failure of a command, which `_program` reports in one line."""
 
-    status = 2
+    status = 1
     """The exit status."""
     traceback = ""
     """Text to print before the one-line error."""
 
     is_setup_error_ = True
+
+
+class UsageError(CommandError):
+    """An invalid argument."""
+
+    status = 2
 
 
 def usage(text: str) -> str:

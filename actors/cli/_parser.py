@@ -30,7 +30,7 @@ class Parser(argparse.ArgumentParser):
 
     def __init__(self, name: str, description: str, epilog: str, commands: Mapping[str, str] | None = None) -> None:
         if name in COMMANDS:
-            description = f"{COMMANDS[name].summary}\n\n{description}"
+            description = f"{COMMANDS[name]}\n\n{description}"
         super().__init__(
             prog=f"tenure {name}",
             description=description,

@@ -7,7 +7,7 @@ from importlib import import_module
 
 from actors._command_errors import command_line
 
-from ._help import UsageError, fail, join_sections, prose, section, usage, usage_error
+from ._help import CommandError, fail, join_sections, prose, section, usage, usage_error
 from ._registry import COMMANDS, DESCRIPTION, EPILOG
 
 TYPE_CHECKING = False  # importing typing would delay `tenure tubes`
@@ -32,7 +32,7 @@ def run(arguments: Sequence[str]) -> int:
     command: Callable[[list[str]], int] = import_module(f"actors.cli._commands._{name}").run
     try:
         return command(rest)
-    except UsageError as error:
+    except CommandError as error:
         if error.traceback:
             print(error.traceback, file=sys.stderr)
         return fail(name, str(error), error.status)
@@ -51,7 +51,7 @@ def main_help() -> str:
     return join_sections(
         usage("tenure COMMAND"),
         prose(DESCRIPTION),
-        section("Commands", [(name, command.summary) for name, command in COMMANDS.items()]),
+        section("Commands", COMMANDS.items()),
         section("Options", [("-h, --help", "Show this help and exit."), ("--version", "Show the version and exit.")]),
         prose(EPILOG),
     )

@@ -34,32 +34,30 @@ def parser() -> Parser:
 
 def run(arguments: list[str]) -> int:
     """Run `tenure bench` and return its exit status."""
-    return _execute(**vars(parser().parse(arguments)))
+    options = parser().parse(arguments)
 
-
-def _execute(*, seconds: float, as_json: bool) -> int:
     import trio
 
-    from ._bench_cases import PAIRS, measure
+    from ._bench_cases import CASES, measure
 
-    rounds = trio.run(measure, seconds)
+    rounds = trio.run(measure, options.seconds)
     python = f"{platform.python_implementation()} {platform.python_version()}"
     found = {
-        pair.name: {
-            "actors": statistics.median(ours for ours, _ in rounds[pair.name]),
-            "trio": statistics.median(theirs for _, theirs in rounds[pair.name]),
-            "ratio": statistics.median(ours / theirs for ours, theirs in rounds[pair.name]),
+        name: {
+            "actors": statistics.median(ours for ours, _ in rounds[name]),
+            "trio": statistics.median(theirs for _, theirs in rounds[name]),
+            "ratio": statistics.median(ours / theirs for ours, theirs in rounds[name]),
         }
-        for pair in PAIRS
+        for name in CASES
     }
-    if as_json:
+    if options.as_json:
         about = {"python": python, "trio": trio.__version__, "processors": os.cpu_count(), "per_second": found}
         print(json.dumps(about, indent=2))
         return 0
     print(f"{python}, Trio {trio.__version__}, {os.cpu_count()} CPUs; operations per CPU second:\n")
     rows = [["", "ACTORS", "RAW TRIO", "RATIO", "DESCRIPTION"]]
-    for pair in PAIRS:
-        rates = found[pair.name]
-        rows.append([pair.name, f"{rates['actors']:,.0f}", f"{rates['trio']:,.0f}", f"{rates['ratio']:.1f}", pair.what])
+    for name, description in CASES.items():
+        rates = found[name]
+        rows.append([name, f"{rates['actors']:,.0f}", f"{rates['trio']:,.0f}", f"{rates['ratio']:.1f}", description])
     print("\n".join(columns(rows, left=(0, 4))))
     return 0

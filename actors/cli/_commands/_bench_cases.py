@@ -6,7 +6,7 @@ import gc
 import time
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Final, TypeAlias
 
 import attrs
 import trio
@@ -100,25 +100,19 @@ class Echo:
 # -- the rounds
 
 
-class Pair(NamedTuple):
-    """The name and description of a benchmark case."""
-
-    name: str
-    what: str
-
-
-PAIRS: Final = (
-    Pair("tell", "messages to an actor / through a memory channel to a task"),
-    Pair("ask", "round trips to an idle actor / to a task"),
-    Pair("ask queued", "round trips through the mailbox, as for a busy actor"),
-)
+CASES: Final = {
+    "tell": "messages to an actor / through a memory channel to a task",
+    "ask": "round trips to an idle actor / to a task",
+    "ask queued": "round trips through the mailbox, as for a busy actor",
+}
+"""The description of each benchmark case, by name."""
 
 
 async def measure(seconds: float) -> dict[str, list[tuple[float, float]]]:
     """Run for about `seconds`. Return each case's (actor rate, Trio rate) for every round."""
-    share = seconds / (2 * len(PAIRS) * ROUNDS)
+    share = seconds / (2 * len(CASES) * ROUNDS)
     echo = Echo()
-    rounds: dict[str, list[tuple[float, float]]] = {pair.name: [] for pair in PAIRS}
+    rounds: dict[str, list[tuple[float, float]]] = {name: [] for name in CASES}
     async with trio.open_nursery() as nursery, open_system(name="bench") as system:
         nursery.start_soon(echo.run)
         idle, queued = await system.spawn(Target), await system.spawn(Target, inline=False)

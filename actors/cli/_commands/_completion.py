@@ -55,25 +55,23 @@ def parser() -> Parser:
 
 def run(arguments: list[str]) -> int:
     """Run `tenure completion` and return its exit status."""
-    return _execute(**vars(parser().parse(arguments)))
+    options = parser().parse(arguments)
 
-
-def _execute(*, shell: Literal["bash", "zsh", "fish", "powershell"] | None, install: bool, as_json: bool) -> int:
     from cyclopts.completion import ShellDetectionError, detect_shell
 
     app = completion_spec()
     try:
-        shell = shell or detect_shell()
-        if install:
+        shell = options.shell or detect_shell()
+        if options.install:
             path = app.install_completion(shell=shell, add_to_startup=False)
-            print(json.dumps({"file": str(path)}) if as_json else f"Wrote {path}; {ACTIVATION_HINTS[shell]}")
+            print(json.dumps({"file": str(path)}) if options.as_json else f"Wrote {path}; {ACTIVATION_HINTS[shell]}")
             return 0
         script = app.generate_completion(shell=shell)
     except ShellDetectionError:
         return fail("completion", "cannot detect the shell; specify bash, zsh, fish or powershell", 2)
     except OSError as error:
         return fail("completion", f"{error.filename} cannot be written: {error.strerror}", 1)
-    print(json.dumps({"script": script}) if as_json else script)
+    print(json.dumps({"script": script}) if options.as_json else script)
     return 0
 
 
@@ -82,10 +80,10 @@ def completion_spec() -> App:
     from cyclopts import App
 
     app = App(name="tenure", help_format="plaintext", version_flags=())
-    for name, command in COMMANDS.items():
+    for name, summary in COMMANDS.items():
         module = import_module(f"{__package__}._{name}")
         parser: Parser = module.parser()
-        part = App(name=name, help=command.summary, version_flags=())
+        part = App(name=name, help=summary, version_flags=())
         part.default(_as_function(parser))
         for each in parser.commands:
             part.command(_as_function(module.subcommand_parser(each)), name=each)

@@ -12,7 +12,7 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeGuard
 
 from _tenure.shadowing import describe_shadowing
-from actors.cli._help import UsageError
+from actors.cli._help import CommandError, UsageError
 from lifecycle._util._callables import is_async, is_lambda, name_of, signature_of, wraps_async
 from lifecycle._util._logs import get_logger
 from lifecycle._util._parse import backend_of, environment_variable
@@ -43,8 +43,6 @@ class InvalidEntryPoint(UsageError):
         if (shadowing := describe_shadowing()) not in problem:
             problem = f"{problem}. {shadowing}"
         super().__init__(f"{target}: {problem}")
-        self.target = target
-        self.problem = problem
 
 
 class ImportFailed(InvalidEntryPoint):
@@ -57,12 +55,6 @@ class ImportFailed(InvalidEntryPoint):
         self.traceback = application_traceback(error)
         if isinstance(error, SystemExit) and error.code:  # A service manager may act on the module's own status.
             self.status = error.code if isinstance(error.code, int) else 1
-
-
-class StoreFailed(Exception):
-    """An app could not start because of its store. Reported in one line, with exit status 1."""
-
-    is_setup_error_ = True
 
 
 class EntryPoint(NamedTuple):
@@ -155,7 +147,7 @@ def _app_entry_point(target: str, app: App, jobs: str | None, has_log_level: boo
             except (InvalidSetting, StoreUrlInvalid) as error:
                 raise UsageError(f"{target}: {error}") from error
             except LeasesError as error:
-                raise StoreFailed(f"{target}: {error}") from error
+                raise CommandError(f"{target}: {error}") from error
             await system.wait_stopped()
 
     settings, tracer = route.settings, route.registry.hooks.tracing.tracer()

@@ -49,12 +49,9 @@ def parser() -> Parser:
 
 def run(arguments: list[str]) -> int:
     """Run `tenure nodes` and return its exit status."""
-    return _execute(**vars(parser().parse(arguments)))
-
-
-def _execute(*, url: str, cluster: str | None, as_json: bool) -> int:
-    store = StoreArgument(url)
-    url, cluster = store.url, (store.cluster or "tenure") if cluster is None else cluster
+    options = parser().parse(arguments)
+    store = StoreArgument(options.url)
+    url, cluster = store.url, (store.cluster or "tenure") if options.cluster is None else options.cluster
     if backend_of(url) == "memory":
         return fail("nodes", EMBEDDED, 2)
 
@@ -74,7 +71,7 @@ def _execute(*, url: str, cluster: str | None, as_json: bool) -> int:
         return fail("nodes", str(error), 1)
     except trio.TooSlowError:
         return fail("nodes", f"the store timed out after {TIMEOUT:.0f} s", 1)
-    if as_json:
+    if options.as_json:
         print(json.dumps([_to_dict(member) for member in members], indent=2))
     elif members:
         print(_table(members))

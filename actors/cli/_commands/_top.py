@@ -6,7 +6,6 @@ import sys
 from pathlib import Path
 from typing import Literal, get_args
 
-from actors.cli._help import fail
 from actors.cli._parser import Parser, duration
 
 Sort = Literal["path", "waiting", "handled", "rate", "restarts", "in-hand"]
@@ -45,34 +44,17 @@ def parser() -> Parser:
 
 def run(arguments: list[str]) -> int:
     """Run `tenure top` and return its exit status."""
-    return _execute(**vars(parser().parse(arguments)))
+    options = parser().parse(arguments)
 
-
-def _execute(
-    *,
-    url: str,
-    sort: Sort,
-    every: float,
-    under: str,
-    filter: str,
-    stacks: bool,
-    admin_token_file: Path | None,
-    as_json: bool,
-) -> int:
     import trio
 
-    from ._dashboard_client import DashboardClient, DashboardError, InvalidDashboardRequest
+    from ._dashboard_client import DashboardClient
     from ._top_watch import TopView, print_once, watch
 
-    async def main() -> None:
-        view = TopView(DashboardClient(url, admin_token_file), sort, under=under, filter=filter, has_stacks=stacks)
-        if sys.stdout.isatty() and not as_json:
-            await watch(view, every)
-        else:
-            await print_once(view, every, as_json)
-
-    try:
-        trio.run(main)
-    except DashboardError as error:
-        return fail("top", str(error), 2 if isinstance(error, InvalidDashboardRequest) else 1)
+    client = DashboardClient(options.url, options.admin_token_file)
+    view = TopView(client, options.sort, under=options.under, filter=options.filter, has_stacks=options.stacks)
+    if sys.stdout.isatty() and not options.as_json:
+        trio.run(watch, view, options.every)
+    else:
+        trio.run(print_once, view, options.every, options.as_json)
     return 0

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from actors.cli import main
-from actors.cli._commands._bench_cases import PAIRS
+from actors.cli._commands._bench_cases import CASES
 from actors.cli._registry import COMMANDS
 
 
@@ -19,11 +19,11 @@ def test_bench_compares_actors_with_raw_trio(
 ) -> None:
     monkeypatch.setattr("actors.cli._commands._bench_cases.ROUNDS", 1)
     assert main(["bench", "--seconds", "0.1"]) == 0
-    rows = capsys.readouterr().out.splitlines()[-len(PAIRS) :]
-    assert [row.startswith(pair.name) for row, pair in zip(rows, PAIRS, strict=True)] == [True] * len(PAIRS)
+    rows = capsys.readouterr().out.splitlines()[-len(CASES) :]
+    assert [row.startswith(name) for row, name in zip(rows, CASES, strict=True)] == [True] * len(CASES)
     assert main(["bench", "--seconds", "0.1", "--json"]) == 0
     found = json.loads(capsys.readouterr().out)["per_second"]
-    assert found.keys() == {pair.name for pair in PAIRS}
+    assert found.keys() == CASES.keys()
     assert all(rate > 0 for rates in found.values() for rate in rates.values())
 
 

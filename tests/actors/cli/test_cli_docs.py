@@ -48,5 +48,5 @@ def test_help_lists_every_option(name: str, capsys: pytest.CaptureFixture[str]) 
 
 def test_completion_uses_command_summaries() -> None:
     program = completion_spec()
-    for name, command in COMMANDS.items():
-        assert program[name].help.partition("\n")[0] == command.summary
+    for name, summary in COMMANDS.items():
+        assert program[name].help.partition("\n")[0] == summary

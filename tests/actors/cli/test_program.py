@@ -25,9 +25,9 @@ def test_help_names_the_commands(capsys: pytest.CaptureFixture[str]) -> None:
     status, output, errors = usage(capsys, "--help")
     assert (status, errors) == (0, "")
     assert output.startswith("Usage: tenure COMMAND\n")
-    for name, command in COMMANDS.items():
+    for name, summary in COMMANDS.items():
         assert f"  {name} " in output
-        assert command.summary in output
+        assert summary in output
     assert "Exit status: 0 " in output
 
 
@@ -39,7 +39,7 @@ def test_command_help_lists_options_and_exit_status(name: str, capsys: pytest.Ca
     assert "\nExit status: 0 " in output
     assert output.endswith(".\n")
     text = " ".join(output.split())
-    assert COMMANDS[name].summary in text
+    assert COMMANDS[name] in text
     if name != "tubes":  # the server prints nothing
         assert "--json Print " in text
 
