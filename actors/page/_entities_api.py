@@ -21,10 +21,10 @@ import trio
 from lifecycle._util._logs import get_logger
 from lifecycle._util._struct import Struct
 
+from ._answers import STORE_TIMEOUT, Refused, decode_body, store_answer
 from ._api import FORMAT
 from ._discovery import components
 from ._job_rows import entity_row, job_row
-from ._store_answer import STORE_TIMEOUT, Refused, decode_body, store_answer
 from ._text import MAX_TEXT, WHOLE_TEXT
 
 if TYPE_CHECKING:

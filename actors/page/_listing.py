@@ -10,6 +10,7 @@ import attrs
 
 from actors._core._inspection import restarts_of
 
+from ._answers import Refused
 from ._rows import row_of
 from ._tree_index import YieldTimer
 
@@ -36,10 +37,6 @@ SORT_KEYS: Final[dict[str, Callable[[Cell], float]]] = {
 }
 
 
-class BadQuery(Exception):
-    """Invalid query parameters."""
-
-
 @attrs.frozen
 class TreeQuery:
     """The parameters of a `/tree.json` request."""
@@ -53,22 +50,22 @@ class TreeQuery:
 
     @classmethod
     def parse(cls, query: str) -> TreeQuery:
-        """Parse a URL query string. Raises `BadQuery`."""
+        """Parse a URL query string. Raises `Refused`."""
         given = dict(parse_qsl(query, keep_blank_values=True))
         unknown = given.keys() - {"under", "sort", "limit", "filter", "since"}
         if unknown:
-            raise BadQuery(f"unknown parameter {min(unknown)!r}: use under, sort, limit, filter or since")
+            raise Refused(400, f"unknown parameter {min(unknown)!r}: use under, sort, limit, filter or since")
         sort = given.get("sort", "path")
         if sort not in get_args(SortKey):
-            raise BadQuery(f"sort must be one of {', '.join(get_args(SortKey))}")
+            raise Refused(400, f"sort must be one of {', '.join(get_args(SortKey))}")
         if sort == "rate" and "since" not in given:
-            raise BadQuery("sort=rate needs since, which is empty in the first request")
+            raise Refused(400, "sort=rate needs since, which is empty in the first request")
         limit = given.get("limit", "1000")
         if not (limit.isascii() and limit.isdecimal() and len(limit) <= 5 and 1 <= int(limit) <= MAX_LIMIT):
-            raise BadQuery(f"limit must be an integer from 1 to {MAX_LIMIT}")
+            raise Refused(400, f"limit must be an integer from 1 to {MAX_LIMIT}")
         under = given.get("under", "/")
         if not under.startswith("/"):
-            raise BadQuery("under must be the path of an actor, such as /bank")
+            raise Refused(400, "under must be the path of an actor, such as /bank")
         wanted, since = given.get("filter", ""), given.get("since")
         return cls(under.rstrip("/") or "/", cast("SortKey", sort), int(limit), wanted, since)
 
@@ -76,7 +73,7 @@ class TreeQuery:
 async def select(tree: FlatTree, query: TreeQuery, presenter: Presenter, rates: Rates | None) -> dict[str, Any]:
     """Return the matching `actors`, the number `omitted` by the limit, and any `rate` of them all, as JSON values.
 
-    Yields once per time slice. Raises `BadQuery` if `query.under` does not exist.
+    Yields once per time slice. Raises `Refused` if `query.under` does not exist.
     """
     tree = await presenter.tree(tree)
     cells = tree.cells
@@ -114,7 +111,7 @@ async def find_matching(tree: FlatTree, under: str, wanted: str) -> list[int]:
     if under != "/":
         found = tree.find(under)
         if found is None:
-            raise BadQuery(f"No such actor: {under}")
+            raise Refused(400, f"No such actor: {under}")
         start, end = found, tree.ends[found]
     words = set(wanted.lower().split())
     if not words:

@@ -14,7 +14,7 @@ import trio
 
 from lifecycle._util._struct import Struct
 
-from ._api import json_answer, text_answer
+from ._answers import json_answer, text_answer
 from ._view import ViewerState, ViewRequest
 
 if TYPE_CHECKING:
@@ -69,7 +69,7 @@ class PollingViewers:
         """Keep the sampler at its full rate while there are viewers, and forget idle ones. Runs until cancelled."""
         while True:
             await self._arrived.wait()
-            with self._sampler.subscribe(lambda: None):
+            with self._sampler.viewing():
                 while self._viewers:
                     await trio.sleep_until(min(viewer.expires_at for viewer in self._viewers.values()))
                     now = trio.current_time()

@@ -18,7 +18,7 @@ from ._history import ActorHistory, SampleBuffer
 from ._tree_index import FlatTree, TreeIndex, YieldTimer
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Generator
+    from collections.abc import Generator
 
     from actors._core._cell import Cell
     from actors._core._system import System
@@ -99,43 +99,31 @@ class TreeSampler:
         self._tracks: dict[Cell, TrackedActor] = {}
         self.last = TreeSample(FlatTree(), trio.current_time(), 1.0, [], [], 0, 0.0)
         """The most recent sample."""
-        self.tick = 0
-        """Incremented whenever viewers should refresh."""
-        self._viewers: set[Callable[[], None]] = set()
+        self.viewers = 0
+        """The number of open `viewing` blocks."""
         self._woken = trio.Event()
         self._next_sample_at = -inf
         self._loop_lag = 0.0
         self._total: tuple[float, int] | None = None
         """The time and the total message count from which the next rate is measured."""
 
-    def __repr__(self) -> str:
-        return f"<Sampler of {self.system.name}, {self.viewers} viewers>"
-
-    @property
-    def viewers(self) -> int:
-        """Number of connected viewers."""
-        return len(self._viewers)
-
     @contextmanager
-    def subscribe(self, wake: Callable[[], None]) -> Generator[None, None, None]:
-        """Register a viewer for the duration of the block. `wake` is called on every tick."""
-        self._viewers.add(wake)
+    def viewing(self) -> Generator[None, None, None]:
+        """Sample at the full rate for the duration of the block."""
+        self.viewers += 1
         self._woken.set()
         try:
             yield
         finally:
-            self._viewers.remove(wake)
+            self.viewers -= 1
 
     async def run(self) -> None:
         """Sample until cancelled."""
         while True:
             if trio.current_time() >= self._next_sample_at:
                 await self.sample()
-            self.tick += 1
-            for wake in list(self._viewers):
-                wake()
             self._woken = trio.Event()
-            due = trio.current_time() + (ACTIVE_INTERVAL if self._viewers else IDLE_INTERVAL)
+            due = trio.current_time() + (ACTIVE_INTERVAL if self.viewers else IDLE_INTERVAL)
             with trio.CancelScope(deadline=due) as scope:
                 await self._woken.wait()
             if scope.cancelled_caught:

@@ -99,9 +99,9 @@ async def test_total_rate_includes_actors_that_start_and_stop_between_samples(
     assert rates[7:] == [10] * 13
 
 
-async def test_viewers_increase_sampling_rate(actor_system: System) -> None:
+async def test_viewers_increase_sampling_rate(actor_system: System, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("actors.page._sampler.COOLDOWN_FACTOR", 0)  # It depends on the real time of a sample.
     sampler = TreeSampler(actor_system)
-    seen: list[float] = []
     async with trio.open_nursery() as nursery:
         nursery.start_soon(sampler.run)
         await trio.sleep(21)
@@ -110,10 +110,10 @@ async def test_viewers_increase_sampling_rate(actor_system: System) -> None:
         await trio.sleep(20)
         unseen = sampler.history.count
         assert unseen <= 4
-        with sampler.subscribe(lambda: seen.append(trio.current_time())):
+        with sampler.viewing():
             assert sampler.viewers == 1
             await trio.sleep(10)
-        assert 10 <= len(seen) <= 11
+        assert 10 <= sampler.history.count - unseen <= 11
         nursery.cancel_scope.cancel()
 
 

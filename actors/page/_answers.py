@@ -1,4 +1,4 @@
-"""The timeout, error responses and body decoding of the routes that use a store."""
+"""The responses and body decoding that the routes share, and the timeout of those that use a store."""
 
 from __future__ import annotations
 
@@ -9,14 +9,13 @@ import trio
 
 from actors._errors import InvalidSetting
 from lifecycle._util._logs import get_logger
-from lifecycle._util._text import describe_error
+from lifecycle._util._text import describe_error, printable
+from transport import HttpResponse
 
-from ._api import json_answer, text_answer
+from ._text import MAX_TEXT
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
-
-    from transport import HttpResponse
 
     from ._presenter import Presenter
 
@@ -34,6 +33,17 @@ class Refused(Exception):
     def __init__(self, status: int, line: str) -> None:
         super().__init__(line)
         self.status = status
+
+
+def json_answer(value: object, presenter: Presenter, *headers: tuple[str, str]) -> HttpResponse:
+    """Encode a value that has passed through `presenter`. A header tells the client if it is redacted."""
+    headers += (("Tenure-Redacted", "true"),) if presenter.redacted else ()
+    return HttpResponse(200, "application/json", msgspec.json.encode(value), headers)
+
+
+def text_answer(status: int, line: str) -> HttpResponse:
+    """Return an error as one printable line. It must quote nothing but the request."""
+    return HttpResponse(status, "text/plain; charset=utf-8", printable(line, MAX_TEXT).encode() + b"\n")
 
 
 async def store_answer(call: Callable[[], Awaitable[object]], presenter: Presenter, failure: str) -> HttpResponse:
