@@ -19,6 +19,7 @@ from lifecycle._util._recovery_log import RecoveryLog
 
 from ._client import TubeClient
 from ._errors import TubesError, TubeSettingsInvalid
+from ._frontend._connection_counters import COUNTED
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -36,11 +37,7 @@ POLL_TIMEOUT: Final = 5.0
 """Timeout in seconds for connecting and for each poll."""
 
 STATES: Final = ("ready", "reserved", "delayed", "buried")
-COMMANDS: Final = (
-    "put", "peek", "peek-ready", "peek-delayed", "peek-buried", "reserve", "reserve-with-timeout", "delete", "release",
-    "use", "watch", "ignore", "bury", "kick", "touch", "stats", "stats-job", "stats-tube", "list-tubes",
-    "list-tube-used", "list-tubes-watched", "pause-tube",
-)  # fmt: skip
+COMMANDS: Final = tuple(name.removeprefix("cmd-") for name in COUNTED)
 """The commands that have a counter in `stats`."""
 
 _SERVER: Final = {"server": NAMES}

@@ -8,8 +8,10 @@ ids                the high-water mark of job IDs; written last, so it also mark
 from __future__ import annotations
 
 import re
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from typing import TYPE_CHECKING, Final, final
+
+import attrs
 
 from actors.tubes._errors import (
     DirectoryFailed,
@@ -33,8 +35,6 @@ from ._topology_file import MAX_TOPOLOGY_SIZE, decode_topology, encode_topology
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator
     from pathlib import Path
-    from types import TracebackType
-    from typing import Self
 
     from lifecycle import DirectoryLock, FileLayer
 
@@ -47,39 +47,23 @@ _BINLOG_NAME: Final = re.compile(r"binlog\.[0-9]+")
 
 
 @final
-class DataDirectory:
+@attrs.frozen(eq=False)
+class DataDirectory(AbstractContextManager["DataDirectory"]):
     """An open data directory, locked until `close`, the end of a `with` block, or process exit."""
 
-    def __init__(self, files: FileLayer, path: Path, topology: Topology, lock: DirectoryLock, ids: IdsFile) -> None:
-        self.files: FileLayer = files
-        self.path: Path = path
-        self.topology: Topology = topology
-        self.ids: IdsFile = ids
-        """The persistent state of `IdSequences`."""
-        self._lock = lock
-
-    def __repr__(self) -> str:
-        return f"<DataDirectory {str(self.path)!r}, {self.topology.slots} slots>"
-
-    def slot(self, number: int) -> Path:
-        """Return the directory of a slot."""
-        return slot_path(self.path, number)
-
-    def claim(self, slot: int) -> DirectoryLock:
-        """Lock a slot until the lock is released or the process exits. Raises `TubesError` if it is locked."""
-        return lock_slot(self.files, self.path, slot)
+    files: FileLayer
+    path: Path
+    topology: Topology
+    _lock: DirectoryLock
+    ids: IdsFile
+    """The persistent state of `IdSequences`."""
 
     def close(self) -> None:
         """Unlock the directory. Close `IdSequences` and release the slots first. Idempotent."""
         self.ids.release()
         self._lock.release()
 
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         self.close()
 
 
@@ -128,7 +112,7 @@ def slot_path(directory: Path, number: int) -> Path:
 
 
 def lock_slot(files: FileLayer, directory: Path, slot: int) -> DirectoryLock:
-    """Lock a slot without locking the whole directory. See `DataDirectory.claim`."""
+    """Lock a slot until the lock is released or the process exits. Raises `TubesError` if it is locked."""
     slot_dir = slot_path(directory, slot)
     with _wrap_io_errors(slot_dir):
         lock = _lock(files, slot_dir, slot)

@@ -10,6 +10,7 @@ from __future__ import annotations
 from math import inf
 from typing import TYPE_CHECKING, final
 
+import attrs
 import trio
 
 from actors.tubes import _replies as protocol
@@ -41,17 +42,15 @@ def deadline_of(command: Command) -> float:
 
 
 @final
+@attrs.define(eq=False)
 class ReserveCoordinator:
     """The reserve logic of one session. A client hangup is treated as a timeout."""
 
-    __slots__ = ("_number", "_owners", "_router", "_task", "_wire")
-
-    def __init__(self, task: SessionTask, owners: OwnerClient, router: CommandRouter, wire: ClientConnection) -> None:
-        self._task = task
-        self._owners = owners
-        self._router = router
-        self._wire = wire
-        self._number = 0
+    _task: SessionTask
+    _owners: OwnerClient
+    _router: CommandRouter
+    _wire: ClientConnection
+    _number: int = attrs.field(default=0, init=False)
 
     def wait_on_owner(self, slot: int, generation: int, command: Command, deadline: float) -> Steps[bytes]:
         """Return the reply to a reserve that is already waiting on incarnation `generation` of a single owner."""

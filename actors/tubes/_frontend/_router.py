@@ -52,10 +52,11 @@ OWNER_COMMANDS: Final = USED_TUBE_COMMANDS | JOB_COMMANDS | NAMED_TUBE_COMMANDS 
 class CommandRouter:
     """A session's used and watched tubes, initially `default`, and the routing that follows from them."""
 
-    __slots__ = ("_slot_of", "holding", "is_single_owner", "last", "used", "watched")
+    __slots__ = ("holding", "is_single_owner", "last", "slot_of", "used", "watched")
 
     def __init__(self, slot_of: Callable[[bytes], int], *, is_single_owner: bool) -> None:
-        self._slot_of = slot_of
+        self.slot_of = slot_of
+        """Maps a tube name to its slot."""
         self.is_single_owner: bool = is_single_owner
         """Whether a single in-process owner has all tubes."""
         home = slot_of(DEFAULT)
@@ -67,10 +68,6 @@ class CommandRouter:
         """The slots in which the session may have reserved jobs."""
         self.last: int = home
         """The slot of the most recent job, tried first for commands that take a job ID."""
-
-    def slot_of(self, name: bytes) -> int:
-        """Return the slot of a tube."""
-        return self._slot_of(name)
 
     def found(self, slot: int, *, holds: bool) -> None:
         """Record that a job was found in `slot`. `holds` means that the session has reserved it."""
@@ -123,5 +120,5 @@ class CommandRouter:
             reserve_slots = self.reserve_slots()
             return next(iter(reserve_slots)) if len(reserve_slots) == 1 else None
         if isinstance(command, (PauseTube, StatsTube)):
-            return self._slot_of(command.tube)
+            return self.slot_of(command.tube)
         return -1 if kind in REFUSED_COMMANDS else None

@@ -9,6 +9,7 @@ from __future__ import annotations
 import fcntl
 import mmap
 import os
+from array import array
 from collections import Counter, deque
 from typing import TYPE_CHECKING, Final, final
 
@@ -115,9 +116,7 @@ class SharedCounters:
     def total_counters(self) -> SharedConnectionCounters:
         """Return a snapshot of the counters, summed over all frontends."""
         rows = [self.frontend(number) for number in range(self._frontends)]
-        return SharedConnectionCounters(
-            memoryview(bytearray(8 * WIDTH)).cast("Q"), [sum(column) for column in zip(*rows, strict=True)]
-        )
+        return SharedConnectionCounters(memoryview(array("Q", map(sum, zip(*rows, strict=True)))))
 
 
 @final
@@ -200,10 +199,8 @@ class SharedConnectionCounters:
     waiting = SharedField(WAITING)
     total_connections = SharedField(TOTAL)
 
-    def __init__(self, numbers: memoryview[int], start: Iterable[int] = ()) -> None:
+    def __init__(self, numbers: memoryview[int]) -> None:
         self.numbers = numbers
-        for index, number in enumerate(start):
-            numbers[index] = number
 
     def begin(self) -> None:
         """Reset the gauges for a new frontend process."""

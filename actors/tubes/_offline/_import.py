@@ -15,6 +15,7 @@ from actors.tubes._job_store._saved_job import restored
 from actors.tubes._job_store._tube import Tube
 from actors.tubes._wal._open import open_log
 from actors.tubes._wal._settings import LogLabel, LogSettings
+from lifecycle import leaves
 from lifecycle._files._persist import ensure_directory
 
 from ._binlog import read_beanstalkd
@@ -28,7 +29,6 @@ if TYPE_CHECKING:
     from _typeshed import WriteableBuffer
 
     from actors.tubes._datadir._topology import Topology
-    from actors.tubes._errors import TubesError
     from actors.tubes._job_store._job import Job
     from actors.tubes._job_store._saved_job import SavedJob
     from actors.tubes._wal._log import SlotLog
@@ -125,14 +125,14 @@ async def _write_log(files: FileLayer, directory: Path, label: LogLabel, saved: 
     """Write a new log. Its clock offset is 0, so Unix timestamps are stored unchanged."""
     log, _ = open_log(files, directory, label, LogSettings("never"), now=0.0, wall=0.0)
     jobs: dict[int, Job] = {}
-    failure: TubesError | None = None
+    failure: BaseException | None = None
     try:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(partial(log.run, _run_inline, jobs))
             failure = await _put_all(log, saved, jobs)
             await log.close()
     except* LogFailed as group:
-        failure = _first(group)
+        failure = leaves(group)[0]
     finally:
         with trio.move_on_after(CLOSE_TIMEOUT, shield=True):
             await log.abort()
@@ -150,11 +150,6 @@ async def _put_all(log: SlotLog, saved: list[SavedJob], jobs: dict[int, Job]) ->
         if job.state == "ready" and (job.reserves or job.timeouts or job.releases or job.buries or job.kicks):
             log.change(job)  # the record of a new ready job omits the counters
     return None
-
-
-def _first(group: BaseExceptionGroup[LogFailed]) -> LogFailed:
-    one = group.exceptions[0]
-    return one if isinstance(one, LogFailed) else _first(one)
 
 
 async def _run_inline(fn: Callable[[*Ts], T], /, *args: *Ts) -> T:

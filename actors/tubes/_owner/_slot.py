@@ -5,8 +5,10 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, final
 
+import attrs
 import trio
 
+from actors.tubes._datadir._directory import lock_slot, slot_path
 from actors.tubes._datadir._fence import FencedFiles
 from actors.tubes._job_store._pauses import Pauses
 from actors.tubes._job_store._saved_job import in_order, save
@@ -16,60 +18,57 @@ from actors.tubes._wal._stalls import DiskStalls
 from lifecycle._util._environment import wall_time
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
+    from collections.abc import Mapping
+    from pathlib import Path
 
-    from actors.tubes._datadir._directory import DataDirectory
     from actors.tubes._datadir._ids import IdSequences
+    from actors.tubes._datadir._topology import Topology
     from actors.tubes._job_store._saved_job import SavedJob
     from actors.tubes._job_store._store import TubeStore
     from actors.tubes._job_store._tube import ClientState
     from actors.tubes._limits import JobMemory
     from actors.tubes._wal._log import SlotLog
     from actors.tubes._wal._settings import LogSettings
-    from lifecycle import DirectoryLock, RunBlocking
+    from lifecycle import DirectoryLock, FileLayer, RunBlocking
 
     from ._messages import SessionRef
 
 
 @final
+@attrs.define(eq=False)
 class LogLocation:
-    """The directory of a slot's log, locked by this process from the first `open` until `release`."""
+    """A slot's log in the data directory `path`, locked by this process from the first `open` until `release`."""
 
-    __slots__ = ("_directory", "_lock", "_number", "_settings")
-
-    def __init__(self, directory: DataDirectory, number: int, settings: LogSettings) -> None:
-        self._directory = directory
-        self._number = number
-        self._settings = settings
-        self._lock: DirectoryLock | None = None
+    _files: FileLayer
+    _path: Path
+    _topology: Topology
+    _number: int
+    _settings: LogSettings
+    _lock: DirectoryLock | None = attrs.field(default=None, init=False)
 
     async def open(self, run_blocking: RunBlocking) -> tuple[SlotLog, list[SavedJob]]:
         """Open the log and return it with the recovered jobs. Raises `TubesError`."""
         from actors.tubes._wal._open import open_log
 
-        directory, number = self._directory, self._number
+        topology, number = self._topology, self._number
         if self._lock is None:
-            self._lock = await run_to_completion(run_blocking, partial(directory.claim, number))
-        topology = directory.topology
-        label = LogLabel(topology.fingerprint, number)
-        owns = partial(_owns, topology.slot_of, number)
+            self._lock = await run_to_completion(run_blocking, partial(lock_slot, self._files, self._path, number))
         open_it = partial(
             open_log,
-            directory.files,
-            directory.slot(number),
-            label,
+            self._files,
+            slot_path(self._path, number),
+            LogLabel(topology.fingerprint, number),
             self._settings,
             now=trio.current_time(),
             wall=wall_time(),
-            owns=owns,
+            owns=lambda name: topology.slot_of(name) == number,
         )
         return await run_to_completion(run_blocking, open_it)
 
     @property
     def is_lost(self) -> bool:
         """Whether another server may have taken over the log. See `Fence`."""
-        files = self._directory.files
-        return isinstance(files, FencedFiles) and not files.fence.is_open()
+        return isinstance(self._files, FencedFiles) and not self._files.fence.is_open()
 
     def release(self) -> None:
         """Unlock the slot."""
@@ -78,52 +77,24 @@ class LogLocation:
             lock.release()
 
 
-def _owns(slot_of: Callable[[bytes], int], number: int, name: bytes) -> bool:
-    return slot_of(name) == number
-
-
 @final
+@attrs.define(eq=False, repr=False)
 class Slot:
     """One shard of a server's tubes, served by one owner incarnation at a time."""
 
-    __slots__ = (
-        "_dismissed",
-        "_kept",
-        "clients",
-        "log",
-        "max_reserves",
-        "memory",
-        "number",
-        "numbers",
-        "pauses",
-        "permanent",
-        "stalls",
-    )
-
-    def __init__(
-        self,
-        number: int,
-        numbers: IdSequences,
-        permanent: Iterable[bytes],
-        log: LogLocation | None,
-        memory: JobMemory | None = None,
-        max_reserves: int | None = None,
-        pauses: Pauses | None = None,
-        stalls: DiskStalls | None = None,
-    ) -> None:
-        self.number: int = number
-        self.numbers: IdSequences = numbers
-        self.permanent: tuple[bytes, ...] = tuple(permanent)
-        """Tubes that exist even when unused."""
-        self.log: LogLocation | None = log
-        self.memory: JobMemory | None = memory
-        self.max_reserves: int | None = max_reserves
-        self.pauses: Pauses = Pauses() if pauses is None else pauses
-        self.stalls: DiskStalls = DiskStalls() if stalls is None else stalls
-        self.clients: list[tuple[SessionRef, bytes | None, list[bytes]]] = []
-        """The sessions of a crashed owner, each with its used and watched tubes."""
-        self._kept: list[SavedJob] = []
-        self._dismissed: set[SessionRef] = set()
+    number: int
+    numbers: IdSequences
+    permanent: tuple[bytes, ...]
+    """Tubes that exist even when unused."""
+    log: LogLocation | None
+    memory: JobMemory | None
+    max_reserves: int | None
+    pauses: Pauses = attrs.Factory(Pauses)
+    stalls: DiskStalls = attrs.Factory(DiskStalls)
+    clients: list[tuple[SessionRef, bytes | None, list[bytes]]] = attrs.field(factory=list, init=False)
+    """The sessions of a crashed owner, each with its used and watched tubes."""
+    _kept: list[SavedJob] = attrs.field(factory=list, init=False)
+    _dismissed: set[SessionRef] = attrs.field(factory=set, init=False)
 
     def __repr__(self) -> str:
         return f"<Slot {self.number}>"

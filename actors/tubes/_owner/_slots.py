@@ -22,7 +22,6 @@ from ._slot import LogLocation, Slot
 
 if TYPE_CHECKING:
     from actors.tubes._datadir._directory import DataDirectory
-    from actors.tubes._datadir._topology import Topology
     from actors.tubes._settings import TubeSettings
     from lifecycle import ServiceContext
 
@@ -36,16 +35,10 @@ class Slots:
     """The slots of a server, from `open_slots` to `close`."""
 
     def __init__(
-        self,
-        topology: Topology,
-        numbers: IdSequences,
-        directory: DataDirectory | None,
-        run: DrainingLane,
-        settings: TubeSettings,
-        may_block: bool,
+        self, directory: DataDirectory | None, run: DrainingLane, settings: TubeSettings, may_block: bool
     ) -> None:
-        self.topology: Topology = topology
-        self.numbers: IdSequences = numbers
+        self.topology = topology = new_topology(settings.slots) if directory is None else directory.topology
+        self.numbers = IdSequences(None if directory is None else directory.ids)
         log = LogSettings(settings.sync, settings.file_size, may_block)
         stalls = DiskStalls()
         limit, usage = settings.max_memory, [0] * topology.slots
@@ -53,9 +46,9 @@ class Slots:
         self.all: tuple[Slot, ...] = tuple(
             Slot(
                 number,
-                numbers,
+                self.numbers,
                 (DEFAULT,) if number == home else (),
-                None if directory is None else LogLocation(directory, number, log),
+                None if directory is None else LogLocation(directory.files, directory.path, topology, number, log),
                 None if limit is None else JobMemory(limit, usage, number),
                 settings.max_reserves,
                 stalls=stalls,
@@ -64,9 +57,6 @@ class Slots:
         )
         self._directory = directory
         self._run = run
-
-    def __repr__(self) -> str:
-        return f"<Slots, {len(self.all)} of {self._directory}>"
 
     async def reserve_ids(self) -> None:
         """Reserve blocks of job IDs until cancelled."""
@@ -89,10 +79,10 @@ async def open_slots(context: ServiceContext, settings: TubeSettings, *, may_blo
     """
     run = DrainingLane(context, context.lanes.storage_io, SHUTDOWN_CALLS)
     if settings.directory is None:
-        return Slots(new_topology(settings.slots), IdSequences(), None, run, settings, may_block)
+        return Slots(None, run, settings, may_block)
     files = local_files(settings.fence)
     directory = await run_to_completion(run, partial(open_directory, files, settings.directory, settings.slots))
-    return Slots(directory.topology, IdSequences(directory.ids), directory, run, settings, may_block)
+    return Slots(directory, run, settings, may_block)
 
 
 async def close_directory(directory: DataDirectory, run: DrainingLane) -> None:

@@ -76,7 +76,6 @@ class LogStats:
     """Records written since the log was opened."""
     moved: int
     """The subset of `written` that compaction produced."""
-    file_size: int
 
 
 @final
@@ -91,7 +90,6 @@ class SlotLog(WalBuffer):
         "_directory",
         "_ended",
         "_failure",
-        "_file_size",
         "_groups",
         "_has_begun",
         "_is_closing",
@@ -126,8 +124,8 @@ class SlotLog(WalBuffer):
         self._sync = settings.sync
         self._may_write_directly = settings.may_block and settings.sync != "always"
         self._stalls = DiskStalls()
-        self._file_size = max(settings.file_size, MIN_FILE_SIZE)
-        self._segments = SegmentManager(self, log_dir, self._file_size, found.last.number if found.last else 0)
+        file_size = max(settings.file_size, MIN_FILE_SIZE)
+        self._segments = SegmentManager(self, log_dir, file_size, found.last.number if found.last else 0)
         self._run_blocking: RunBlocking | None = None
         self._scope = trio.CancelScope()
         self._failure: LogFailed | None = None
@@ -154,7 +152,7 @@ class SlotLog(WalBuffer):
         obsolete = self._segments.obsolete
         oldest = obsolete[0][1].number if obsolete else self.used[0].number if self.used else 0
         current = self.used[-1].number if self.used else 0
-        return LogStats(oldest, current, self.position + self.moved, self.moved, self._file_size)
+        return LogStats(oldest, current, self.position + self.moved, self.moved)
 
     @property
     def has_failed(self) -> bool:

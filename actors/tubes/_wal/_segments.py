@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections import deque
 from math import inf
-from typing import TYPE_CHECKING, Final, Protocol, TypeVar, TypeVarTuple, final
+from typing import TYPE_CHECKING, Final, final
 
 import trio
 
@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
 
     from actors.tubes._job_store._job import Job
+    from lifecycle import RunBlocking
 
     from ._buffer import WalBuffer
     from ._files import LogDirectory, LogFile
@@ -30,9 +31,6 @@ MAX_STEP_BYTES: Final = 512 * 1024
 
 BASE_STEP_BYTES: Final = 32 * 1024
 """Record bytes relocated per step when clients are idle. A reply can wait for two steps."""
-
-T = TypeVar("T")
-Ts = TypeVarTuple("Ts")
 
 RETRY_INTERVAL: Final = 1.0
 """Seconds between retries when disk space or file descriptors have run out."""
@@ -88,31 +86,9 @@ class Compactor:
         return buffer.used.popleft()
 
 
-class BlockingRunner(Protocol):
-    """A function that runs the log's blocking calls."""
-
-    async def __call__(self, fn: Callable[[*Ts], T], /, *args: *Ts) -> T: ...
-
-
 @final
 class SegmentManager:
     """The manager of a log's disk space. `run` does the I/O; other methods only wake it or wait for it."""
-
-    __slots__ = (
-        "_buffer",
-        "_changed",
-        "_file_size",
-        "_is_over",
-        "_last_number",
-        "_log_dir",
-        "_needed",
-        "_recovery",
-        "_retry",
-        "_wanted",
-        "compactor",
-        "is_full",
-        "obsolete",
-    )
 
     def __init__(self, buffer: WalBuffer, log_dir: LogDirectory, file_size: int, last_number: int) -> None:
         self.obsolete: deque[tuple[int, LogFile]] = deque()
@@ -157,7 +133,7 @@ class SegmentManager:
         self._is_over = True
         self._changed.unpark_all()
 
-    async def run(self, call: BlockingRunner, make_durable: Callable[[int], Awaitable[bool]]) -> None:
+    async def run(self, call: RunBlocking, make_durable: Callable[[int], Awaitable[bool]]) -> None:
         """Create and delete segments until cancelled.
 
         `make_durable` fsyncs a commit group, or returns False if the group is not written yet.
@@ -187,7 +163,7 @@ class SegmentManager:
         buffer = self._buffer
         return len(buffer.ahead) > 1 and buffer.margin() - buffer.ahead[-1].capacity > self._file_size
 
-    async def _add(self, call: BlockingRunner) -> None:
+    async def _add(self, call: RunBlocking) -> None:
         size = max(self._file_size, self._needed + JOB_SIZE + SEGMENT_OVERHEAD)
         is_retry = self._retry > -inf
         file = await call(self._log_dir.create_segment, self._last_number + 1, size, is_retry)
@@ -205,13 +181,13 @@ class SegmentManager:
         self._changed.unpark_all()
         self._buffer.wake()  # compaction may now be possible, or necessary
 
-    async def _drop(self, call: BlockingRunner) -> None:
+    async def _drop(self, call: RunBlocking) -> None:
         file = self._buffer.ahead.pop()
         self._buffer.recount()
         file.file.close()
         await self._remove(call, file.number)
         self._last_number -= 1
 
-    async def _remove(self, call: BlockingRunner, number: int) -> None:
+    async def _remove(self, call: RunBlocking, number: int) -> None:
         while not await call(self._log_dir.try_remove, number):  # noqa: ASYNC110 (no event signals a free descriptor)
             await trio.sleep(RETRY_INTERVAL)

@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-from math import isfinite
 from typing import Final, Literal, TypeAlias
 
 import attrs
-
-from actors.tubes._errors import TubeSettingsInvalid
 
 SyncPolicy: TypeAlias = "Literal['always', 'never'] | float"
 """The fsync policy: before every reply, never, or within this many seconds of a write."""
@@ -18,7 +15,7 @@ MIN_FILE_SIZE: Final = 4096
 
 @attrs.frozen
 class LogSettings:
-    """How a log is written and fsynced. Raises `TubeSettingsInvalid`.
+    """How a log is written and fsynced.
 
     Acknowledged changes survive a process crash under every policy. A power loss loses nothing with `"always"`, at most
     the last interval with a number of seconds, and at most the newest segment with `"never"`. Recovery always yields a
@@ -30,19 +27,6 @@ class LogSettings:
     """The segment size in bytes. A job that does not fit gets a larger segment."""
     may_block: bool = False
     """Whether small writes may block the event loop. Only for a process that runs nothing but tubes."""
-
-    def __attrs_post_init__(self) -> None:
-        mistakes: list[str] = []
-        if not _is_sync(self.sync):
-            mistakes.append(f"sync must be 'always', 'never' or a positive number of seconds (got {self.sync!r})")
-        if not 1 <= self.file_size <= 2**31:
-            mistakes.append(f"file_size must be from 1 to 2**31 bytes (got {self.file_size!r})")
-        if mistakes:
-            raise TubeSettingsInvalid(tuple(mistakes))
-
-
-def _is_sync(value: object) -> bool:
-    return value in ("always", "never") or (isinstance(value, (int, float)) and isfinite(value) and value > 0)
 
 
 @attrs.frozen

@@ -15,7 +15,14 @@ import pytest
 
 from actors.testing import CutState, FailingFiles, PowerCut, PowerCutFailed
 from actors.tubes import DirectoryFailed, DirectoryOfBeanstalkd, DirectoryRefused, TubesError
-from actors.tubes._datadir._directory import DataDirectory, check_can_open, inspect_directory, lock_slot, open_directory
+from actors.tubes._datadir._directory import (
+    DataDirectory,
+    check_can_open,
+    inspect_directory,
+    lock_slot,
+    open_directory,
+    slot_path,
+)
 from actors.tubes._datadir._topology import Topology, new_topology
 from actors.tubes._datadir._topology_file import encode_topology
 from lifecycle import FileLayer, LocalFiles
@@ -65,7 +72,7 @@ def test_empty_directory_stores_the_given_topology(tmp_path: Path) -> None:
     wanted = new_topology(2, partitions=8, map=[0, 0, 0, 1, 1, 1, 0, 0])
     with open_directory(FILES, tmp_path, wanted) as first:
         assert first.topology == wanted
-        assert first.slot(1) == tmp_path / "slots" / "1"
+        assert slot_path(first.path, 1) == tmp_path / "slots" / "1"
         assert first.ids.end == 1
     before = (tmp_path / "topology.json").stat()
     for again in (None, 2, wanted, new_topology(2, partitions=8, map=wanted.map)):
@@ -262,7 +269,7 @@ def test_corrupt_directory_is_refused_and_unchanged(
     shutil.rmtree(full)
     copy.rename(full)
     with open_directory(FILES, full, 2) as directory:
-        assert (directory.slot(1) / "log.1").read_bytes() == b"jobs"
+        assert (slot_path(directory.path, 1) / "log.1").read_bytes() == b"jobs"
 
 
 def test_beanstalkd_directory_is_refused(tmp_path: Path, full: Path) -> None:
@@ -327,11 +334,11 @@ def test_locks_are_released_when_their_process_is_killed(full: Path, what: str) 
 @pytest.mark.row("tubes:S2")
 def test_slot_lock_is_exclusive_within_a_process(full: Path) -> None:
     with open_directory(FILES, full) as directory:
-        with directory.claim(0):
+        with lock_slot(FILES, directory.path, 0):
             with pytest.raises(TubesError, match="Slot 0"):
-                directory.claim(0)
-            directory.claim(1).release()
-        directory.claim(0).release()
+                lock_slot(FILES, directory.path, 0)
+            lock_slot(FILES, directory.path, 1).release()
+        lock_slot(FILES, directory.path, 0).release()
         with pytest.raises(TubesError, match="Data directory"):
             open_directory(FILES, full)
     open_directory(FILES, full).close()
@@ -359,7 +366,7 @@ def keeps_its_cluster(state: CutState, found: object) -> bool:
 
 def fill(files: FileLayer, directory: DataDirectory) -> None:
     for slot in (0, 1):
-        path = directory.slot(slot) / "log.1"
+        path = slot_path(directory.path, slot) / "log.1"
         if files.status(path) is None:
             with files.create(path) as log:
                 log.write(b"jobs", 0)
