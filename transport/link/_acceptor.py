@@ -5,13 +5,11 @@ from __future__ import annotations
 import os
 from collections import Counter
 from contextlib import suppress
-from datetime import timedelta
 from typing import TYPE_CHECKING, Final, final
 
 import trio
 
 from lifecycle._util._accept import AcceptPolicy
-from lifecycle._util._durations import to_seconds
 from lifecycle._util._error_observers import report_caught
 from lifecycle._util._fork import close_in_child
 from lifecycle._util._logs import get_logger
@@ -31,6 +29,9 @@ if TYPE_CHECKING:
     from ._link import Link
     from ._links import Links
 
+TLS_TIMEOUT: Final = 5.0
+"""Seconds for the TLS handshake."""
+
 _log = get_logger("tenure.transport")
 
 _ROUTINE: Final = ("connect", "late", "garbled", "member", "linked")
@@ -48,7 +49,6 @@ class Acceptor:
         tls: A server context. Required on a non-loopback address unless `insecure` is set.
         connections: The maximum number of connections that have not authenticated yet.
         per_address: The maximum from one IP address. Ignored for Unix sockets.
-        timeout: The TLS handshake timeout in seconds.
 
     Raises `InsecureRefused` if required encryption or authentication is missing.
     """
@@ -62,9 +62,7 @@ class Acceptor:
         insecure: bool = False,
         connections: int = 200,
         per_address: int = 16,
-        timeout: float | timedelta = 5.0,
     ) -> None:
-        timeout = to_seconds(timeout)
         check_protection(address, links.me, tls, listens=True, insecure=insecure)
         self.address = address
         """The listening address. Once running, it has the port that was actually bound."""
@@ -74,7 +72,6 @@ class Acceptor:
         self._tls = None if isinstance(address, UnixAddress) else tls
         self._connections = connections
         self._per_address = per_address
-        self._timeout = timeout
         self._open: Counter[str] = Counter()
         self._handshakes: dict[trio.abc.Stream, tuple[str, Link | None]] = {}
         """The source and link of each connection that had not authenticated at the last check."""
@@ -188,6 +185,6 @@ class Acceptor:
             )
 
     async def _encrypted(self, stream: trio.abc.Stream, tls: ssl.SSLContext, source: str) -> trio.abc.Stream:
-        with trio.move_on_after(self._timeout):
+        with trio.move_on_after(TLS_TIMEOUT):
             return await encrypted(stream, tls, source)
-        raise HandshakeFailed(source, f"the TLS handshake timed out after {self._timeout:g} s", "late")
+        raise HandshakeFailed(source, f"the TLS handshake timed out after {TLS_TIMEOUT:g} s", "late")

@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable
-from datetime import timedelta
-from typing import TYPE_CHECKING, final
+from typing import TYPE_CHECKING, Final, final
 
+import attrs
 import trio
 
 from lifecycle._util._backoff import backoff_delay
-from lifecycle._util._durations import to_seconds
 from lifecycle._util._exceptions import mark_handled
 from lifecycle._util._logs import get_logger
 
@@ -24,10 +23,14 @@ if TYPE_CHECKING:
     from ._link import Link
     from ._links import Links
 
+CONNECT_TIMEOUT: Final = 5.0
+"""Seconds to connect, including the TLS handshake."""
+
 _log = get_logger("tenure.transport")
 
 
 @final
+@attrs.define(kw_only=True, eq=False)
 class Redial:
     """Exponential reconnect backoff with full jitter.
 
@@ -35,32 +38,19 @@ class Redial:
     seconds resets the bound. `chance` returns a random number from 0 to 1.
     """
 
-    __slots__ = ("_failures", "_maximum", "_minimum", "_random", "_stable")
-
-    def __init__(
-        self,
-        *,
-        least: float | timedelta = 0.1,
-        most: float | timedelta = 5.0,
-        stable: float | timedelta = 30.0,
-        chance: Callable[[], float] = random.random,
-    ) -> None:
-        least = to_seconds(least)
-        most = to_seconds(most)
-        stable = to_seconds(stable)
-        self._minimum = least
-        self._maximum = most
-        self._stable = stable
-        self._random = chance
-        self._failures = 0
+    least: float = 0.1
+    most: float = 5.0
+    stable: float = 30.0
+    chance: Callable[[], float] = random.random
+    _failures: int = attrs.field(default=0, init=False)
 
     def failed(self, held: float = 0.0) -> float:
         """Record a failed attempt, or a link that closed after `held` seconds. Return the delay in seconds."""
-        if held >= self._stable:
+        if held >= self.stable:
             self._failures = 0
         self._failures += 1
-        bound = backoff_delay(self._failures + 1, self._minimum, self._maximum)
-        return self._minimum + (bound - self._minimum) * self._random()
+        bound = backoff_delay(self._failures + 1, self.least, self.most)
+        return self.least + (bound - self.least) * self.chance()
 
 
 @final
@@ -70,11 +60,9 @@ class Dialer:
     It does not dial while another link to the same peer exists.
 
     Args:
-        node: The peer's name, if known.
+        node: The peer's name, if known. Its certificate must match that, or else the address's host.
         yields: Seconds to wait for `node` to dial first.
         tls: A client context. Required for a non-loopback address unless `insecure` is set.
-        name: The name that the certificate must match. Defaults to `node`, then to the address's host.
-        timeout: The connect timeout in seconds, including TLS.
         redial: The backoff policy. Defaults to 0.1 to 5 seconds with jitter.
 
     Raises `InsecureRefused` if required encryption or authentication is missing.
@@ -86,15 +74,11 @@ class Dialer:
         address: Address,
         *,
         node: str | None = None,
-        yields: float | timedelta = 0.0,
+        yields: float = 0.0,
         tls: ssl.SSLContext | None = None,
-        name: str | None = None,
         insecure: bool = False,
-        timeout: float | timedelta = 5.0,
         redial: Redial | None = None,
     ) -> None:
-        yields = to_seconds(yields)
-        timeout = to_seconds(timeout)
         check_protection(address, links.me, tls, listens=False, insecure=insecure)
         self.address = address
         self.failure: HandshakeFailed | None = None
@@ -105,11 +89,9 @@ class Dialer:
         self._tls = None if isinstance(address, UnixAddress) else tls
         self._node = node
         self._yields = yields
-        self._name = node if name is None else name
         self._waits = trio.CancelScope()
         self._is_stopped = False
         self._logged: set[str] = set()
-        self._timeout = timeout
         self._redial = Redial() if redial is None else redial
 
     def __repr__(self) -> str:
@@ -157,11 +139,13 @@ class Dialer:
             await self._links.gone(node)
 
     async def _connected(self) -> Link:
-        with trio.move_on_after(self._timeout):
-            stream = await connect(self.address, self._links.me, self._tls, self._name)
+        with trio.move_on_after(CONNECT_TIMEOUT):
+            stream = await connect(self.address, self._links.me, self._tls, self._node)
             mask = is_open(self.address, self._tls)
             return self._links.make(stream, dials=True, address=str(self.address), mask=mask)
-        raise HandshakeFailed(str(self.address), f"the connection attempt timed out after {self._timeout:g} s", "late")
+        raise HandshakeFailed(
+            str(self.address), f"the connection attempt timed out after {CONNECT_TIMEOUT:g} s", "late"
+        )
 
     async def _run_link(self, link: Link) -> float:
         """Run the link and return its uptime in seconds. If another link replaced it, wait for that to close too."""

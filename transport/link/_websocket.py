@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import re
 import sys
-from typing import TYPE_CHECKING, Final, Protocol, final
+from typing import TYPE_CHECKING, Final, final
 
 import h11
 import trio
@@ -33,6 +33,8 @@ from ._frames import Frames
 if TYPE_CHECKING:
     from wsproto.events import Event, RejectData
 
+    from ._driver import LinkDriver
+
 SUBPROTOCOL: Final = "tenure.link"
 PATH: Final = "/link"
 
@@ -53,35 +55,11 @@ REPLACED: Final = (
 _MISSING: Final = [name for name in (*REPLACED, "_reader_task") if not hasattr(WebSocketConnection, name)]
 
 
-class WebsocketCallbacks(Protocol):
-    """The synchronous callbacks that the WebSocket's reader task invokes."""
-
-    def opened(self) -> None:
-        """Handle a completed upgrade."""
-
-    def message(self, data: bytes) -> None:
-        """Handle a binary message."""
-
-    def refused(self, status: int) -> None:
-        """Handle the server's rejection of the upgrade."""
-
-    def violated(self, code: int, problem: str) -> None:
-        """Handle a protocol violation. The close frame is already in `unsent`."""
-
-    def on_close_frame(self, code: int, reason: str) -> None:
-        """Handle the peer's close frame."""
-
-    def wake(self) -> None:
-        """Schedule a write of `unsent`."""
-
-
 @final
 class Websocket(WebSocketConnection):
-    """A WebSocket connection. The owner runs `read`, and writes `unsent` and the results of `message_bytes`."""
+    """A WebSocket connection. The driver runs `read`, and writes `unsent` and the results of `message_bytes`."""
 
-    def __init__(
-        self, stream: trio.abc.Stream, listener: WebsocketCallbacks, *, dials: bool, mask: bool = True, host: str = ""
-    ) -> None:
+    def __init__(self, stream: trio.abc.Stream, driver: LinkDriver, *, dials: bool, mask: bool) -> None:
         if _MISSING:
             raise RuntimeError(
                 f"Links between nodes do not support trio-websocket {trio_websocket_version}, which lacks the private"
@@ -93,14 +71,14 @@ class Websocket(WebSocketConnection):
         super().__init__(
             stream,
             self._frames,
-            host=host if dials else None,
+            host="node" if dials else None,
             path=PATH if dials else None,
             client_subprotocols=[SUBPROTOCOL] if dials else None,
             receive_buffer_size=RECEIVE_BYTES,
         )
         self.unsent: list[bytes] = []
         """Data that must be written, in order, before any other message."""
-        self._listener = listener
+        self._driver = driver
         self._parts: list[bytes] = []
         self._size = 0
         self._ended = False
@@ -114,7 +92,7 @@ class Websocket(WebSocketConnection):
         message = None if self._ended else self._frames.decode_single(data)
         if message is None:
             return False
-        self._listener.message(message)
+        self._driver.message(message)
         return True
 
     @property
@@ -143,7 +121,7 @@ class Websocket(WebSocketConnection):
         self.unsent.append(data)
         if len(self.unsent) > MAX_UNSENT_PONGS:
             self._violated(1008, f"too many pings with unread pongs (more than {MAX_UNSENT_PONGS})")
-        self._listener.wake()
+        self._driver.wake()
 
     async def _close_stream(self) -> None:
         """Report a violation. While reading, the library calls this only for input that it cannot parse."""
@@ -153,7 +131,7 @@ class Websocket(WebSocketConnection):
             self._ended = True
             # The parser quotes the input, which may be the password of a client that has the wrong port.
             problem = re.split(r":? (?:bytearray\(|b['\"])", str(error or "invalid WebSocket data"))[0]
-            self._listener.violated(1002, printable(problem, 200))
+            self._driver.violated(1002, printable(problem, 200))
 
     async def _handle_request_event(self, event: Request) -> None:
         if any(name.lower() == b"origin" for name, _ in event.extra_headers):
@@ -164,21 +142,21 @@ class Websocket(WebSocketConnection):
             status = 400
         else:
             self._put(AcceptConnection(subprotocol=SUBPROTOCOL))
-            self._listener.opened()
+            self._driver.opened()
             return
         self._put(RejectConnection(status_code=status, headers=[(b"content-length", b"0")]))
         self._ended = True
-        self._listener.violated(1002, f"the upgrade request was rejected with HTTP status {status}")
+        self._driver.violated(1002, f"the upgrade request was rejected with HTTP status {status}")
 
     async def _handle_accept_connection_event(self, event: AcceptConnection) -> None:
         if event.subprotocol == SUBPROTOCOL:
-            self._listener.opened()
+            self._driver.opened()
         else:
             self._violated(1002, "the server does not support the link subprotocol")
 
     async def _handle_reject_connection_event(self, event: RejectConnection) -> None:
         self._ended = True
-        self._listener.refused(event.status_code)
+        self._driver.refused(event.status_code)
 
     async def _handle_reject_data_event(self, event: RejectData) -> None:
         pass
@@ -191,7 +169,7 @@ class Websocket(WebSocketConnection):
             self._violated(1003, "text messages are not supported")
             return
         if event.message_finished and not self._parts:
-            self._listener.message(data if type(data) is bytes else bytes(data))
+            self._driver.message(data if type(data) is bytes else bytes(data))
             return
         if event.frame_finished and not event.message_finished:
             self._violated(1002, "message fragments are not supported")
@@ -205,14 +183,14 @@ class Websocket(WebSocketConnection):
             message = b"".join(self._parts)
             self._parts.clear()
             self._size = 0
-            self._listener.message(message)
+            self._driver.message(message)
 
     async def _handle_close_connection_event(self, event: CloseConnection) -> None:
         if self._wsproto.state in (ConnectionState.REMOTE_CLOSING, ConnectionState.CLOSED):
             self._put(event.response())
             self._ended = True
             reason = event.reason or ""
-            self._listener.on_close_frame(event.code, reason if reason.isprintable() else repr(reason))
+            self._driver.on_close_frame(event.code, reason if reason.isprintable() else repr(reason))
         else:  # wsproto reports a parse error as a synthetic close event.
             self._violated(int(event.code), event.reason or "invalid WebSocket frame")
 
@@ -220,4 +198,4 @@ class Websocket(WebSocketConnection):
         if not self._ended:
             self._ended = True
             self.queue_close(code, problem[:100])
-            self._listener.violated(code, problem)
+            self._driver.violated(code, problem)
