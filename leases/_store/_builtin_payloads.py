@@ -1,4 +1,4 @@
-"""Shared code for the payload stores that are built into a coordination store."""
+"""Shared code for the payload stores that keep their values in a coordination store or in its database."""
 
 from __future__ import annotations
 
@@ -33,33 +33,17 @@ class HasPayloads(Protocol):
     def payload_store(self, *, max_value: int = ...) -> PayloadStore: ...
 
 
-class BuiltinPayloads(ABC):
+class PayloadsOnStore:
     """A base class for a `PayloadStore` that uses the leases of `store`. Closing it does not close that store."""
 
-    def __init__(self, store: LeaseStore, max_value: int) -> None:
+    def __init__(self, store: LeaseStore, limits: StoreLimits) -> None:
         self.uid: str = store.uid
-        self.limits: StoreLimits = attrs.evolve(store.limits, max_value=max_value)
+        self.limits: StoreLimits = limits
         self._store = store
         self._closed = False
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {self.uid}{' closed' if self._closed else ''}>"
-
-    @abstractmethod
-    async def _put(self, lease_id: int, values: Sequence[tuple[str, Parts, int]], total: int) -> None:
-        """Store values, each with its name and size, in one transaction. Raises `LeaseNotFound`."""
-
-    async def put(self, lease_id: int, values: Mapping[str, Parts]) -> None:
-        """Store values. A large call is split into transactions, so that it does not delay other calls for long."""
-        check_values(lease_id, values, self.limits)
-        copies = [(name, *freeze_parts(name, parts, self.limits)) for name, parts in values.items()]
-        start = total = 0
-        for index, (_, _, size) in enumerate(copies):
-            if total and total + size > PUT_BYTES:
-                await self._put(lease_id, copies[start:index], total)
-                start, total = index, 0
-            total += size
-        await self._put(lease_id, copies[start:], total)
 
     async def grant(self, ttl: int, *, lease_id: int = 0) -> LeaseGrant:
         """See `LeaseStore.grant`."""
@@ -97,3 +81,26 @@ class BuiltinPayloads(ABC):
             if error.newer:
                 raise NewerFormat(self.uid, name, error.newer, FORMAT) from None
             raise RecordDamaged(self.uid, name, str(error)) from None
+
+
+class BuiltinPayloads(PayloadsOnStore, ABC):
+    """A base class for the payload stores that have their own table in the database of `store`."""
+
+    def __init__(self, store: LeaseStore, max_value: int) -> None:
+        super().__init__(store, attrs.evolve(store.limits, max_value=max_value))
+
+    @abstractmethod
+    async def _put(self, lease_id: int, values: Sequence[tuple[str, Parts, int]], total: int) -> None:
+        """Store values, each with its name and size, in one transaction. Raises `LeaseNotFound`."""
+
+    async def put(self, lease_id: int, values: Mapping[str, Parts]) -> None:
+        """Store values. A large call is split into transactions, so that it does not delay other calls for long."""
+        check_values(lease_id, values, self.limits)
+        copies = [(name, *freeze_parts(name, parts, self.limits)) for name, parts in values.items()]
+        start = total = 0
+        for index, (_, _, size) in enumerate(copies):
+            if total and total + size > PUT_BYTES:
+                await self._put(lease_id, copies[start:index], total)
+                start, total = index, 0
+            total += size
+        await self._put(lease_id, copies[start:], total)

@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, TypeVar
 
 import attrs
-import trio
 
-from leases._store._payload_frame import FORMAT, UnreadablePayload, decode_frame, encode_frame
+from leases._store._builtin_payloads import PayloadsOnStore
+from leases._store._payload_frame import encode_frame
 from leases._store._payload_validation import check_names, check_values, contiguous
 from leases._store._transaction import Delete, Get, Put
 from leases._store._validation import check_lease_id
@@ -15,14 +15,14 @@ from leases._store._values import NO_LEASE, KeyValue
 from leases.payload._store import PayloadUsage
 from lifecycle._util._parse import backend_of
 
-from .._errors import LeaseNotFound, NewerFormat, OutcomeUnknown, RecordDamaged, StoreClosed, StoreSilent, ValueTooLarge
+from .._errors import LeaseNotFound, OutcomeUnknown, StoreSilent, ValueTooLarge
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 
     from leases._store._protocol import CoordinationStore
     from leases._store._transaction import Action, TransactionResult
-    from leases._store._values import LeaseGrant, LeaseInfo, StoreLimits
+    from leases._store._values import LeaseGrant, StoreLimits
     from leases.payload._store import Parts
 
 _PREFIX_LENGTH = len("payloads/0123456789abcdef/")
@@ -33,7 +33,7 @@ _MAX_KNOWN_LEASES = 1024
 _Taken = TypeVar("_Taken")
 
 
-class CoordinatedPayloads:
+class CoordinatedPayloads(PayloadsOnStore):
     """A `PayloadStore` backed by a `CoordinationStore`.
 
     On etcd, it suits a few hundred small values per second, each under 1 MiB. It shares the underlying store's `uid`
@@ -43,24 +43,13 @@ class CoordinatedPayloads:
     of 50 years or more are not attached to it, and only this class's `revoke` deletes them.
     """
 
+    _store: CoordinationStore
+
     def __init__(self, store: CoordinationStore) -> None:
-        self._store = store
-        self._closed = False
+        # The limits are the store's, less the key prefix. Each part of a value adds a few bytes of overhead.
+        super().__init__(store, attrs.evolve(store.limits, max_key=store.limits.max_key - _PREFIX_LENGTH))
         self._is_etcd = backend_of(store.uid) == "etcd"
         self._is_permanent: dict[int, bool] = {}
-
-    def __repr__(self) -> str:
-        return f"<CoordinatedPayloads {self.uid}{' closed' if self._closed else ''}>"
-
-    @property
-    def uid(self) -> str:
-        """The store's unique identifier, which scopes lease IDs and contains no secrets."""
-        return self._store.uid
-
-    @property
-    def limits(self) -> StoreLimits:
-        """The underlying store's limits, less the key prefix. Each part of a value adds a few bytes of overhead."""
-        return attrs.evolve(self._store.limits, max_key=self._store.limits.max_key - _PREFIX_LENGTH)
 
     async def put(self, lease_id: int, values: Mapping[str, Parts]) -> None:
         """Store values. Raises `LeaseNotFound`, `StoreFull`, `ValueTooLarge`, `LeaseContractViolation`."""
@@ -98,7 +87,7 @@ class CoordinatedPayloads:
         for some in list(_transactions(gets, limits)) or [[]]:
             for item in (await store.transact((), some)).answers:
                 if isinstance(item, KeyValue):
-                    found[item.key[_PREFIX_LENGTH:]] = self._parts(item)
+                    found[item.key[_PREFIX_LENGTH:]] = self._decode(item.key, item.value)
         return found
 
     async def delete(self, lease_id: int, names: Collection[str]) -> int:
@@ -115,7 +104,7 @@ class CoordinatedPayloads:
 
     async def usage(self, lease_id: int, prefix: str = "") -> PayloadUsage:
         """Return the count and size of a lease's values under `prefix`. This reads all the values."""
-        sizes = await self._scan(lease_id, prefix, lambda item: sum(map(len, self._parts(item))))
+        sizes = await self._scan(lease_id, prefix, lambda item: sum(map(len, self._decode(item.key, item.value))))
         return PayloadUsage(len(sizes), sum(sizes))
 
     async def names(self, lease_id: int, prefix: str = "") -> Sequence[str]:
@@ -128,14 +117,6 @@ class CoordinatedPayloads:
         """Create a lease; see `CoordinationStore.grant`."""
         self._is_permanent.pop(lease_id, None)
         return await self._open().grant(ttl, lease_id=lease_id)
-
-    async def keep_alive(self, lease_ids: Collection[int]) -> dict[int, float]:
-        """Renew leases; see `LeaseBackend.keep_alive`."""
-        return await self._open().keep_alive(lease_ids)
-
-    async def time_to_live(self, lease_id: int) -> LeaseInfo:
-        """Return a lease's granted and remaining TTL. Raises `LeaseNotFound`."""
-        return await self._open().time_to_live(lease_id)
 
     async def revoke(self, lease_id: int) -> None:
         """Revoke a lease and delete its values. Raises `LeaseNotFound`."""
@@ -150,16 +131,10 @@ class CoordinatedPayloads:
         if missing is not None:
             raise missing
 
-    async def aclose(self) -> None:
-        """Make later calls raise `StoreClosed`. This is idempotent and leaves the underlying store open."""
-        self._closed = True
-        await trio.lowlevel.checkpoint()
-
     # Helpers
 
     def _open(self) -> CoordinationStore:
-        if self._closed:
-            raise StoreClosed(self.uid)
+        self._check_open()
         return self._store
 
     async def _never_expires(self, lease_id: int) -> bool:
@@ -190,14 +165,6 @@ class CoordinatedPayloads:
             taken += map(take, page.items)
             after, more = page.items[-1].key if page.items else after, page.more
         return taken
-
-    def _parts(self, item: KeyValue) -> Parts:
-        try:
-            return decode_frame(item.value)
-        except UnreadablePayload as error:
-            if error.newer:
-                raise NewerFormat(self.uid, item.key, error.newer, FORMAT) from None
-            raise RecordDamaged(self.uid, item.key, str(error)) from None
 
 
 def _key(lease_id: int, name: str) -> str:

@@ -83,11 +83,13 @@ def _from_url(url: str, limits: StoreLimits | None, min_ttl: int | None) -> Abst
     environment = simulated_environment()
     if environment is not None and scheme in SCHEMES:
         limits = limits or _with_min_ttl(REDIS_LIMITS, min_ttl)
-        return _on_simulated(open_simulated(environment, url, limits, payloads=True))
+        return _as_keys(open_simulated(environment, url, limits, payloads=True))
     if found and scheme in SCHEMES:
         return RedisPayloads(url, limits=limits or _with_min_ttl(REDIS_LIMITS, min_ttl))
     if found and scheme == "etcd":
-        return _on_etcd(url, limits, min_ttl)
+        from leases.etcd import ETCD_LIMITS
+
+        return _as_keys(open_store(url, limits=limits or _with_min_ttl(ETCD_LIMITS, min_ttl)))
     raise StoreUrlInvalid(
         redact(url),
         f"expected {EMBEDDED!r}, 'sqlite:PATH', 'postgresql://', 'redis[s]://', 'redis[s]+sentinel://' or 'etcd://'",
@@ -99,18 +101,8 @@ def _with_min_ttl(limits: StoreLimits, min_ttl: int | None) -> StoreLimits:
 
 
 @asynccontextmanager
-async def _on_simulated(
-    simulated: AbstractAsyncContextManager[CoordinationStore],
-) -> AsyncGenerator[PayloadStore, None]:
-    async with simulated as store:
-        yield CoordinatedPayloads(store)
-
-
-@asynccontextmanager
-async def _on_etcd(url: str, limits: StoreLimits | None, min_ttl: int | None) -> AsyncGenerator[PayloadStore, None]:
-    from leases.etcd import ETCD_LIMITS
-
-    async with open_store(url, limits=limits or _with_min_ttl(ETCD_LIMITS, min_ttl)) as store:
+async def _as_keys(opener: AbstractAsyncContextManager[CoordinationStore]) -> AsyncGenerator[PayloadStore, None]:
+    async with opener as store:
         yield CoordinatedPayloads(store)
 
 
