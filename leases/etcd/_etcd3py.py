@@ -110,8 +110,7 @@ class Etcd3Py(Gateway):
                 if endpoint.tls:
                     await self._secure(connection, endpoint)
             except BaseException:
-                self._open.discard(connection)
-                await trio.aclose_forcefully(connection)
+                await self._close(connection)
                 raise
             return connection
         raise NotSent(f"connection timed out after {self._dialer.limit:g} s")

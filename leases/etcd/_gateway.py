@@ -110,8 +110,7 @@ class Gateway:
                     if connection.reusable and generation == pool.generation and not self._closed:
                         pool.idle.append((connection, trio.current_time()))
                     else:
-                        self._open.discard(connection)
-                        await trio.aclose_forcefully(connection)
+                        await self._close(connection)
         raise _timeout_error(connection)
 
     @asynccontextmanager
@@ -127,8 +126,7 @@ class Gateway:
             try:
                 yield connection
             finally:
-                self._open.discard(connection)
-                await trio.aclose_forcefully(connection)
+                await self._close(connection)
         finally:
             self._streams.release()
 
@@ -184,8 +182,7 @@ class Gateway:
                 await connection.open(path, body, token)
             except BaseException as error:
                 self._dialer.reload_after(error)
-                self._open.discard(connection)
-                await trio.aclose_forcefully(connection)
+                await self._close(connection)
                 raise
             return connection
         raise _timeout_error(connection)
