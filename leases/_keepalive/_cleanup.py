@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from typing import TYPE_CHECKING, Protocol, final
+from typing import TYPE_CHECKING, final
 
 import attrs
 import trio
@@ -31,12 +31,6 @@ LATE_WRITE_WINDOW = 30.0
 """Seconds during which an unanswered create request may still take effect."""
 
 
-class _Cleanup(Protocol):
-    async def attempt(self) -> bool:
-        """Attempt the cleanup and return whether it is finished."""
-        ...
-
-
 @attrs.frozen
 class _RevokeLease:
     """A lease without a handle. One attempt is enough, because it expires anyway."""
@@ -45,6 +39,7 @@ class _RevokeLease:
     lease_id: int
 
     async def attempt(self) -> bool:
+        """Attempt the cleanup and return whether it is finished."""
         try:
             await self.store.revoke(self.lease_id)
         except LeasesError as error:
@@ -85,13 +80,11 @@ class _DeleteKey:
 class CleanupQueue:
     """A queue of pending cleanups, run by its lease manager."""
 
-    __slots__ = ("_lot", "_pending", "abandoned_nonces")
-
     def __init__(self) -> None:
         self.abandoned_nonces: deque[bytes] = deque(maxlen=MAX_PENDING)
         """Nonces of abandoned claim keys. A contender that finds one at its own key may delete it."""
         self._lot = trio.lowlevel.ParkingLot()
-        self._pending: deque[_Cleanup] = deque(maxlen=MAX_PENDING)
+        self._pending: deque[_RevokeLease | _DeleteKey] = deque(maxlen=MAX_PENDING)
 
     def revoke(self, store: LeaseStore, lease_id: int) -> None:
         """Schedule revocation of a lease that may have been granted."""
@@ -116,6 +109,6 @@ class CleanupQueue:
             with trio.move_on_after(RETRY_INTERVAL if self._pending else float("inf")):
                 await self._lot.park()
 
-    def _put(self, cleanup: _Cleanup) -> None:
+    def _put(self, cleanup: _RevokeLease | _DeleteKey) -> None:
         self._pending.append(cleanup)
         self._lot.unpark_all()

@@ -165,7 +165,7 @@ class LeaseHandle:
         handle_state = self._state
         if handle_state.reason is not None:
             call_safely(callback)
-            return _noop
+            return lambda: None
         key = object()
         if not handle_state.released:
             handle_state.loss_callbacks[key] = callback
@@ -266,7 +266,3 @@ def _chain_loss(left: BaseException, handle: LeaseHandle) -> None:
             left = left.__context__
             seen.add(id(left))
         left.__context__ = error
-
-
-def _noop() -> None:
-    pass

@@ -40,8 +40,6 @@ class LeaseClock:
 class RenewalLoop:
     """The renewal loop. Each request has its own task, so a hung request cannot delay loss detection."""
 
-    __slots__ = ("_clock", "_log", "_lot", "_poll_interval", "_registry")
-
     def __init__(self, registry: Registry, clock: LeaseClock, log: KeepaliveLog, *, look_every: float) -> None:
         self._registry = registry
         self._clock = clock

@@ -84,7 +84,7 @@ class LeaseManager:
         self._log = KeepaliveLog(name)
         jitter = new_random(seed)
         self._registry = Registry(self.settings, jitter, name=name, on_lost=self._lost)
-        self._releases = _ReleaseBridge(self._registry, self._registry.collect)
+        self._releases = _ReleaseBridge(self._registry)
         self._probes = LeaseProber(self.settings, self._registry.timing, self._clock)
         self._keepalive = RenewalLoop(self._registry, self._clock, self._log, look_every=self.settings.look_every)
         self.leftovers: CleanupQueue = CleanupQueue()
@@ -278,11 +278,8 @@ class LeaseManager:
 class _ReleaseBridge:
     """A bridge that passes handle releases from any thread or finalizer to Trio, without I/O."""
 
-    __slots__ = ("_collect", "_registry", "_token")
-
-    def __init__(self, registry: Registry, collect: Callable[[], None]) -> None:
+    def __init__(self, registry: Registry) -> None:
         self._registry = registry
-        self._collect = collect
         self._token: trio.lowlevel.TrioToken | None = None
 
     def attach(self) -> None:
@@ -294,7 +291,7 @@ class _ReleaseBridge:
         self._registry.release(handle_state)
         if self._token is not None:
             try:
-                self._token.run_sync_soon(self._collect, idempotent=True)
+                self._token.run_sync_soon(self._registry.collect, idempotent=True)
             except trio.RunFinishedError:
                 pass  # The run is over, so renewals have already stopped.
 
@@ -302,8 +299,6 @@ class _ReleaseBridge:
 @final
 class LeaseProber:
     """A manager's probes, serialized per lease so that concurrent registrations need only one."""
-
-    __slots__ = ("_clock", "_in_flight", "_settings", "_timing")
 
     def __init__(self, settings: KeepaliveSettings, timing: RenewalTiming, clock: LeaseClock) -> None:
         self._settings = settings

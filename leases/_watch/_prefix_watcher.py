@@ -31,6 +31,7 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, TypeVar
 
+import attrs
 import trio
 
 from leases._errors import (
@@ -43,7 +44,6 @@ from leases._errors import (
     StoreUnavailable,
 )
 from leases._store._direct_watch import DirectStream
-from leases.memory import MemoryStore
 from lifecycle._util._exceptions import mark_handled
 
 from ._prefix_cache import PrefixCache, PrefixListing
@@ -68,25 +68,17 @@ WARN_AFTER_FAILURES = 3  # Consecutive failures before a warning is logged.
 PAUSED_AFTER = 0.25  # Seconds by which an idle timeout is late if the process was paused or blocked.
 
 
+@attrs.define(eq=False)
 class HubState:
     """State shared by a hub's watchers. `cluster` is the last cluster ID seen."""
 
-    def __init__(
-        self,
-        store: CoordinationStore,
-        settings: HubSettings,
-        rng: random.Random,
-        counts: HubCounts,
-        log: RateLimitedLog,
-    ) -> None:
-        self.store: CoordinationStore = store
-        # The clients of a `MemoryStore` simulate a connection, and its subclasses may.
-        self.is_local: bool = type(store) is MemoryStore or getattr(store, "is_local_", False)
-        self.settings: HubSettings = settings
-        self.rng: random.Random = rng
-        self.counts: HubCounts = counts
-        self.log: RateLimitedLog = log
-        self.cluster: str = ""
+    store: CoordinationStore
+    is_local: bool
+    settings: HubSettings
+    rng: random.Random
+    counts: HubCounts
+    log: RateLimitedLog
+    cluster: str = ""
 
 
 class _RelistRequired(Exception):

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Generic, Protocol, TypeVar
+from typing import TYPE_CHECKING, Generic, TypeVar
 
 import attrs
 import trio
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
     from leases._store._values import KeyValue
 
-    from ._prefix_cache import PrefixCache
+    from ._prefix_watcher import PrefixWatcher
 
 Listener = Callable[[tuple[Change, ...], "bool | None"], None]
 """A change callback; see `PrefixView.on_change`."""
@@ -121,21 +121,6 @@ class ChangeQueue(Generic[T]):
             await self._readers.park()
 
 
-class ViewSource(Protocol):
-    """The part of `PrefixWatcher` that a view uses."""
-
-    @property
-    def prefix(self) -> str: ...
-
-    @property
-    def cache(self) -> PrefixCache: ...
-
-    @property
-    def stale_since(self) -> float | None:
-        """See `PrefixView.stale_since`."""
-        ...
-
-
 class PrefixView:
     """A live view of the keys under a prefix, valid inside the `WatchHub.view` block.
 
@@ -143,7 +128,7 @@ class PrefixView:
     view, each change goes to only one of them.
     """
 
-    def __init__(self, source: ViewSource, size: int) -> None:
+    def __init__(self, source: PrefixWatcher, size: int) -> None:
         self._source = source
         self._items: Mapping[str, KeyValue] = MappingProxyType(source.cache.items)
         self._queue: ChangeQueue[Change] = ChangeQueue(

@@ -9,6 +9,7 @@ from functools import partial
 from math import inf
 from typing import TYPE_CHECKING, Final, final
 
+import attrs
 import trio
 
 from .._errors import LeaseNotFound, LeasesError, OutcomeUnknown, StoreClosed, StoreUnavailable
@@ -33,14 +34,12 @@ _NOTIFY: Final = f"SELECT pg_notify('{CHANNEL}', $1::text)"
 
 
 @final
+@attrs.define(eq=False, repr=False)
 class _Request:
-    __slots__ = ("done", "operation", "outcome", "transaction")
-
-    def __init__(self, operation: str, transaction: Transaction) -> None:
-        self.operation = operation
-        self.transaction = transaction
-        self.outcome: TransactionResult | LeasesError | None = None
-        self.done = trio.Event()
+    operation: str
+    transaction: Transaction
+    outcome: TransactionResult | LeasesError | None = None
+    done: trio.Event = attrs.field(factory=trio.Event)
 
     def finish(self, outcome: TransactionResult | LeasesError) -> None:
         self.outcome = outcome
