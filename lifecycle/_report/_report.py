@@ -34,8 +34,6 @@ class RemainingTask:
 BlockingState = Literal["queued", "running", "timed_out_still_running"]
 """The state of a blocking call. `timed_out_still_running` means that its caller has stopped waiting."""
 
-BLOCKING_STATES: tuple[BlockingState, ...] = ("queued", "running", "timed_out_still_running")
-
 
 @attrs.frozen
 class BlockingTask:

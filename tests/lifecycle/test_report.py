@@ -124,6 +124,12 @@ def test_unknown_json_fields_are_ignored() -> None:
     assert ShutdownReport.from_json(json.dumps(data)) == LEAK
 
 
+def test_a_report_without_blocking_calls_in_its_json_has_none() -> None:
+    data = json.loads(LEAK.to_json())
+    del data["nodes"][0]["blocking"], data["nodes"][0]["blocking_omitted"]
+    assert ShutdownReport.from_json(json.dumps(data)) == LEAK
+
+
 def broken(**changes: Any) -> str:
     data = json.loads(ShutdownReport("root", children=(LEAK,)).to_json())
     data["nodes"][1].update(changes)
@@ -160,6 +166,10 @@ def broken(**changes: Any) -> str:
         broken(annotations=[1]),
         broken(children_omitted=1.5),
         broken(elapsed=float("nan")),
+        broken(blocking=[{"name": "a", "lane": "cpu", "state": "asleep", "elapsed": 1, "stack": []}]),
+        broken(blocking=[{"name": "a", "lane": "cpu", "state": "\ud800", "elapsed": 1, "stack": []}]),
+        broken(blocking=[{"name": "a", "lane": "cpu", "state": "running", "elapsed": float("inf"), "stack": []}]),
+        broken(**{"\ud800": 1, "name": 1}),
         b"\xff\xfe",
     ],
 )
