@@ -1,6 +1,6 @@
 """Service readiness, liveness and critical tasks.
 
-`ServiceStates` is the sans-I/O state machine, and `ServiceLifecycle` connects it to the runtime's shutdown.
+`_state` has the sans-I/O state machine, and `ServiceLifecycle` connects it to the runtime's shutdown.
 `ServiceTasks` keeps the heartbeat and probe servers running until all other tasks have drained. `CriticalFailures`
 records failures of essential tasks for a monitor to act on.
 """

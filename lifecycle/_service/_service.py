@@ -12,14 +12,14 @@ from typing import TYPE_CHECKING, Literal, final
 import attrs
 import trio
 
-from lifecycle._errors import ContractViolation
+from lifecycle._errors import ContractViolation, OperationalError, TransitionRefused
 from lifecycle._util._callables import synchronous
 from lifecycle._util._durations import to_optional_seconds
 from lifecycle._util._error_observers import report_caught
 from lifecycle._util._logs import get_logger
 
 from ._settings import ServiceSettings
-from ._state import ServiceStates
+from ._state import ServiceTransition, next_state
 from ._tasks import ServiceTasks
 
 if TYPE_CHECKING:
@@ -30,11 +30,14 @@ if TYPE_CHECKING:
     from lifecycle._tasks._deadline import ShutdownDeadline
 
     from ._critical import CriticalFailure
-    from ._state import ServiceCall, ServiceState, ServiceTransition
+    from ._state import ServiceCall, ServiceState
     from ._tasks import ServiceServer
 
 RecoveryPolicy = Literal["revoke_readiness", "fail", "fail_and_shutdown"]
 """The response to a critical failure: become unready, also mark the service failed, or also shut down."""
+
+MAX_DEGRADED = 64
+"""Maximum degraded dependencies per service."""
 
 CRITICAL = "critical"
 """The dependency that a critical failure degrades. Restore it after recovery."""
@@ -76,7 +79,11 @@ class ServiceLifecycle:
     ) -> None:
         self._settings = ServiceSettings() if settings is None else settings
         self._clock = clock
-        self._states = ServiceStates(self._settings.stale_after, clock())
+        self._state: ServiceState = "starting"
+        self._entered: dict[ServiceState, int] = {}
+        self._failure: str | None = None
+        self._degraded: dict[str, None] = {}
+        self._progress_at = clock()
         self._request: ShutdownRequest | None = None
         self._requested = trio.Event()
         self._component: str | None = None
@@ -93,27 +100,28 @@ class ServiceLifecycle:
     @property
     def state(self) -> ServiceState:
         """The current state."""
-        return self._states.state
+        return self._state
 
     @property
     def is_ready(self) -> bool:
         """Whether the state is `ready`, no dependency is degraded, and the runtime is ready."""
-        return self._states.is_ready and (self._runtime is None or self._runtime.ready)
+        return self._state == "ready" and not self._degraded and (self._runtime is None or self._runtime.ready)
 
     @property
     def is_live(self) -> bool:
         """Whether the service has not stopped or failed, and made progress within `ServiceSettings.stale_after`."""
-        return self._states.is_live(self._clock())
+        is_stale = self._clock() - self._progress_at > self._settings.stale_after
+        return self._state not in ("stopped", "failed") and not is_stale
 
     @property
     def degraded(self) -> tuple[str, ...]:
-        """The names of the degraded dependencies."""
-        return self._states.degraded
+        """The names of the degraded dependencies, the oldest first."""
+        return tuple(self._degraded)
 
     @property
     def failure(self) -> str | None:
         """The reason passed to `mark_failed`, or None unless the state is `failed`."""
-        return self._states.failure
+        return self._failure
 
     @property
     def shutdown_request(self) -> ShutdownRequest | None:
@@ -123,7 +131,7 @@ class ServiceLifecycle:
     @property
     def entered(self) -> Mapping[ServiceState, int]:
         """The number of transitions into each state. States never entered are omitted."""
-        return MappingProxyType(self._states.counts)
+        return MappingProxyType(self._entered)
 
     def observe(self, observer: Callable[[ServiceTransition], object]) -> None:
         """Call `observer(transition)` after each transition, in order.
@@ -153,7 +161,8 @@ class ServiceLifecycle:
                 f"The service lifecycle was already started at {self._component!r}. Pass all servers to one start() "
                 "call."
             )
-        self._states.check_startable()
+        if self._state not in ("starting", "ready", "maintenance"):
+            raise TransitionRefused(self._state, "start")
         tasks = ServiceTasks(context, servers, self.record_progress, self.mark_stopped, self.mark_failed)
         self._component = tasks.context.path
         releases: list[Callable[[], None]] = []
@@ -203,23 +212,38 @@ class ServiceLifecycle:
 
     def record_progress(self) -> None:
         """Reset the liveness timer. The heartbeat calls this every second."""
-        self._states.record_progress(self._clock())
+        self._progress_at = max(self._progress_at, self._clock())
 
     def degrade(self, dependency: str) -> bool:
         """Mark `dependency` as unavailable, which fails readiness. Return False if it already was.
 
         Raises `OperationalError` beyond 64 names.
         """
-        return self._states.degrade(dependency)
+        if dependency in self._degraded:
+            return False
+        if len(self._degraded) >= MAX_DEGRADED:
+            raise OperationalError(
+                f"Too many degraded dependencies (limit {MAX_DEGRADED}). Use fewer names, such as one per store."
+            )
+        self._degraded[dependency] = None
+        return True
 
     def restore(self, dependency: str) -> bool:
         """Mark `dependency` as available. Return False if it was not degraded."""
-        return self._states.restore(dependency)
+        if dependency not in self._degraded:
+            return False
+        del self._degraded[dependency]
+        return True
 
     def _step(self, call: ServiceCall, why: str = "") -> bool:
-        transition = self._states.apply(call, self._clock(), why)
-        if transition is None:
+        transition = ServiceTransition(self._state, next_state(self._state, call), self._clock(), why)
+        if transition.next == transition.previous:
             return False
+        self._state = transition.next
+        self._entered[self._state] = self._entered.get(self._state, 0) + 1
+        if self._state == "failed":
+            self._failure = why
+        self.record_progress()
         level = logging.ERROR if transition.next == "failed" else logging.INFO
         _log.log(level, "service: %s -> %s%s", transition.previous, transition.next, why and f" ({why})")
         self._pending_transitions.append(transition)
@@ -299,7 +323,7 @@ class ServiceLifecycle:
         """
 
         def recover(failure: CriticalFailure) -> None:
-            self._states.degrade_always(CRITICAL)
+            self._degraded[CRITICAL] = None  # A built-in dependency bypasses the limit.
             if policy != "revoke_readiness":
                 self.mark_failed(f"critical task {failure.task}: {failure.kind}")
             if policy == "fail_and_shutdown":
