@@ -4,7 +4,7 @@ from __future__ import annotations
 
 TYPE_CHECKING = False  # importing typing would delay `tenure tubes`
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterable, Iterator
 
 
 def leaves(exc: BaseException) -> list[BaseException]:
@@ -73,17 +73,23 @@ def is_plain_group(exc: BaseException) -> bool:
     return type(exc) in (ExceptionGroup, BaseExceptionGroup)
 
 
-def related(exc: BaseException) -> list[BaseException]:
-    """Return an exception with its causes, contexts and group members at any depth, each once."""
-    found: dict[int, BaseException] = {}
+def walk_errors(
+    exc: BaseException, links: Callable[[BaseException], Iterable[BaseException | None]]
+) -> Iterator[BaseException]:
+    """Yield `exc` and everything that `links` leads to, each once. It goes depth first, from the last link."""
+    seen: set[int] = set()
     todo: list[BaseException | None] = [exc]
     while todo:
         item = todo.pop()
-        if item is not None and id(item) not in found:
-            found[id(item)] = item
-            todo += [item.__context__, item.__cause__]
-            todo += members(item)
-    return [*found.values()]
+        if item is not None and id(item) not in seen:
+            seen.add(id(item))
+            yield item
+            todo += links(item)
+
+
+def related(exc: BaseException) -> list[BaseException]:
+    """Return an exception with its causes, contexts and group members at any depth, each once."""
+    return [*walk_errors(exc, lambda item: (item.__context__, item.__cause__, *members(item)))]
 
 
 def is_worker_traceback(exc: BaseException | None) -> bool:
@@ -96,15 +102,11 @@ def members(exc: BaseException) -> tuple[BaseException, ...]:
     return exc.exceptions if isinstance(exc, BaseExceptionGroup) else ()  # pyright: ignore[reportUnknownMemberType, reportUnknownVariableType]
 
 
+def earlier_error(error: BaseException) -> BaseException | None:
+    """Return the cause of `error`, or its context unless that is suppressed."""
+    return error.__cause__ if error.__suppress_context__ else error.__context__
+
+
 def related_errors(error: BaseException) -> Iterator[BaseException]:
     """Yield `error`, its members, and everything that its traceback would show as a cause or context."""
-    todo, visited = [error], set[int]()
-    while todo:
-        each = todo.pop()
-        if id(each) in visited:
-            continue
-        visited.add(id(each))
-        yield each
-        if (earlier := each.__cause__ if each.__suppress_context__ else each.__context__) is not None:
-            todo.append(earlier)
-        todo.extend(reversed(members(each)))
+    return walk_errors(error, lambda each: (earlier_error(each), *reversed(members(each))))

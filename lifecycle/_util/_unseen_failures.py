@@ -15,7 +15,7 @@ from collections import deque
 from typing import TYPE_CHECKING, Final, NamedTuple, final
 
 from ._allowed_failures import assertion_in, is_instance, remote_identity
-from ._exception_tree import leaves, members, relayed_failure
+from ._exception_tree import earlier_error, leaves, members, relayed_failure, walk_errors
 from ._text import MAX_LINE, describe_error, encodable, error_text
 from ._tracebacks import application_line
 
@@ -194,24 +194,12 @@ def _is_failed_lookup(error: BaseException) -> bool:
 
 def _with_causes(error: BaseException) -> Iterator[BaseException]:
     """Yield `error` and what it was raised `from`, as a library wraps an `OSError`."""
-    seen: set[int] = set()
-    each: BaseException | None = error
-    while each is not None and id(each) not in seen:
-        seen.add(id(each))
-        yield each
-        each = each.__cause__
+    return walk_errors(error, lambda each: (each.__cause__,))
 
 
 def _all_within(error: BaseException) -> list[BaseException]:
     """Return `error`, and all that its receiver can find in it."""
-    found: dict[int, BaseException] = {}
-    todo = [error]
-    while todo:
-        if id(each := todo.pop()) not in found:
-            found[id(each)] = each
-            earlier = each.__cause__ if each.__suppress_context__ else each.__context__
-            todo += [one for one in (earlier, relayed_failure(each), *members(each)) if one is not None]
-    return [*found.values()]
+    return [*walk_errors(error, lambda each: (earlier_error(each), relayed_failure(each), *members(each)))]
 
 
 def _is_reported_as(error: BaseException, kind: str, text: str) -> bool:
