@@ -132,7 +132,13 @@ class DiagnosticsSnapshot:
         Absent sections are null, and redaction is preserved.
         """
 
-        return _snapshot_to_json(self)
+        include_paths = not self.redacted
+        fields = attrs.asdict(
+            self,
+            filter=lambda attribute, _: include_paths or attribute.name != "target",
+            value_serializer=_json_value,
+        )
+        return json.dumps({"format": JSON_FORMAT, **encodable_json(fields)}, allow_nan=False)
 
 
 DEFAULT_OPTIONS = DiagnosticsOptions()
@@ -169,17 +175,6 @@ def diagnose(
         targets=None if sources.targets is None else TargetsSection("process", sources.targets.stats()),
         service=None if sources.service is None else service_section(sources.service),
     )
-
-
-def _snapshot_to_json(snapshot: DiagnosticsSnapshot) -> str:
-    """Serialize a snapshot to a JSON object, with null for absent sections."""
-    include_paths = not snapshot.redacted
-    fields = attrs.asdict(
-        snapshot,
-        filter=lambda attribute, _: include_paths or attribute.name != "target",
-        value_serializer=_json_value,
-    )
-    return json.dumps({"format": JSON_FORMAT, **encodable_json(fields)}, allow_nan=False)
 
 
 def _json_value(_owner: object, _attribute: object, value: Any) -> Any:
@@ -229,15 +224,17 @@ def count_tasks(group: TaskGroup, now: float, long_running: float) -> TasksSecti
 
 def task_details(group: TaskGroup, now: float, options: DiagnosticsOptions) -> DetailsSection:
     """Scan up to `scan_budget` tasks and groups, and list the longest-running tasks."""
-    scan = _TaskScan(group, options.scan_budget)
-    tasks = list(scan)
+    entries = _preorder(group)
+    scanned = [entry for _, entry in zip(range(options.scan_budget), entries, strict=False)]
+    is_scan_cut = options.scan_budget == 0 or any(True for _ in entries)
+    tasks = [record for record in scanned if record is not None]
     kept = heapq.nsmallest(options.max_details, tasks, key=lambda record: _since(record, now))
     return DetailsSection(
         scope="subtree",
         entries=tuple(_detail(record, group, now, options.names) for record in kept),
         details_scanned=len(tasks),
-        group_entries_scanned=scan.groups,
-        truncated=scan.stopped or len(kept) < len(tasks),
+        group_entries_scanned=len(scanned) - len(tasks),
+        truncated=is_scan_cut or len(kept) < len(tasks),
     )
 
 
@@ -254,41 +251,18 @@ def _detail(record: TaskRecord, group: TaskGroup, now: float, names: bool) -> Ta
     )
 
 
-class _TaskScan:
-    """A preorder iterator over a subtree's tasks that stops when the scan budget is used up."""
-
-    def __init__(self, group: TaskGroup, budget: int) -> None:
-        self.left = budget
-        self.groups = 0
-        self.stopped = budget == 0  # nothing is scanned, so report truncation
-        self._group = group
-
-    def __iter__(self) -> Iterator[TaskRecord]:
-        if self.stopped:
-            return
-        yield from self._charged(self._group.scan_tasks())
-        levels = [self._group.scan_components()]
-        while levels and not self.stopped:
-            child = next(levels[-1], None)
-            if child is None:
-                levels.pop()
-            elif self._charge():
-                self.groups += 1
-                yield from self._charged(child.scan_tasks())
-                levels.append(child.scan_components())
-
-    def _charged(self, records: Iterator[TaskRecord]) -> Iterator[TaskRecord]:
-        for record in records:
-            if not self._charge():
-                return
-            yield record
-
-    def _charge(self) -> bool:
-        if self.left == 0:
-            self.stopped = True
-            return False
-        self.left -= 1
-        return True
+def _preorder(group: TaskGroup) -> Iterator[TaskRecord | None]:
+    """Yield the tasks of a subtree, and None for each child group before its tasks."""
+    yield from group.scan_tasks()
+    levels = [group.scan_components()]
+    while levels:
+        child = next(levels[-1], None)
+        if child is None:
+            levels.pop()
+        else:
+            yield None
+            yield from child.scan_tasks()
+            levels.append(child.scan_components())
 
 
 def schedules_section(

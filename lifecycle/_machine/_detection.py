@@ -21,7 +21,6 @@ from ._memory import MemoryLimit
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from ._machine import MachineView
     from ._memory import MemorySource
 
 UNKNOWN_PARALLELISM = 4
@@ -39,7 +38,7 @@ MOUNTS = "/proc/self/mountinfo"
 _ESCAPE = re.compile(r"\\([0-7]{3})")
 
 
-def detect_memory_limit(*, machine: MachineView | None = None) -> MemoryLimit:
+def detect_memory_limit(*, machine: LocalMachine | None = None) -> MemoryLimit:
     """Return the memory limit of the process and its source.
 
     Uses `TENURE_PROCESS_MEMORY_LIMIT_BYTES` if set. Otherwise takes the minimum of physical memory and the limits of
@@ -71,7 +70,7 @@ def _bytes_of_variable(text: str) -> int:
     return size
 
 
-def _cgroup_limits(machine: MachineView) -> Iterator[tuple[int, MemorySource]]:
+def _cgroup_limits(machine: LocalMachine) -> Iterator[tuple[int, MemorySource]]:
     try:
         places = cgroup_directories(machine, "memory")
     except OSError as exc:
@@ -86,7 +85,7 @@ def _cgroup_limits(machine: MachineView) -> Iterator[tuple[int, MemorySource]]:
             yield limit, "cgroup_v1"
 
 
-def _limit(machine: MachineView, path: str, unlimited: str) -> int | None:
+def _limit(machine: LocalMachine, path: str, unlimited: str) -> int | None:
     try:
         text = machine.read_file(path)
     except OSError as exc:
@@ -102,7 +101,7 @@ def _is_number(text: str) -> bool:
     return len(text) <= _MAX_DIGITS and text.isascii() and text.isdecimal()
 
 
-def available_parallelism(*, machine: MachineView | None = None) -> int:
+def available_parallelism(*, machine: LocalMachine | None = None) -> int:
     """Return the number of CPUs available to the process, at least 1.
 
     This is the minimum of its CPU affinity and the quotas of its cgroups and their ancestors, rounded down. Unreadable
@@ -113,7 +112,7 @@ def available_parallelism(*, machine: MachineView | None = None) -> int:
     return max(1, min([usable, *_quotas(machine)]))
 
 
-def _quotas(machine: MachineView) -> Iterator[int]:
+def _quotas(machine: LocalMachine) -> Iterator[int]:
     try:
         places = cgroup_directories(machine, "cpu")
     except OSError:
@@ -127,7 +126,7 @@ def _quotas(machine: MachineView) -> Iterator[int]:
         yield from _quota_cpus(quota, period)
 
 
-def _text(machine: MachineView, path: str) -> str:
+def _text(machine: LocalMachine, path: str) -> str:
     try:
         return (machine.read_file(path) or "").strip()
     except OSError:
@@ -158,7 +157,7 @@ class _Mount:
     options: frozenset[str]
 
 
-def cgroup_directories(machine: MachineView, controller: str) -> CgroupDirectories:
+def cgroup_directories(machine: LocalMachine, controller: str) -> CgroupDirectories:
     """Return the visible directories of this process's cgroup and its ancestors for `controller`.
 
     The result is empty without cgroups. Malformed lines are skipped. Raises `OSError` if a `/proc` file exists but

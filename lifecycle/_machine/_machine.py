@@ -4,44 +4,20 @@ from __future__ import annotations
 
 import errno
 import os
-from typing import Protocol, final
 
 # ENODEV means that the cgroup was removed between open() and read().
 _MISSING = frozenset({errno.ENOENT, errno.ENOTDIR, errno.ENODEV})
 
 
-class MachineView(Protocol):
+class LocalMachine:
     """The system information used to detect limits. Calls are synchronous and do no disk I/O."""
 
     def variable(self, name: str) -> str | None:
         """Return the environment variable `name`, or None if it is unset."""
-        ...
-
-    def read_file(self, path: str) -> str | None:
-        """Return a file's text, or None if it does not exist. Raises `OSError` if it is unreadable."""
-        ...
-
-    def physical_memory(self) -> int | None:
-        """Return the physical memory in bytes, or None if unknown."""
-        ...
-
-    def usable_cpus(self) -> int | None:
-        """Return the number of CPUs that this process may run on, or None if unknown."""
-        ...
-
-
-@final
-class LocalMachine:
-    """The `MachineView` of the local system."""
-
-    __slots__ = ()
-
-    def variable(self, name: str) -> str | None:
-        """See `MachineView`."""
         return os.environ.get(name)
 
     def read_file(self, path: str) -> str | None:
-        """See `MachineView`."""
+        """Return a file's text, or None if it does not exist. Raises `OSError` if it is unreadable."""
         try:
             with open(path, "rb") as file:
                 data = file.read()
@@ -52,7 +28,7 @@ class LocalMachine:
         return os.fsdecode(data)  # names of cgroups and mount points may be any bytes
 
     def physical_memory(self) -> int | None:
-        """See `MachineView`."""
+        """Return the physical memory in bytes, or None if unknown."""
         try:
             size = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
         except (AttributeError, OSError, ValueError):
@@ -60,7 +36,7 @@ class LocalMachine:
         return size if size > 0 else None
 
     def usable_cpus(self) -> int | None:
-        """See `MachineView`. Follows the affinity of this process where the system has one."""
+        """Return the number of CPUs that this process may run on, by its affinity if any, or None if unknown."""
         try:
             return len(os.sched_getaffinity(0))
         except (AttributeError, OSError):

@@ -14,6 +14,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, final
 
+import attrs
+
 from lifecycle._util._error_observers import report_caught
 from lifecycle._util._logs import get_logger
 from lifecycle._util._restarts import next_serial
@@ -31,50 +33,34 @@ OutcomeCallback = Callable[["MetadataOutcome"], object]
 
 
 @final
+@attrs.define(eq=False, repr=False)
 class WaiterCount:
     """The bounded count of a writer's receipt waiters."""
 
-    __slots__ = ("limit", "waiters", "writer")
-
-    def __init__(self, writer: str, limit: int) -> None:
-        self.writer: str = writer
-        self.limit: int = limit
-        self.waiters: int = 0
+    writer: str
+    limit: int
+    waiters: int = 0
 
 
 @final
+@attrs.define(eq=False, repr=False)
 class PendingWrite:
     """A queued or in-flight write. A newer generation and data can replace those of a queued one."""
 
-    __slots__ = (
-        "charge",
-        "data",
-        "fallback",
-        "generation",
-        "own_outcome",
-        "predecessors",
-        "resource",
-        "serial",
-        "superseded_outcome",
-        "waiter_count",
-        "watchers",
-    )
-
-    def __init__(self, resource: str, generation: int, data: bytes, waiter_count: WaiterCount) -> None:
-        self.resource: str = resource
-        self.generation: int = generation
-        self.data: bytes = data
-        self.waiter_count: WaiterCount = waiter_count
-        self.serial: int = next_serial()
-        """Orders the first submission among the restarts of actors."""
-        self.charge: Permit | None = None
-        self.own_outcome: MetadataOutcome | None = None
-        self.superseded_outcome: MetadataOutcome | None = None
-        self.fallback: MetadataOutcome | None = None
-        """The failure to report if the successor also fails."""
-        self.predecessors: list[PendingWrite] | None = None
-        """Earlier writes whose open receipts depend on this one."""
-        self.watchers: dict[object, tuple[int, OutcomeCallback]] | None = None
+    resource: str
+    generation: int
+    data: bytes
+    waiter_count: WaiterCount
+    serial: int = attrs.field(factory=next_serial)
+    """Orders the first submission among the restarts of actors."""
+    charge: Permit | None = None
+    own_outcome: MetadataOutcome | None = None
+    superseded_outcome: MetadataOutcome | None = None
+    fallback: MetadataOutcome | None = None
+    """The failure to report if the successor also fails."""
+    predecessors: list[PendingWrite] | None = None
+    """Earlier writes whose open receipts depend on this one."""
+    watchers: dict[object, tuple[int, OutcomeCallback]] | None = None
 
     def outcome(self, generation: int) -> MetadataOutcome | None:
         """Return the outcome for `generation`, or None if it is pending."""

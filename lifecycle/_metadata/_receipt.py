@@ -86,7 +86,7 @@ class MetadataReceipt:
         outcome = self.outcome
         if outcome is not None:
             callback(outcome)
-            return _noop
+            return lambda: None
         return self._write.watch(self.generation, callback)
 
     async def _wait(self) -> None:
@@ -99,7 +99,3 @@ class MetadataReceipt:
                 unsubscribe()
         else:
             await trio.lowlevel.checkpoint()
-
-
-def _noop() -> None:
-    pass

@@ -6,7 +6,9 @@ After its file is read, a resource adopts the stored generation or clears its fe
 from __future__ import annotations
 
 from hashlib import blake2b
-from typing import TYPE_CHECKING, Protocol, final
+from typing import TYPE_CHECKING, final
+
+import attrs
 
 from ._errors import fence_stands, target_taken
 from ._pending_write import PendingWrite
@@ -18,53 +20,39 @@ if TYPE_CHECKING:
     from ._queue import MetadataQueue
 
 
-class ResourceOwner(Protocol):
-    """The part of a writer that the registry needs."""
-
-    @property
-    def accepting(self) -> bool:
-        """Whether the writer accepts submissions."""
-        ...
-
-
 def digest_of(data: bytes) -> bytes:
     """Hash `data`, so that it can be compared later without being retained."""
     return blake2b(data, digest_size=16).digest()
 
 
 @final
+@attrs.define(eq=False, repr=False)
 class ResourceState:
     """A resource's target file and its durable, pending and uncertain generations."""
 
-    __slots__ = (
-        "closed", "digest", "durable", "fence", "highest", "in_flight", "last", "owner", "path", "queued", "reads",
-        "resource", "target", "unreadable",
-    )  # fmt: skip
-
-    def __init__(self, resource: str, target: Path, path: Path, owner: ResourceOwner) -> None:
-        self.resource: str = resource
-        self.target: Path = target
-        """The path as last submitted, cached to avoid resolving it again."""
-        self.path: Path = path
-        """Absolute, without symbolic links."""
-        self.owner: ResourceOwner = owner
-        self.closed: bool = False
-        """Whether admission ended for this resource alone."""
-        self.durable: int | None = None
-        self.digest: bytes = b""
-        """The digest of the durable data."""
-        self.last: PendingWrite | None = None
-        """The last durable write, which backs the receipts of stale submissions."""
-        self.in_flight: PendingWrite | None = None
-        self.queued: PendingWrite | None = None
-        self.highest: int = 0
-        """The newest generation that is durable or pending: only a newer one needs a write."""
-        self.fence: dict[int, bytes] = {}
-        """Digests of the generations whose commit outcome is unknown."""
-        self.unreadable: str | None = None
-        """The name of the error with which the last load failed. Writes are refused while it is set."""
-        self.reads: int = 0
-        """The number of reads in progress."""
+    resource: str
+    target: Path
+    """The path as last submitted, cached to avoid resolving it again."""
+    path: Path
+    """Absolute, without symbolic links."""
+    owner: MetadataQueue
+    closed: bool = False
+    """Whether admission ended for this resource alone."""
+    durable: int | None = None
+    digest: bytes = b""
+    """The digest of the durable data."""
+    last: PendingWrite | None = None
+    """The last durable write, which backs the receipts of stale submissions."""
+    in_flight: PendingWrite | None = None
+    queued: PendingWrite | None = None
+    highest: int = 0
+    """The newest generation that is durable or pending: only a newer one needs a write."""
+    fence: dict[int, bytes] = attrs.field(factory=dict[int, bytes])
+    """Digests of the generations whose commit outcome is unknown."""
+    unreadable: str | None = None
+    """The name of the error with which the last load failed. Writes are refused while it is set."""
+    reads: int = 0
+    """The number of reads in progress."""
 
     @property
     def has_pending_io(self) -> bool:
@@ -81,7 +69,7 @@ class ResourceState:
         """Whether the resource has no state worth retaining."""
         return self.durable is None and not self.fence and not self.unreadable and not self.has_pending_io
 
-    def copy_for(self, owner: ResourceOwner) -> ResourceState:
+    def copy_for(self, owner: MetadataQueue) -> ResourceState:
         """Return a copy for a new writer. The previous writer keeps this object, which no longer changes."""
         entry = ResourceState(self.resource, self.target, self.path, owner)
         entry.durable, entry.digest, entry.last = self.durable, self.digest, self.last

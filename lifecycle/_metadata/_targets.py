@@ -17,7 +17,7 @@ from ._resource import ResourceState
 from ._types import MetadataTargetsStats
 
 if TYPE_CHECKING:
-    from ._resource import ResourceOwner
+    from ._queue import MetadataQueue
     from ._types import ConflictWhy
 
 
@@ -72,7 +72,7 @@ class MetadataTargets:
         """Return the state of `resource`, or None."""
         return self._resources.get(resource)
 
-    def bind_(self, resource: str, target: Path, owner: ResourceOwner) -> ResourceState | ConflictWhy:
+    def bind_(self, resource: str, target: Path, owner: MetadataQueue) -> ResourceState | ConflictWhy:
         """Bind `resource` to `target` for `owner`, and return its state or the reason for a conflict.
 
         Symbolic links are resolved to detect aliases. Raises `OperationalError` if the registry is full.

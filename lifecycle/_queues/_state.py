@@ -27,7 +27,7 @@ from ._item import ENQUEUED, BudgetedItem, Pushed, QueueSnapshot, Rejected
 from ._policies import CloseSlowConsumer, Coalesce, CoalesceLatest, DropStale, effective_age, policy_name
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Hashable
+    from collections.abc import Callable, Collection, Hashable
 
     import trio
 
@@ -196,14 +196,8 @@ class QueueState(Generic[T]):
 
     def _replace(self, place: int, entry: Entry[T]) -> Pushed | Rejected[T]:
         """Replace the item with the same key, if the new charge fits."""
-        item, nbytes, control, _ = entry
-        _, old_bytes, old_control, _ = self._items[place]
-        uncharge(self._chain, 1, old_bytes, old_control)
-        found = find_obstacle(self._chain, 1, nbytes, control)
-        if found is not None:
-            recharge(self._chain, 1, old_bytes, old_control)
-            return self._refuse(item, found, nbytes, control)
-        commit(self._chain, 1, nbytes, control)
+        if (rejected := self._charge_instead(entry, (self._items[place],))) is not None:
+            return rejected
         self._items[place] = entry
         self._replaced += 1
         self._count_coalesced(1)
@@ -212,15 +206,8 @@ class QueueState(Generic[T]):
 
     def _replace_all(self, entry: Entry[T]) -> Pushed | Rejected[T]:
         """Replace all queued items, if the new charge then fits."""
-        item, nbytes, control, _ = entry
-        for _, old_bytes, old_control, _ in self._items:
-            uncharge(self._chain, 1, old_bytes, old_control)
-        found = find_obstacle(self._chain, 1, nbytes, control)
-        if found is not None:
-            for _, old_bytes, old_control, _ in self._items:
-                recharge(self._chain, 1, old_bytes, old_control)
-            return self._refuse(item, found, nbytes, control)
-        commit(self._chain, 1, nbytes, control)
+        if (rejected := self._charge_instead(entry, self._items)) is not None:
+            return rejected
         replaced = len(self._items)
         self._items.clear()
         self._items.append(entry)
@@ -228,6 +215,19 @@ class QueueState(Generic[T]):
         self._count_coalesced(replaced)
         self._settle()
         return Pushed("coalesced", replaced)
+
+    def _charge_instead(self, entry: Entry[T], old: Collection[Entry[T]]) -> Rejected[T] | None:
+        """Replace the charges of `old` with that of `entry`, or keep them and reject it."""
+        item, nbytes, control, _ = entry
+        for _, old_bytes, old_control, _ in old:
+            uncharge(self._chain, 1, old_bytes, old_control)
+        found = find_obstacle(self._chain, 1, nbytes, control)
+        if found is not None:
+            for _, old_bytes, old_control, _ in old:
+                recharge(self._chain, 1, old_bytes, old_control)
+            return self._refuse(item, found, nbytes, control)
+        commit(self._chain, 1, nbytes, control)
+        return None
 
     def _count_coalesced(self, number: int) -> None:
         self._coalesced += number

@@ -25,19 +25,6 @@ class RuntimeResources:
     Limits are fixed at construction. The objects are created on first use, so unused features are not imported.
     """
 
-    __slots__ = (
-        "_budget",
-        "_has_default_lanes",
-        "_key_capacity",
-        "_lanes",
-        "_owner",
-        "_target_capacity",
-        "_targets",
-        "lane_settings",
-        "managed",
-        "memory",
-    )
-
     def __init__(self, config: RuntimeConfig, /) -> None:
         limit = config.memory_limit
         self.memory: MemoryLimit = config.detect_memory() if limit is None else MemoryLimit(limit)

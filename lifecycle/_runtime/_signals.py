@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from contextlib import ExitStack
-from typing import TYPE_CHECKING, Literal
+from typing import TYPE_CHECKING
 
 import trio
 
@@ -17,20 +17,6 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
 
     from ._watchdog import DeadlineWatchdog
-
-
-class SignalPolicy:
-    """The sans-I/O policy that maps signals to shutdown actions."""
-
-    __slots__ = ("_received",)
-
-    def __init__(self) -> None:
-        self._received = 0
-
-    def receive(self) -> Literal["drain", "now"]:
-        """Return the action for a new signal that is no repeat of the first."""
-        self._received += 1
-        return "drain" if self._received == 1 else "now"
 
 
 def take_signals(stack: ExitStack, runtime: str, watchdog: DeadlineWatchdog | None, *others: int) -> AsyncIterator[int]:
@@ -63,12 +49,9 @@ async def watch_signals(
 
     Calls `task_status.started` once the handlers are installed. Raises `ContractViolation` outside the main thread.
     """
-    policy = SignalPolicy()
     with ExitStack() as stack:
         signals = take_signals(stack, runtime, watchdog)
         task_status.started()
-        async for number in signals:
-            if policy.receive() == "drain":
-                drain(number)
-            else:
-                now()
+        drain(await anext(signals))
+        async for _ in signals:
+            now()

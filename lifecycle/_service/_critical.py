@@ -161,25 +161,21 @@ class CriticalFailures:
 
 
 @final
-class _Monitor(TaskHandle[None]):
+class _Monitor(WatchedTask[None]):
     """A monitor task, cancelled when its group stops.
 
     No failure is lost, because there is no checkpoint between taking one and handling it.
     """
 
-    __slots__ = ("_settle",)
+    __slots__ = ()
 
     def __init__(self, name: str, group: TaskGroup, settle: Callable[[TaskHandle[None], Outcome], Outcome]) -> None:
-        super().__init__(name, group, "service")
-        self._settle = settle
+        super().__init__(name, group, "service", settle)
         if group.stop_requested:
             self._scope.cancel()  # spawned after group.cancel()
 
     def request_stop(self, mode: StopMode) -> None:
         self._scope.cancel()
-
-    def settled(self, outcome: Outcome) -> Outcome:
-        return self._settle(self, outcome)
 
 
 def _decrement(counts: dict[TaskGroup, int], group: TaskGroup) -> None:

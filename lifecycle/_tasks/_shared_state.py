@@ -12,7 +12,7 @@ from lifecycle._util._error_observers import report_caught
 from lifecycle._util._exceptions import interrupted_error
 from lifecycle._util._logs import get_logger, place
 
-from ._deadline import ShutdownDeadline, cleanup_reserve
+from ._deadline import ShutdownDeadline
 from ._failed_runs import FailedRuns
 
 if TYPE_CHECKING:
@@ -31,27 +31,11 @@ _log = get_logger("tenure.lifecycle")
 class TaskTreeState:
     """The tree's shutdown deadline, failure callback, cleanup scopes and diagnostic counters."""
 
-    __slots__ = (
-        "_cleanups",
-        "_last_id",
-        "closed_component_requests",
-        "deadline",
-        "failed_runs",
-        "interrupted_errors",
-        "on_failure",
-        "owner_of_call",
-        "shutdown_within",
-    )
-
-    @staticmethod
-    def cleanup_reserve(within: float) -> float:
-        """Return how many of a shutdown's `within` seconds are kept for cleanup."""
-        return cleanup_reserve(within)
-
     def __init__(self, shutdown_within: float, on_failure: Callable[[TaskRecord, Exception], None]) -> None:
         self.deadline: ShutdownDeadline = ShutdownDeadline()
         self.shutdown_within: float = shutdown_within
         self.on_failure: Callable[[TaskRecord, Exception], None] = on_failure
+        """Reports an unsupervised task's exception to the runtime."""
         self.closed_component_requests: int = 0
         self.interrupted_errors: int = 0
         self.failed_runs: FailedRuns = FailedRuns()
@@ -64,10 +48,6 @@ class TaskTreeState:
     def next_id(self) -> int:
         self._last_id += 1
         return self._last_id
-
-    def task_failed(self, record: TaskRecord, cause: Exception) -> None:
-        """Report an unsupervised task's exception to the runtime."""
-        self.on_failure(record, cause)
 
     def task_cancelled(self, task: TaskRecord | TaskGroup, cancelled: BaseException) -> None:
         """Log and count the exception that this cancellation replaced, if there is one.

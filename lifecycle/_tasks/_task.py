@@ -268,7 +268,6 @@ class CancellableTask(TaskHandle[T]):
         return None
 
 
-@final
 class WatchedTask(TaskHandle[T]):
     """A task with a callback that can inspect or change its outcome before it is counted."""
 

@@ -1,4 +1,4 @@
-"""A fake `MachineView` backed by strings."""
+"""A fake `LocalMachine` backed by strings."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import attrs
 
 @attrs.define
 class FakeMachine:
-    """A fake `MachineView`. Only paths in `files` exist; an exception stored there is raised on read."""
+    """A fake `LocalMachine`. Only paths in `files` exist; an exception stored there is raised on read."""
 
     files: dict[str, str | OSError] = attrs.Factory(dict)
     variables: dict[str, str] = attrs.Factory(dict)

@@ -9,15 +9,8 @@ from pathlib import Path
 import pytest
 
 from lifecycle import ShutdownReport
-from lifecycle._runtime._signals import SignalPolicy
 from tests._scale import scaled
 from tests.lifecycle._program import final_report
-
-
-@pytest.mark.row("runtime:R128")
-def test_first_signal_drains_and_later_signals_stop_immediately() -> None:
-    policy = SignalPolicy()
-    assert [policy.receive() for _ in range(3)] == ["drain", "now", "now"]
 
 
 @pytest.mark.row("runtime:R128")
