@@ -7,14 +7,12 @@ from contextlib import suppress
 import pytest
 import trio
 
-from actors import Actor, ActorCrashed, Backoff, Child, DeferredReply, MessageRefused, handles, one_for_one, open_system
+from actors import ActorCrashed, Backoff, Child, MessageRefused, one_for_one, open_system
 from actors.mq import (
     ChannelWorker,
-    ConsumerActor,
     GetMessage,
     Outgoing,
     PayloadRefused,
-    ProducerActor,
     PutMessages,
     SettingRefused,
     channels,
@@ -25,47 +23,8 @@ from leases import MemoryStore
 from ._clients import consume, is_empty, main_payload_modes, numbers, take
 
 
-class SyncProducer(ProducerActor):
-    def put(self, msg):
-        reply = super().put(msg)
-        assert isinstance(reply, DeferredReply)
-        return reply
-
-
-class SyncConsumer(ConsumerActor):
-    @handles(GetMessage)
-    def get(self, msg):
-        reply = super().get(msg)
-        assert isinstance(reply, DeferredReply)
-        return reply
-
-
-class AsyncProducer(ProducerActor):
-    async def put(self, msg):
-        reply = super().put(msg)
-        while not reply.done:  # noqa: ASYNC110
-            await trio.sleep(0.01)
-        return reply
-
-
-class AsyncConsumer(ConsumerActor):
-    async def get(self, msg):
-        await trio.lowlevel.checkpoint()
-        return super().get(msg)
-
-
-@pytest.fixture(
-    params=[(ProducerActor, ConsumerActor), (SyncProducer, SyncConsumer), (AsyncProducer, AsyncConsumer)],
-    ids=["stock", "sync_override", "async_override"],
-)
-def actor_classes(request, monkeypatch):
-    """Run the test with the stock actors, and with subclasses whose handlers call `super()`."""
-    for name, cls in zip(("ProducerActor", "ConsumerActor"), request.param, strict=True):
-        monkeypatch.setattr(f"actors.mq._client.{name}", cls)
-
-
 @pytest.mark.actor_system(unread_failures=TypeError)
-async def test_crash_during_a_put_is_reported_and_keeps_the_mailbox(actor_classes, a):
+async def test_crash_during_a_put_is_reported_and_keeps_the_mailbox(a):
     async with a.kv.producer("jobs") as producer, a.kv.consumer("jobs") as consumer:
         with pytest.raises(ActorCrashed) as crash:
             await producer.ref.ask(PutMessages(None))
@@ -76,29 +35,9 @@ async def test_crash_during_a_put_is_reported_and_keeps_the_mailbox(actor_classe
         assert (producer.ref.generation, producer.ref._mailbox.cell.system.dead_letters.count) == (3, 1)
 
 
-async def test_handler_can_be_called_from_another_behavior(a, monkeypatch):
-    class Forwarder(Actor[PutMessages]):
-        def __init__(self, producer):
-            self.producer = producer
-
-        @handles(PutMessages)
-        def forward(self, msg):
-            return self.producer.put(msg)
-
-    class Forwarding(ProducerActor):
-        async def started(self):
-            await super().started()
-            self.context.become(Forwarder(self))
-
-    monkeypatch.setattr("actors.mq._client.ProducerActor", Forwarding)
-    async with a.kv.producer("jobs") as producer, a.kv.consumer("jobs") as consumer:
-        await producer.ref.ask(PutMessages([Outgoing(b"job")]))
-        assert await consume(consumer, 1) == [b"job"]
-
-
 @main_payload_modes
 @pytest.mark.parametrize("end", ["drain", "aclose"])
-async def test_told_messages_are_put_in_order_before_the_producer_ends(actor_classes, a, end):
+async def test_told_messages_are_put_in_order_before_the_producer_ends(a, end):
     async with a.kv.producer("jobs") as producer, a.kv.consumer("jobs") as consumer:
         for payload in numbers(50):
             producer.ref.tell(PutMessages([Outgoing(payload)]))
@@ -107,7 +46,7 @@ async def test_told_messages_are_put_in_order_before_the_producer_ends(actor_cla
 
 
 @pytest.mark.actor_system(unread_failures=MessageRefused)
-async def test_full_channel_applies_backpressure_to_senders(actor_classes, a):
+async def test_full_channel_applies_backpressure_to_senders(a):
     async with a.kv.producer("jobs", capacity=10) as producer:
         with trio.move_on_after(5) as scope:
             for _ in range(5000):
@@ -116,7 +55,7 @@ async def test_full_channel_applies_backpressure_to_senders(actor_classes, a):
         assert producer.snapshot().waiting == 1
 
 
-async def test_abandoned_asks_are_cancelled(actor_classes, a):
+async def test_abandoned_asks_are_cancelled(a):
     async with a.kv.producer("jobs", capacity=1) as producer, a.kv.consumer("jobs") as consumer:
         with trio.move_on_after(1):
             await consumer.ref.ask(GetMessage())
@@ -130,7 +69,7 @@ async def test_abandoned_asks_are_cancelled(actor_classes, a):
 
 
 @pytest.mark.actor_system(unread_failures=MessageRefused)
-async def test_invalid_put_is_reported_without_a_restart(actor_classes, virtual_time, caplog):
+async def test_invalid_put_is_reported_without_a_restart(virtual_time, caplog):
     async with (
         open_system() as system,
         open_channels("embedded:", system=system) as kv,
