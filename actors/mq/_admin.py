@@ -218,7 +218,7 @@ async def _discard_letter(member: ChannelMembership, letter_id: str) -> None:
 
 async def _discard(member: ChannelMembership, sub: str, token: int) -> int:
     """Settle the messages that a sub-channel held at revision `token`, as its owner."""
-    backlog, writer = Backlog(BacklogLimits(), sub), OffsetWriter(member.context, member, sub, token)
+    backlog, writer = Backlog(BacklogLimits(), sub), OffsetWriter(member, sub, token)
     prefix, count = member.keys.log(sub), 0
     await writer.load(backlog)
     scan = PrefixScan(member.context.control, prefix)

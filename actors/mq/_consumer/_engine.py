@@ -61,11 +61,7 @@ class ConsumerEngine(EndpointEngine):
     ) -> None:
         super().__init__(context, target, role, settings, keep_shared_leases)
         self._options: ConsumerOptions = options
-        is_worker = options.worker is not None
-        self.accepts_other_settings: bool = is_worker
-        self.joins_in_caller: bool = is_worker
-        self.delays_shutdown: bool = is_worker
-        """Whether a shutdown waits for its messages in flight even if nothing else needs the client."""
+        self.is_worker: bool = options.worker is not None
         self.receiver: MessageReceiver = MessageReceiver(context, options)
         self.is_draining: bool = False
         """Whether delivery was stopped on request, so that `async for` ends without an error."""
@@ -124,9 +120,9 @@ class ConsumerEngine(EndpointEngine):
             await context.control.put(key, encode_json(membership.record), lease=membership.lease)
         async with context.hub.view(membership.keys.roster) as view, self._announce(view):
             roster = ChannelMembers(context.control.uid, membership.keys.roster, view)
-            claims = Rebalancer(context, membership, roster, receiver)
+            claims = Rebalancer(membership, roster, receiver)
             self.set_aside = claims.set_aside
-            maintenance = ChannelMaintenance(context, membership, roster, receiver, self._options.stall_after)
+            maintenance = ChannelMaintenance(membership, roster, receiver, self._options.stall_after)
 
             def changed() -> None:
                 self._follow_members(roster, view.revision)
@@ -177,7 +173,7 @@ class ConsumerEngine(EndpointEngine):
     async def _wait_until_used(self) -> None:
         # The application may have given this consumer up after a `DeliveryEnded`. As a member, it would own messages
         # that nobody reads, and keep every other consumer out of an MPSC channel.
-        if self._options.worker is None:
+        if not self.is_worker:
             await self.receiver.wait_for_get()
 
     async def _finish_session(self) -> None:

@@ -39,14 +39,9 @@ class ChannelMaintenance:
     """
 
     def __init__(
-        self,
-        context: ClientContext,
-        membership: ChannelMembership,
-        roster: ChannelMembers,
-        receiver: MessageReceiver,
-        stall_after: float,
+        self, membership: ChannelMembership, roster: ChannelMembers, receiver: MessageReceiver, stall_after: float
     ) -> None:
-        self._context: ClientContext = context
+        self._context: ClientContext = membership.context
         self._membership: ChannelMembership = membership
         self._roster: ChannelMembers = roster
         self._receiver: MessageReceiver = receiver
@@ -98,7 +93,7 @@ class ChannelMaintenance:
             if feed.backlog.is_loaded and not feed.is_leaving and not feed.is_over:
                 feed.backlog.report_progress(is_working=feed.delivered > 0)
                 feed.settled()
-                await feed.clean_up()
+                await feed.writer.clean_up()
                 await self._forget_departed(feed)
                 await self._close_if_idle(feed)
         self._idle = {sub: since for sub, since in self._idle.items() if sub in feeds}

@@ -47,7 +47,6 @@ from lifecycle._util._logs import get_logger
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from actors.mq._channel._client_context import ClientContext
     from actors.mq._channel._members import ChannelMembers, SubChannel
     from actors.mq._channel._membership import ChannelMembership
     from leases import Action, PrefixView
@@ -103,12 +102,9 @@ def assign(member: str, consumers: Sequence[str], owners: Mapping[str, str | Non
 class Rebalancer:
     """Maintains a consumer's share of the sub-channels, and runs a reader for each."""
 
-    def __init__(
-        self, context: ClientContext, membership: ChannelMembership, roster: ChannelMembers, receiver: MessageReceiver
-    ) -> None:
+    def __init__(self, membership: ChannelMembership, roster: ChannelMembers, receiver: MessageReceiver) -> None:
         self.set_aside: dict[str, LeasesError] = {}
         """Sub-channels with unreadable offsets, and their errors."""
-        self._context: ClientContext = context
         self._membership: ChannelMembership = membership
         self._roster: ChannelMembers = roster
         self._receiver: MessageReceiver = receiver
@@ -123,10 +119,11 @@ class Rebalancer:
 
     async def run(self, view: PrefixView) -> None:
         """Follow the member list until cancelled, or until an exclusive sub-channel is lost."""
-        if self._membership.only_sub is not None:
-            await self._read_exclusive(self._membership.only_sub)
+        membership = self._membership
+        if membership.only_sub is not None:  # It was claimed on joining.
+            await self._read(self._receiver.open_feed(membership, membership.only_sub, membership.created))
             return
-        retry = self._membership.retry("claim a sub-channel")
+        retry, quiet = membership.retry("claim a sub-channel"), membership.context.hub.settings.quiet
         async with trio.open_nursery() as nursery:
             while True:
                 if not self._needs_check:
@@ -142,14 +139,10 @@ class Rebalancer:
                 retry.reset()
                 if revision:
                     self._needs_check = True
-                    with trio.move_on_after(self._context.hub.settings.quiet):  # a restore may have undone the claim
+                    with trio.move_on_after(quiet):  # a restore may have undone the claim
                         await view.until(partial(_has_reached, revision=revision))
 
     # -- internals
-
-    async def _read_exclusive(self, sub: str) -> None:
-        """Read the one sub-channel that was claimed on joining."""
-        await self._read(self._receiver.open_feed(self._membership, sub, self._membership.created))
 
     async def _step(self, nursery: trio.Nursery) -> int:
         """Take one step toward the assignment. Return the revision of a successful claim, or 0."""
@@ -216,7 +209,7 @@ class Rebalancer:
         else:
             compares.append(Compare.present(keys.sub(sub)))
         try:
-            revision = (await self._context.control.commit(compares, actions, [Get(owner)])).revision
+            revision = (await membership.context.control.commit(compares, actions, [Get(owner)])).revision
         except CompareFailed as error:
             revision = self._claimed_before(error.answers)
             if not revision:
@@ -253,7 +246,7 @@ class Rebalancer:
                 extra={"channel": self._membership.channel, "sub": feed.sub},
             )
             feed.end(str(error))
-            await feed.give_up()
+            await feed.writer.give_up()
         self._receiver.drop_feed(feed)
         self.wake()
 

@@ -19,7 +19,6 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from actors._workers._process import ProcessJobs
-    from actors.mq._channel._client_context import ClientContext
     from actors.mq._channel._membership import ChannelMembership
     from leases import Action, Compare
 
@@ -43,7 +42,6 @@ class SubChannelReader:
 
     def __init__(
         self,
-        context: ClientContext,
         membership: ChannelMembership,
         sub: str,
         token: int,
@@ -66,8 +64,8 @@ class SubChannelReader:
         """A sub-channel of the next consumer in a ring of all, or this one if there is no other."""
         self.on_end: Callable[[SubChannelReader], None] = lambda _: None
         self._settlements: SettlementLog = self.backlog.settlements
-        self._context: ClientContext = context
-        self._writer: OffsetWriter = OffsetWriter(context, membership, sub, token)
+        self._clock = membership.context.clock
+        self.writer: OffsetWriter = OffsetWriter(membership, sub, token)
         self._prefetcher: Prefetcher = prefetcher
         self._on_ready: Callable[[], None] = on_ready
         self._reader: BatchReader = BatchReader(membership, sub, self.backlog, self._changed)
@@ -97,7 +95,7 @@ class SubChannelReader:
 
     def unwritten_acks(self) -> list[UnackedMessage]:
         """Return the acknowledged messages that are not known to be written."""
-        return [item for item in self._writer.unwritten(self.backlog) if item.acked_by is not None]
+        return [item for item in self.writer.unwritten(self.backlog) if item.acked_by is not None]
 
     # -- the consumer's side
 
@@ -163,7 +161,7 @@ class SubChannelReader:
         """Record a failed delivery; see `Backlog.nack`."""
         if delay <= 0:
             self._prefetcher.recall(self, item)
-        self.backlog.nack(item, self._context.clock.now(), delay, error, is_final=is_final)
+        self.backlog.nack(item, self._clock.now(), delay, error, is_final=is_final)
         self._waiting_since = min(self._waiting_since, trio.current_time())
         self._work.unpark_all()
         self._on_ready()
@@ -177,12 +175,12 @@ class SubChannelReader:
     def give_away(self, count: int, target: str) -> None:
         """Move up to `count` undelivered messages to the sub-channel `target`."""
         self._prefetcher.recall(self)
-        self.backlog.give_away(count, target, self._context.clock.now())
+        self.backlog.give_away(count, target, self._clock.now())
         self._changed()
 
     def pass_on(self, item: UnackedMessage, delay: float) -> None:
         """Leave a message in flight to the next consumer, which gets it after `delay` seconds."""
-        self.backlog.pass_on(item, self.successor, self._context.clock.now() + delay)
+        self.backlog.pass_on(item, self.successor, self._clock.now() + delay)
         self.settled()
 
     def dead_letter(self, item: UnackedMessage, reason: str) -> None:
@@ -192,7 +190,7 @@ class SubChannelReader:
 
     def extend(self, item: UnackedMessage) -> None:
         """Restart a message's ack timeout."""
-        self.backlog.extend(item, self._context.clock.now())
+        self.backlog.extend(item, self._clock.now())
 
     async def flush(self) -> bool:
         """Wait until all settlements so far are written. Return False if the sub-channel is lost first."""
@@ -207,22 +205,14 @@ class SubChannelReader:
     def write_now(self) -> bool:
         """Commit without a checkpoint if the store is embedded and delivery waits for it. Return whether it did."""
         backlog, stored = self.backlog, self._settlements.stored
-        if self._is_writing or not self._is_urgent() or not self._writer.write_now(backlog):
+        if self._is_writing or not self._is_urgent() or not self.writer.write_now(backlog):
             return False
         self._after_write(stored)
         return True
 
-    async def clean_up(self) -> None:
-        """Do the cleanup that was postponed, or interrupted by store errors."""
-        await self._writer.clean_up()
-
-    async def give_up(self) -> None:
-        """Release an unreadable sub-channel without writing offsets."""
-        await self._writer.give_up()
-
     async def commit(self, compares: Sequence[Compare], actions: Sequence[Action]) -> bool:
         """Run a transaction fenced by ownership; see `OffsetWriter.commit`."""
-        return not self.is_over and await self._writer.commit(compares, actions)
+        return not self.is_over and await self.writer.commit(compares, actions)
 
     def leave(self) -> None:
         """Release the sub-channel to another consumer. The application must not hold any of its messages."""
@@ -234,17 +224,17 @@ class SubChannelReader:
 
     async def run(self) -> None:
         """Read and write until the sub-channel is lost or released. If cancelled, `finish` does the rest."""
-        await self._writer.load(self.backlog)
+        await self.writer.load(self.backlog)
         try:
             async with running(self._read):
                 await self._follow()
             if not self.is_over:
                 await self.finish()
-                await self._writer.give_up()
+                await self.writer.give_up()
         finally:
             self._process.stop_waiting(self._resume_isolated)
             self._release_isolation()
-        self.end(self._writer.lost)
+        self.end(self.writer.lost)
 
     async def finish(self, *, failure: str = "") -> None:
         """Write all settlements and return the messages in flight; see `Backlog.close`.
@@ -253,9 +243,9 @@ class SubChannelReader:
         """
         if self.backlog.is_loaded:
             self.backlog.close(failed=bool(failure), error=failure)
-            while self._has_unwritten and not self._writer.lost:
+            while self._has_unwritten and not self.writer.lost:
                 await self._write()
-            await self._writer.clean_up()
+            await self.writer.clean_up()
 
     def end(self, reason: str = "its consumer has closed") -> None:
         """Stop accepting settlements, and wake all waiters."""
@@ -263,7 +253,7 @@ class SubChannelReader:
             self._prefetcher.recall(self)
             self.is_over, self.lost = True, reason
             self.on_end(self)
-        self._writer.release_bundles()
+        self.writer.release_bundles()
         self._release_isolation()
         self._work.unpark_all()
         self._written.unpark_all()
@@ -275,8 +265,8 @@ class SubChannelReader:
 
     async def _follow(self) -> None:
         """Write settlements and run timers until the feed ends."""
-        backlog, clock, write_by = self.backlog, self._context.clock, inf
-        while not self.is_over and not self.is_leaving and not self._writer.lost:
+        backlog, clock, write_by = self.backlog, self._clock, inf
+        while not self.is_over and not self.is_leaving and not self.writer.lost:
             if backlog.advance(clock.now()):
                 self._on_ready()
             now = trio.current_time()
@@ -297,7 +287,7 @@ class SubChannelReader:
 
     @property
     def _has_unwritten(self) -> bool:
-        return self._settlements.has_changes or self._writer.is_pending
+        return self._settlements.has_changes or self.writer.is_pending
 
     def _is_urgent(self) -> bool:
         log = self._settlements
@@ -306,7 +296,7 @@ class SubChannelReader:
     async def _write(self) -> None:
         self._is_writing, stored = True, self._settlements.stored
         try:
-            await self._writer.write(self.backlog)
+            await self.writer.write(self.backlog)
         finally:
             self._is_writing = False
         self._after_write(stored)

@@ -22,10 +22,9 @@ from leases import (
 from lifecycle._util._struct import replace
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
+    from collections.abc import Callable, Mapping
 
     from actors.mq._channel._capacity import CapacityReservation
-    from actors.mq._channel._client_context import ClientContext
     from actors.mq._channel._membership import ChannelMembership
     from leases import Answer
     from leases.payload import Parts
@@ -49,15 +48,21 @@ class CommitTracker:
     `on_gone` is called with the reason when the session cannot continue, and `on_work` when the send loop has work.
     """
 
-    def __init__(self, context: ClientContext, membership: ChannelMembership, buffer: SendBuffer) -> None:
-        self.on_gone: Callable[[str], None] = lambda _: None
-        self.on_work: Callable[[], None] = lambda: None
+    def __init__(
+        self,
+        membership: ChannelMembership,
+        buffer: SendBuffer,
+        on_gone: Callable[[str], None],
+        on_work: Callable[[], object],
+    ) -> None:
+        self.on_gone: Callable[[str], None] = on_gone
+        self.on_work: Callable[[], object] = on_work
         self.put: int = 0
         self.put_bytes: int = 0
         self.is_in_doubt: bool = False
         """Whether the outcome of the last transaction is unknown."""
-        self._context: ClientContext = context
-        self._membership: ChannelMembership = membership
+        self._control = membership.context.control
+        self.membership: ChannelMembership = membership
         self._buffer: SendBuffer = buffer
         self._in_flight: WriteBatch | None = None
         self._bundles: int = 0
@@ -74,11 +79,11 @@ class CommitTracker:
 
     async def set_weight(self, weight: int) -> None:
         """Rewrite the producer's record with a new weight. Raises store errors."""
-        membership = self._membership
+        membership = self.membership
         membership.record = replace(membership.record, weight=weight)
         self._buffer.weight = weight
         try:
-            result = await self._context.control.commit([self._own()], [self._touch()])
+            result = await self._control.commit([self._own()], [self._touch()])
         except (CompareFailed, LeaseNotFound):
             self.on_gone(GONE)
             return
@@ -88,7 +93,7 @@ class CommitTracker:
 
     def prepare(self, now: float, reservation: CapacityReservation) -> WriteBatch | None:
         """Plan this producer's part of the next transaction, or return None if it can send nothing now."""
-        if self._membership.awaits_lease():
+        if self.membership.awaits_lease():
             return None
         self._in_flight = self._buffer.plan(now, reservation)
         return self._in_flight
@@ -100,15 +105,7 @@ class CommitTracker:
 
     def _requeue(self, write_batch: WriteBatch) -> None:
         self._buffer.requeue(write_batch)
-        self._membership.add_orphans(write_batch.payloads)
-
-    def discard_payloads(self, names: Iterable[str]) -> None:
-        """Schedule payloads that no batch refers to for deletion."""
-        self._membership.add_orphans(names)
-
-    async def delete_discarded(self) -> None:
-        """Delete the payloads that no batch refers to."""
-        await self._membership.delete_orphans()
+        self.membership.add_orphans(write_batch.payloads)
 
     def bundle(self, write_batch: WriteBatch, max_bytes: int) -> Bundled:
         """Convert the batches with more than `max_bytes` of inline bodies to bundles."""
@@ -117,7 +114,7 @@ class CommitTracker:
             write = write_batch.actions[index]
             if isinstance(write, Put) and sum(len(one) for one in batch.bodies if isinstance(one, bytes)) > max_bytes:
                 self._bundles += 1
-                name = f"{self._membership.member}/bundle-{self._bundles}"
+                name = f"{self.membership.member}/bundle-{self._bundles}"
                 found.parts[name] = bundle(batch, name)
                 found.writes[index] = Put(write.key, encode_packed(batch), lease=write.lease)
         return found
@@ -172,7 +169,7 @@ class CommitTracker:
             answer = answers[compare.key]
             item = answer if isinstance(answer, KeyValue) else None
             revision = compare.operand if isinstance(compare.operand, int) else 0
-            if compare.key == self._membership.key:
+            if compare.key == self.membership.key:
                 if item is None:
                     self.on_gone(GONE)
                     return
@@ -187,10 +184,10 @@ class CommitTracker:
         have been consumed, in which case the offsets show it.
         """
         batch, offsets, first = self._buffer.evidence(write_batch)
-        retry, reads = self._membership.retry("determine the outcome of a put"), [Get(batch), Get(offsets)]
+        retry, reads = self.membership.retry("determine the outcome of a put"), [Get(batch), Get(offsets)]
         while True:
             try:
-                result = await self._context.control.commit([self._own()], [self._touch(), *reads], reads)
+                result = await self._control.commit([self._own()], [self._touch(), *reads], reads)
             except CompareFailed as error:  # the member is gone, which fences the transaction too
                 is_member, (put, done) = False, error.answers
                 break
@@ -201,7 +198,7 @@ class CommitTracker:
                 self._buffer.revision = result.revision
                 break
         retry.log_recovery()
-        was_undone = not is_member and put is None and await retry.call(self._membership.was_undone)
+        was_undone = not is_member and put is None and await retry.call(self.membership.was_undone)
         if self._in_flight is not write_batch:  # the reply arrived after all
             return
         self._in_flight = None
@@ -218,22 +215,18 @@ class CommitTracker:
 
     def _next_in(self, item: KeyValue) -> int | None:
         try:
-            return read(Offsets, self._context.control.uid, item).next
+            return read(Offsets, self._control.uid, item).next
         except StoreError:
             return None
 
     def _own(self) -> Compare:
-        return Compare.created_at(self._membership.key, self._membership.created)
+        return Compare.created_at(self.membership.key, self.membership.created)
 
     def _touch(self) -> Put:
-        membership = self._membership
+        membership = self.membership
         return Put(membership.key, encode_json(membership.record), lease=membership.lease)
 
     # -- waiters
-
-    async def finish(self) -> None:
-        """Resolve the transaction that was in flight when the session ended."""
-        await self.settle()
 
     def abandon(self) -> None:
         """Fail an unresolved write with an unknown outcome."""
@@ -255,7 +248,7 @@ class CommitTracker:
                 _wake(message)
 
     def _fail(self, write_batch: WriteBatch) -> None:
-        error = ChannelClosed(self._membership.name, "producer", PUT_IN_DOUBT)
+        error = ChannelClosed(self.membership.name, "producer", PUT_IN_DOUBT)
         error.__cause__ = PutInterrupted("unknown")
         for message in write_batch.pending:
             self.refuse(message, error)

@@ -99,8 +99,8 @@ class ProducerEngine(EndpointEngine):
         return ProducerSnapshot(
             channel=membership.channel,
             name=membership.meta.name,
-            put=self._past_put + sender.put,
-            size=self._past_bytes + sender.put_bytes,
+            put=self._past_put + sender.tracker.put,
+            size=self._past_bytes + sender.tracker.put_bytes,
             waiting=sender.waiting + len(self._awaiting_session),
             closed=None if self.closed is None else self.closed.reason,
         )
@@ -115,7 +115,7 @@ class ProducerEngine(EndpointEngine):
         check_integer(weight, "weight")
         sender = await self._current_sender()
         self.weight = weight
-        await sender.set_weight(weight)
+        await sender.tracker.set_weight(weight)
 
     # -- putting
 
@@ -280,14 +280,14 @@ class ProducerEngine(EndpointEngine):
             try:
                 await sender.run()
             except LeasesError as error:  # such as a corrupt capacity record, which rejoining does not repair
-                sender.fail_waiting(error)
+                sender.tracker.refuse_waiting(error)
                 raise
 
     def _new_sender(self, roster: ChannelMembers) -> MessageSender:
         membership, context = self.membership, self._context
         committer = context.committers.get(membership.meta.shared_lease)
         if committer is None or committer.capacity.was_reset:
-            committer = context.committers[membership.meta.shared_lease] = GroupCommitter(context, membership)
+            committer = context.committers[membership.meta.shared_lease] = GroupCommitter(membership)
         buffer = SendBuffer(
             membership.keys, membership.backlog_lease, roster, committer.capacity, membership.member, self.weight
         )
@@ -295,9 +295,9 @@ class ProducerEngine(EndpointEngine):
         self._stream = self._stream or membership.member
         if self._sender is not None:
             committer.capacity.forget()  # the store may have been restored since
-            self._past_put += self._sender.put
-            self._past_bytes += self._sender.put_bytes
-        self._sender = MessageSender(context, membership, buffer, committer)
+            self._past_put += self._sender.tracker.put
+            self._past_bytes += self._sender.tracker.put_bytes
+        self._sender = MessageSender(membership, buffer, committer)
         self._sender.on_closed = self.interrupt
         return self._sender
 
@@ -314,13 +314,13 @@ class ProducerEngine(EndpointEngine):
 
     async def _finish_session(self) -> None:
         if self._sender is not None:
-            await self._sender.finish()
+            await self._sender.tracker.settle()
             self._sender.abandon()
 
     async def _finish_last_session(self) -> None:
         if self._sender is not None:
             try:
                 with trio.move_on_after(FINISH_WITHIN):
-                    await self._sender.finish()
+                    await self._sender.tracker.settle()
             finally:
                 self._sender.abandon()

@@ -93,8 +93,8 @@ class CommitGroup:
 class GroupCommitter:
     """Commits for the producers that share one capacity view. The holder of `lock` commits for all of them."""
 
-    def __init__(self, context: ClientContext, membership: ChannelMembership) -> None:
-        keys, meta = membership.keys, membership.meta
+    def __init__(self, membership: ChannelMembership) -> None:
+        context, keys, meta = membership.context, membership.keys, membership.meta
         self.capacity: CapacityTracker = CapacityTracker(
             context.control.uid, keys, meta, context.limits, context.random
         )
@@ -205,12 +205,12 @@ class GroupCommitter:
             bundles |= ready.parts
         if bundles:
             for tracker in group.write_batches:
-                await tracker.delete_discarded()  # the bundles of failed attempts
+                await tracker.membership.delete_orphans()  # the bundles of failed attempts
             try:
                 await self._context.payloads.put(self._lease, bundles)
             except LeasesError as error:
                 self._retry.warn(error)
-                next(iter(group.write_batches)).discard_payloads(bundles)  # some may have been stored
+                next(iter(group.write_batches)).membership.add_orphans(bundles)  # some may have been stored
                 return
             for write_batch, ready in found.items():
                 write_batch.payloads = list(ready.parts)

@@ -44,7 +44,6 @@ from ._commit_tracker import CommitTracker
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from actors.mq._channel._client_context import ClientContext
     from actors.mq._channel._membership import ChannelMembership
     from leases import Change
 
@@ -64,10 +63,7 @@ WARN_AFTER: Final = 30.0
 class MessageSender:
     """Queues messages for one session and drives their commits. `run` is the send loop."""
 
-    def __init__(
-        self, context: ClientContext, membership: ChannelMembership, buffer: SendBuffer, committer: GroupCommitter
-    ) -> None:
-        self._context: ClientContext = context
+    def __init__(self, membership: ChannelMembership, buffer: SendBuffer, committer: GroupCommitter) -> None:
         self._membership: ChannelMembership = membership
         self._buffer: SendBuffer = buffer
         self._committer: GroupCommitter = committer
@@ -75,22 +71,10 @@ class MessageSender:
         self._queue: trio.lowlevel.ParkingLot = trio.lowlevel.ParkingLot()
         self.closed: ChannelClosed | None = None
         self.on_closed: Callable[[str], None] = lambda _: None
-        self._tracker: CommitTracker = CommitTracker(context, membership, buffer)
-        self._tracker.on_gone = self.close
-        self._tracker.on_work = self._wake_loop
+        self.tracker: CommitTracker = CommitTracker(membership, buffer, self.close, self._work.unpark_all)
         # The start time and messages of each put, by its last message, oldest first.
         self._puts: dict[PendingMessage, tuple[float, Sequence[PendingMessage]]] = {}
         self._warned_at: float = -inf
-
-    @property
-    def put(self) -> int:
-        """The number of messages stored."""
-        return self._tracker.put
-
-    @property
-    def put_bytes(self) -> int:
-        """The bytes of the messages stored."""
-        return self._tracker.put_bytes
 
     @property
     def waiting(self) -> int:
@@ -127,7 +111,7 @@ class MessageSender:
             raise self.closed
         last = pending[-1]  # Messages are stored in order, so only the last one needs to wake this task.
         waiting.extend(pending)
-        self._committer.add(self._tracker)
+        self._committer.add(self.tracker)
         self._committer.retry()
         self._work.unpark_all()
         last.task = trio.lowlevel.current_task()
@@ -158,9 +142,6 @@ class MessageSender:
 
     # -- the loop
 
-    def _wake_loop(self) -> None:
-        self._work.unpark_all()
-
     def wake(self) -> None:
         """React to a change of the member list or the settings."""
         self._committer.configure(self._membership.meta)
@@ -173,7 +154,7 @@ class MessageSender:
         if self.closed is not None:
             return
         self.closed = ChannelClosed(self._membership.name, "producer", reason)
-        self._tracker.refuse_waiting(self.closed)
+        self.tracker.refuse_waiting(self.closed)
         self._queue.unpark_all()
         self._work.unpark_all()
         self.on_closed(reason)
@@ -197,7 +178,7 @@ class MessageSender:
     async def _send_watching_capacity(self) -> None:
         """Send while watching the capacity counters, until no put has had to wait for a while."""
         capacity = self._committer.capacity
-        async with self._context.hub.view(self._membership.keys.room) as view:
+        async with self._membership.context.hub.view(self._membership.keys.room) as view:
 
             def learn(changes: tuple[Change, ...], resynced: bool | None) -> None:
                 if resynced is None:
@@ -238,21 +219,21 @@ class MessageSender:
 
     async def _send_next(self) -> bool:
         """Attempt one transaction. Return False if there is nothing that can be sent."""
-        if self._tracker.is_in_doubt:
-            await self._tracker.settle()
+        if self.tracker.is_in_doubt:
+            await self.tracker.settle()
             return True
         self._refuse_oversized()
         self._warn_if_blocked()
         if not self._buffer.waiting or self._committer.is_stuck:
             return False
-        self._committer.add(self._tracker)
+        self._committer.add(self.tracker)
         lock = self._committer.lock
         if lock.locked():
             await lock.acquire()
         else:
             lock.acquire_nowait()  # This saves an event loop pass; the commit is the checkpoint.
         try:
-            if self._tracker.is_in_doubt:  # The previous holder of the lock sent this producer's write too.
+            if self.tracker.is_in_doubt:  # The previous holder of the lock sent this producer's write too.
                 return True
             if self._buffer.waiting and not await self._committer.commit():
                 return False
@@ -270,7 +251,7 @@ class MessageSender:
             first = waiting[0]
             pending = next((pending for _, pending in self._puts.values() if first in pending), (first,))
             self._withdraw(pending)
-            self._tracker.refuse(pending[-1], PayloadTooLarge(self._membership.name, first.size, limit))
+            self.tracker.refuse(pending[-1], PayloadTooLarge(self._membership.name, first.size, limit))
 
     @property
     def _warn_at(self) -> float:
@@ -298,28 +279,14 @@ class MessageSender:
                 "Check the store connection, and inspect the channel with `tenure channels`."
             )
         waited = now - next(iter(self._puts.values()))[0]
-        self._context.warnings.warning(
+        self._membership.context.warnings.warning(
             f"{name} put waits", "Channel %s: a put has waited %d s because %s", name, waited, reason
         )
 
-    async def set_weight(self, weight: int) -> None:
-        """Rewrite the producer's record with a new weight. Raises `ChannelClosed` and store errors."""
-        if self.closed is not None:
-            raise self.closed
-        await self._tracker.set_weight(weight)
-
     # -- closing
-
-    async def finish(self) -> None:
-        """Resolve the transaction that was in flight when the loop stopped."""
-        await self._tracker.finish()
 
     def abandon(self) -> None:
         """Fail all remaining messages: an unresolved write as unknown, and requeued ones as not put."""
-        self._tracker.abandon()
+        self.tracker.abandon()
         if self.closed is not None:
-            self._tracker.refuse_waiting(self.closed)
-
-    def fail_waiting(self, error: Exception) -> None:
-        """Fail all messages that have not been sent."""
-        self._tracker.refuse_waiting(error)
+            self.tracker.refuse_waiting(self.closed)

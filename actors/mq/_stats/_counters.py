@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING
 
 import attrs
 
@@ -12,18 +12,10 @@ from lifecycle._metrics._label_limit import LabelLimiter
 from ._local import ProducerSnapshot
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from actors.mq._consumer._engine import ConsumerEngine
+    from actors.mq._producer._engine import ProducerEngine
 
     from ._local import ConsumerSnapshot
-
-
-class CountedEndpoint(Protocol):
-    """A producer or consumer with counters. `on_closed` is called when they are final."""
-
-    has_left: bool
-    on_closed: Callable[[], None]
-
-    def snapshot(self) -> ProducerSnapshot | ConsumerSnapshot: ...
 
 
 class ClientCounters:
@@ -31,14 +23,14 @@ class ClientCounters:
 
     def __init__(self) -> None:
         self._names = LabelLimiter()
-        self._engines: dict[CountedEndpoint, None] = {}
+        self._engines: dict[ProducerEngine | ConsumerEngine, None] = {}
         self._past: dict[str, ChannelCounters] = {}
 
     def label_of(self, channel: int, name: str | None) -> str:
         """Return a channel's metric label: its name or id, subject to the label limit."""
         return self._names.of(str(channel) if name is None else name)
 
-    def follow(self, engine: CountedEndpoint) -> None:
+    def follow(self, engine: ProducerEngine | ConsumerEngine) -> None:
         """Start counting a newly opened endpoint."""
         self._engines[engine] = None
         engine.on_closed = lambda: self._ended(engine)
@@ -53,7 +45,7 @@ class ClientCounters:
             _add_present(found.setdefault(self.label_of(seen.channel, seen.name), ChannelCounters()), seen)
         return found
 
-    def _ended(self, engine: CountedEndpoint) -> None:
+    def _ended(self, engine: ProducerEngine | ConsumerEngine) -> None:
         del self._engines[engine]
         engine.on_closed = lambda: None  # close() may be called again
         seen = engine.snapshot()

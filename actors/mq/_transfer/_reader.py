@@ -44,7 +44,7 @@ class MessageReader:
         self._lock, self._member, self._sub = lock, lock.member, sub
         self._control, self._prefix = lock.member.context.control, lock.member.keys.log(sub)
         self._backlog = Backlog(BacklogLimits(), sub)
-        self._writer = OffsetWriter(lock.member.context, lock.member, sub, token)
+        self._writer = OffsetWriter(lock.member, sub, token)
         self._scan = PrefixScan(self._control, self._prefix)
         self._letters = deque[str]()
         self._unread: deque[tuple[UnackedMessage, float]] = deque()
