@@ -19,7 +19,7 @@ from ._channel._keys import DEAD, ChannelKeys, moved_name
 from ._channel._limits import MESSAGE_OVERHEAD, PrefixScan
 from ._channel._members import sub_order
 from ._channel._records import Batch, Meta, Origin, SubChannelRecord, batch_format, encode_packed, read, size_of
-from ._channel._retention import revoke_lease, revoke_retired_lease
+from ._channel._retention import has_lease, revoke_lease, revoke_retired_lease
 from ._channel._settings import CAPACITY_SETTINGS, FIXED_SETTINGS, WORKER_SETTINGS, ChannelSettings, stated
 from ._consumer._backlog import Backlog, BacklogLimits
 from ._consumer._log_reader import decode
@@ -74,13 +74,10 @@ async def delete(context: ClientContext, target: str | int) -> None:
             raise ChannelNotFound(str(target))
         return
     meta = read(Meta, control.uid, item)
-    try:
-        await context.payloads.time_to_live(meta.payload_lease)
-    except LeaseNotFound:
-        if not meta.knows_address(context.payloads.uid):
-            if context.payloads.uid == control.uid:  # the caller forgot to name the payload store
-                raise wrong_payload_store(context, channel, meta) from None
-            _log.warning("Deleting channel %s, whose payloads were not found in %s", channel, context.payloads.uid)
+    if not await has_lease(context.payloads, meta.payload_lease) and not meta.knows_address(context.payloads.uid):
+        if context.payloads.uid == control.uid:  # the caller forgot to name the payload store
+            raise wrong_payload_store(context, channel, meta)
+        _log.warning("Deleting channel %s, whose payloads were not found in %s", channel, context.payloads.uid)
     await revoke_retired_lease(context, meta)
     leases: list[Meta | Migration] = [meta] if meta.migration is None else [meta, meta.migration]
     # Once the keys are gone nothing records the lease ids, so the caller could not repeat these steps.

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import heapq
 from typing import TYPE_CHECKING, Final, TypeVar
 
 import attrs
 
 from leases import ServerError
+
+from ._keys import PAGE_SIZE
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
@@ -39,16 +42,39 @@ class TransactionLimits:
 
     def split(self, items: Iterable[T], size_of: Callable[[T], int]) -> Iterator[list[T]]:
         """Yield `items` in groups that each fit one transaction."""
-        group: list[T] = []
-        size = 0
-        for item in items:
-            if group and (len(group) >= self.keys or size + size_of(item) > self.size):
-                yield group
-                group, size = [], 0
-            group.append(item)
-            size += size_of(item)
-        if group:
+        return split_by_size(items, size_of, self.size, self.keys)
+
+
+def split_by_size(items: Iterable[T], size_of: Callable[[T], int], max_size: int, max_count: int) -> Iterator[list[T]]:
+    """Yield `items` in groups within both limits. An item above `max_size` is alone in its group."""
+    group: list[T] = []
+    total = 0
+    for item in items:
+        size = size_of(item)
+        if group and (len(group) >= max_count or total + size > max_size):
             yield group
+            group, total = [], 0
+        group.append(item)
+        total += size
+    if group:
+        yield group
+
+
+async def oldest_keys(
+    store: CoordinationStore, prefix: str, start: tuple[int, str] = (0, ""), limit: int | None = None
+) -> list[tuple[int, str]]:
+    """Return the positions after `start`, oldest first. A position is a key's first revision and the key.
+
+    Dead letters sort by the consumer that wrote them, so all keys must be read, even with a `limit`.
+    """
+    found, after, more = list[tuple[int, str]](), "", True
+    while more:
+        page = await store.range(prefix, limit=PAGE_SIZE, after=after, keys_only=True)
+        found += [position for item in page.items if (position := (item.create_revision, item.key)) > start]
+        if limit is not None:
+            found = heapq.nsmallest(limit, found)
+        after, more = page.items[-1].key if page.items else "", page.more
+    return sorted(found)
 
 
 class PrefixScan:

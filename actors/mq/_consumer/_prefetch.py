@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 import trio
 
+from actors.mq._channel._limits import split_by_size
 from actors.mq._channel._records import PayloadRef
 from actors.mq._errors import PayloadDamaged
 from actors.mq._payload._codec import Unpacked, unpack
@@ -14,7 +15,7 @@ from leases import LeasesError, NewerFormat, RecordDamaged
 from ._message import Message
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
+    from collections.abc import Callable, Sequence
 
     from actors.mq._channel._membership import ChannelMembership
     from leases.payload import Parts
@@ -201,7 +202,7 @@ class Prefetcher:
                 groups.setdefault(slot.item.entry.progress, []).append(slot)
             self.slots.append(slot)
         for group in groups.values():
-            for part in _parts(group):
+            for part in split_by_size(group, lambda slot: slot.item.size, MAX_FETCH_BYTES, len(group)):
                 self._nursery.start_soon(self._fetch, part)
 
     async def _fetch(self, part: list[PrefetchEntry]) -> None:
@@ -242,20 +243,6 @@ async def fetch_payloads(membership: ChannelMembership, names: Sequence[str]) ->
 def _follows(item: UnackedMessage, first: UnackedMessage) -> bool:
     progress, other = item.entry.progress, first.entry.progress
     return progress.queues is other.queues and progress.rank + item.number > other.rank + first.number
-
-
-def _parts(group: list[PrefetchEntry]) -> Iterator[list[PrefetchEntry]]:
-    """Split entries into fetches of at most `MAX_FETCH_BYTES`."""
-    part: list[PrefetchEntry] = []
-    size = 0
-    for slot in group:
-        if part and size + slot.item.size > MAX_FETCH_BYTES:
-            yield part
-            part, size = [], 0
-        part.append(slot)
-        size += slot.item.size
-    if part:
-        yield part
 
 
 def content_of(feed: SubChannelReader, item: UnackedMessage, parts: Parts | None) -> Unpacked | None:

@@ -10,6 +10,7 @@ import trio
 
 from actors.mq._channel._keys import PAGE_SIZE, ChannelKeys
 from actors.mq._channel._records import MemberRecord, Meta, read
+from actors.mq._channel._retention import has_lease
 from actors.mq._errors import ChannelError
 from actors.mq._stats._inspector import ChannelInspector
 from actors.mq._stats._revision_reader import LAST
@@ -20,7 +21,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from actors.mq._stats._snapshots import ChannelSnapshot
-    from leases import CoordinationStore, KeyValue, LeaseStore, PayloadStore
+    from leases import CoordinationStore, KeyValue, PayloadStore
 
 _CHANNEL_KEY: Final = re.compile(r"(?s)channels/(.*?)/([0-9]{1,19})/((meta|copy|dropped)$|(log|offsets|room|roster)/)")
 _MEMBER_KEYS: Final = tuple(
@@ -149,15 +150,6 @@ async def check_unchanged(source: Stores, channel: SourceChannel) -> None:
 def is_durable(suffix: str) -> bool:
     """Return whether a key, given without its channel's root, outlives the channel's members."""
     return not suffix.startswith(_MEMBER_KEYS)
-
-
-async def has_lease(store: LeaseStore, lease: int) -> bool:
-    """Return whether a lease exists, without renewing it."""
-    try:
-        await store.time_to_live(lease)
-    except LeaseNotFound:
-        return False
-    return True
 
 
 async def _version(store: CoordinationStore, keys: ChannelKeys) -> tuple[int, int]:

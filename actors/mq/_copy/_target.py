@@ -23,8 +23,8 @@ import msgspec
 import trio
 
 from actors.mq._channel._configure import CAPACITY_UNSET
-from actors.mq._channel._keys import DEAD, PAGE_SIZE, ChannelKeys, ids_name, name_key
-from actors.mq._channel._limits import PrefixScan, TransactionLimits
+from actors.mq._channel._keys import DEAD, ChannelKeys, ids_name, name_key
+from actors.mq._channel._limits import PrefixScan, TransactionLimits, oldest_keys, split_by_size
 from actors.mq._channel._records import Batch, Meta, PayloadRef, encode_json, read
 from actors.mq._channel._retention import ensure_lease, revoke_lease
 from actors.mq._channel._settings import FOREVER, backlog_lease, needs_long_leases
@@ -320,7 +320,7 @@ class ContentReader:
         while scan.has_more:
             items = await scan.next()
             await self._pass_on([item for item in items if not item.key.startswith(dead)])
-        letters = await self._dead_letters()
+        letters = [key for _, key in await oldest_keys(control, dead)]
         for start in range(0, len(letters), _LETTERS_PER_CALL):
             result = await control.transact((), [Get(key) for key in letters[start : start + _LETTERS_PER_CALL]])
             run: list[KeyValue] = []
@@ -332,34 +332,15 @@ class ContentReader:
                     run.append(item)
             await self._pass_on(run)
 
-    async def _dead_letters(self) -> list[str]:
-        found, more = list[tuple[int, str]](), True
-        while more:
-            after = found[-1][1] if found else ""
-            page = await self.stores.control.range(self.keys.log(DEAD), limit=PAGE_SIZE, after=after, keys_only=True)
-            found += [(item.create_revision, item.key) for item in page.items]
-            more = page.more
-        return [key for _, key in sorted(found)]
-
     async def _pass_on(self, items: Sequence[KeyValue]) -> None:
-        keys, names, total = self.keys, list[str](), 0
-        for item in items:
-            for name, size in self._references(item).items():
-                if names and (total + size > _PAYLOAD_BYTES or len(names) == _PAYLOADS_PER_CALL):
-                    await self._pass_on_payloads(names)
-                    names, total = [], 0
-                names.append(name)
-                total += size
-        if names:
-            await self._pass_on_payloads(names)
+        keys, references = self.keys, (one for item in items for one in self._references(item).items())
+        for group in split_by_size(references, lambda one: one[1], _PAYLOAD_BYTES, _PAYLOADS_PER_CALL):
+            # Those of the acknowledged messages in an unfinished batch are missing.
+            if found := await self.stores.payloads.get(self.payload_lease, [name for name, _ in group]):
+                await self.on_payloads(found)
         own = keys.meta, keys.copy
         records = [(item.key.removeprefix(f"{keys.root}/"), item.value) for item in items if item.key not in own]
         await self.on_records([record for record in records if is_durable(record[0])])
-
-    async def _pass_on_payloads(self, names: list[str]) -> None:
-        # Those of the acknowledged messages in an unfinished batch are missing.
-        if found := await self.stores.payloads.get(self.payload_lease, names):
-            await self.on_payloads(found)
 
     def _references(self, item: KeyValue) -> dict[str, int]:
         """Return the names and sizes of the payloads that a record refers to."""

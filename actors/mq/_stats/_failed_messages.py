@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import heapq
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import attrs
 
 from actors._core._current import current_cell
-from actors.mq._channel._keys import DEAD, PAGE_SIZE, ChannelKeys
+from actors.mq._channel._keys import DEAD, ChannelKeys
+from actors.mq._channel._limits import oldest_keys
 from actors.mq._channel._records import Batch, DeadLetterInfo, Meta, read, size_of
 from actors.mq._errors import ChannelNotFound, PayloadDamaged
 from actors.mq._payload._codec import SECRET_HEADER, Content, Scalar, Unpacked, unpack
@@ -20,7 +20,7 @@ from lifecycle._util._error_observers import report_job_read
 if TYPE_CHECKING:
     from actors._job_table._values import StoredJob
     from actors.mq._channel._client_context import ClientContext
-    from leases import CoordinationStore, KeyValue
+    from leases import KeyValue
 
 T = TypeVar("T")
 
@@ -85,7 +85,7 @@ async def list_dead_letters(
         return ()
     found, size = list[FailedMessage](), 0
     # An empty page means the end, so continue if all of the chosen letters were removed meanwhile.
-    while not found and (positions := await _oldest(control, keys.log(DEAD), start, limit)):
+    while not found and (positions := await oldest_keys(control, keys.log(DEAD), start, limit)):
         start = positions[-1]
         for _, key in positions:
             if size < MAX_PAGE_BYTES and (letter := await control.get(key)) is not None:
@@ -107,17 +107,6 @@ def dead_letter_id(store: str, keys: ChannelKeys, letter: KeyValue) -> str:
         return f"{writer}/{int(number, 16)}"
     except ValueError:
         return f"{writer}/{number}"
-
-
-async def _oldest(control: CoordinationStore, prefix: str, start: tuple[int, str], limit: int) -> list[tuple[int, str]]:
-    """Return the first positions after `start`. Keys sort by the consumer that wrote them, so all must be read."""
-    found, after, more = list[tuple[int, str]](), "", True
-    while more:
-        page = await control.range(prefix, limit=PAGE_SIZE, after=after, keys_only=True)
-        positions = [(item.create_revision, item.key) for item in page.items]
-        found = heapq.nsmallest(limit, found + [position for position in positions if position > start])
-        after, more = page.items[-1].key if page.items else "", page.more
-    return found
 
 
 def _batch(store: str, letter: KeyValue) -> Batch | str:

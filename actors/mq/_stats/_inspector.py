@@ -12,10 +12,11 @@ import attrs
 
 from actors.mq._channel._keys import BITMAP_SEPARATOR, DEAD, ChannelKeys, name_key, producer_of
 from actors.mq._channel._records import AckBitmap, Batch, MemberRecord, Meta, Offsets, SubChannelRecord, Total, size_of
+from actors.mq._channel._retention import has_lease
 from actors.mq._channel._settings import ChannelSettings, settings_of
 from actors.mq._consumer._progress import ProducerProgress
 from actors.mq._errors import ChannelNotFound, SettingRefused
-from leases import Compacted, LeaseNotFound
+from leases import Compacted
 
 from ._local import age_of
 from ._revision_reader import LAST, RevisionReader
@@ -119,11 +120,7 @@ class ChannelInspector:
 
     async def _stored(self, meta: Meta) -> PayloadUsage | None:
         """Return the channel's payload usage, or None unless its payload store was given."""
-        if self._payloads is None:
-            return None
-        try:
-            await self._payloads.time_to_live(meta.payload_lease)
-        except LeaseNotFound:
+        if self._payloads is None or not await has_lease(self._payloads, meta.payload_lease):
             return None
         return await self._payloads.usage(meta.payload_lease)
 

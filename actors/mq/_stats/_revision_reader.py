@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from actors.mq._channel._keys import PAGE_SIZE
-from actors.mq._channel._records import AckBitmap, Batch, MemberRecord, Meta, Offsets, SubChannelRecord, Total, read
+from actors.mq._channel._records import R, read
 from leases import StoreError
 
 from ._snapshots import DamagedRecord
@@ -15,8 +15,6 @@ if TYPE_CHECKING:
 
 LAST: Final = "\U0010ffff"
 """Appended to a prefix, this sorts after all keys that have the prefix."""
-
-R = TypeVar("R", bound=Meta | MemberRecord | SubChannelRecord | Batch | Offsets | AckBitmap | Total)
 
 
 class RevisionReader:
