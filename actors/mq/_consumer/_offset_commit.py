@@ -121,23 +121,6 @@ class OffsetCommit:
     After it is applied, `payloads` and the bundles of `entries` can be deleted, and `held` messages can be delivered.
     """
 
-    __slots__ = (
-        "_max_done",
-        "bitmaps",
-        "changed",
-        "dead",
-        "entries",
-        "forgotten",
-        "held",
-        "items",
-        "moved",
-        "payloads",
-        "position",
-        "producers",
-        "routes",
-        "size",
-    )
-
     def __init__(self, max_bytes: float) -> None:
         self._max_done = max_bytes / 32  # a number takes up to 9 bytes, so the list fills under a third of a commit
         self.bitmaps: dict[tuple[ProducerProgress, int], None] = {}  # the blocks to write or delete
