@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, Protocol, final
+from typing import TYPE_CHECKING, Final, final
 
 import attrs
 import msgspec
@@ -23,6 +23,7 @@ from ._error_codec import pack
 from ._session import PeerSession, close_reason
 
 if TYPE_CHECKING:
+    from actors.node._cluster import Cluster
     from actors.node._settings import NodeSettings
     from transport.link._link import Link
     from transport.link._settings import Peer
@@ -33,18 +34,6 @@ _log = get_logger("tenure.actors.node")
 
 MAX_INVALID_FRAMES: Final = 100
 """The number of invalid frames at which a link is aborted."""
-
-
-class AdmissionPolicy(Protocol):
-    """A policy that decides which peers may connect."""
-
-    def admit(self, peer: Peer) -> None:
-        """Raise `HandshakeFailed` to reject `peer`."""
-        ...
-
-    def check(self) -> float:
-        """Return the Trio time until which input may be accepted. If that has passed, disconnect the peers first."""
-        ...
 
 
 class SessionOffer(Struct, frozen=True):
@@ -79,7 +68,8 @@ class SessionManager:
             roomy=self._on_capacity,
             closed=self._closed,
         )
-        self.gate: AdmissionPolicy | None = None
+        self.gate: Cluster | None = None
+        """The cluster that decides which peers may connect. Links created by `Node.carry` bypass it."""
         self.change = trio.Event()
         """Set when a peer connects or is lost."""
         self._until = 0.0
@@ -90,10 +80,6 @@ class SessionManager:
         self._next: dict[PeerSession, tuple[Link, list[Frame]]] = {}
         """Replacement links that are waiting for the old link to close, with their buffered frames."""
         self._refused: dict[Link, int] = {}
-
-    def open(self) -> None:
-        """Accept links, also after an earlier `leave`."""
-        self._local.is_leaving = False
 
     def notify_change(self) -> None:
         """Wake the tasks that wait for `change`."""

@@ -106,7 +106,7 @@ async def test_reconnect_resynchronizes_group_members(place: ClusterEnvironment,
         await hire(a, b)
         group = a.node.group("workers", Worker)
         stays = next(ref for ref in group.members if ref.path == "//b/worker")
-        for link in a.node._sessions.links:
+        for link in a.node.sessions_.links:
             link.cut(Why.BROKEN)
         await eventually(lambda: not a.node.others, poll=0)
         other = await b.system.spawn(Worker, [], name="other")

@@ -171,7 +171,7 @@ async def test_garbage_in_the_handshake_and_after_it() -> None:
             raw = RawPeer(stream, dials=True)
             if is_linked:
                 await raw.greet()
-                await eventually(lambda: len(there.node._sessions.links) == 2, WITHIN)
+                await eventually(lambda: len(there.node.sessions_.links) == 2, WITHIN)
             else:
                 await raw.upgrade()
             await raw.send(BytesMessage(data=b"\x01\xff\xff\xff\xff no bundle"))
