@@ -315,8 +315,8 @@ class SubChannelReader:
     def _warn(self, cause: str, text: str, item: UnackedMessage) -> None:
         """Log for a worker, whose application has no other way to see what a crash has caused."""
         if self.backlog.limits.logs_failures:
-            name = self.membership.name
-            self._context.warnings.warning(f"{name} {cause}", text, f"message {item.id_in(self.sub)} of channel {name}")
+            name, warnings = self.membership.name, self.membership.context.warnings
+            warnings.warning(f"{name} {cause}", text, f"message {item.id_in(self.sub)} of channel {name}")
 
     def _hurry(self) -> None:
         """Have all settlements written without delay."""
