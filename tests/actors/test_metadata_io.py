@@ -11,7 +11,7 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 
 from actors import Actor, ActorCrashed, Backoff, Call, Child, Ref, System, method, one_for_one, open_system
-from actors.metadata_io import AwaitDurable, GetSnapshot, MetadataIo, Submit, SubmitNext
+from actors.metadata_io import GetSnapshot, MetadataIo, Submit, SubmitNext
 from actors.testing import FaultPlan, eventually
 from lifecycle import (
     CommitOutcomeUnknown,
@@ -24,7 +24,6 @@ from lifecycle import (
     MetadataQueueFull,
     MetadataReceipt,
     MetadataTargets,
-    MetadataWaitersFull,
     MetadataWrite,
     MetadataWriteFailed,
     MetadataWriter,
@@ -50,17 +49,17 @@ async def test_write_is_accepted_and_becomes_durable(actor_system: System, tmp_p
     ref = await supervised(actor_system, one)
     path = tmp_path / "state"
     receipt = accepted(await ref.ask(Submit(MetadataWrite("state", 1, path, b"one"))))
-    assert await ref.ask(AwaitDurable(receipt)) == 1
+    assert await receipt.durable() == 1
     assert read_envelope(LocalFiles(), path) == (1, b"one")
     receipt = accepted(await ref.ask(SubmitNext("state", path, b"two")))
-    assert await receipt.durable() == await ref.ask(AwaitDurable(receipt)) == receipt.generation > 1
+    assert await receipt.durable() == receipt.generation > 1
     answer = await ref.ask(SubmitNext("other", path, b""))
     assert isinstance(answer, TargetConflict)
     snapshot = await ref.ask(GetSnapshot())
     assert [(view.resource, view.durable) for view in snapshot.resources] == [("state", receipt.generation)]
 
 
-async def test_await_durable_does_not_block_the_actor() -> None:
+async def test_waiting_for_a_receipt_does_not_block_the_actor() -> None:
     store = Store()
     store.hold("a")
     async with open_system() as system:
@@ -70,7 +69,7 @@ async def test_await_durable_does_not_block_the_actor() -> None:
         answers: list[int] = []
 
         async def wait() -> None:
-            answers.append(await ref.ask(AwaitDurable(receipt)))
+            answers.append(await receipt.durable())
 
         async with trio.open_nursery() as nursery:
             nursery.start_soon(wait)
@@ -86,7 +85,7 @@ async def test_a_refusal_is_answered_and_crashes_nothing(caplog: pytest.LogCaptu
     store = Store()
     store.hold("a")
     async with open_system() as system:
-        ref = await supervised(system, writer(store, max_operations=1, max_waiters=1))
+        ref = await supervised(system, writer(store, max_operations=1))
         receipt = await submit(ref, "a", 1)
         await store.until_begun("a", 1)
         for request in (Submit(write("b", 1)), SubmitNext("b", target("b"), b"")):
@@ -98,51 +97,23 @@ async def test_a_refusal_is_answered_and_crashes_nothing(caplog: pytest.LogCaptu
         (record,) = caplog.records
         assert "rejected a write to b" in record.message
         assert "secret" not in record.message
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(ref.ask, AwaitDurable(receipt))
-            await wait_all_tasks_blocked()
-            with pytest.raises(MetadataWaitersFull):
-                await ref.ask(AwaitDurable(receipt))
-            nursery.cancel_scope.cancel()
-        # An abandoned wait frees its slot for the next caller.
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(ref.ask, AwaitDurable(receipt))
-            await wait_all_tasks_blocked()
-            store.let_go()
+        store.let_go()
+        assert await receipt.durable() == 1
         assert ref.generation == 1
-        assert (await ref.ask(GetSnapshot())).waiters == 0
 
 
-async def test_await_durable_raises_the_write_error(actor_system: System) -> None:
+async def test_a_write_error_reaches_the_receipt_and_crashes_nothing(actor_system: System) -> None:
     store = Store()
     store.failures = {("a", 1): disk_full, ("b", 1): commit_unknown}
     ref = await supervised(actor_system, writer(store))
     for name, error, cause in (("a", MetadataWriteFailed, "no"), ("b", MetadataCommitUnknown, "unknown")):
         receipt = await submit(ref, name, 1)
         with pytest.raises(error) as failed:
-            await ref.ask(AwaitDurable(receipt))
+            await receipt.durable()
         assert failed.value.__cause__.committed == cause
         with pytest.raises(error):  # it is settled now
-            await ref.ask(AwaitDurable(receipt))
+            await receipt.durable()
     assert ref.generation == 1
-
-
-async def test_abandoned_waits_are_purged() -> None:
-    store = Store()
-    store.hold("a")
-    async with open_system() as system:
-        one = writer(store)
-        ref = await supervised(system, one)
-        receipt = await submit(ref, "a", 1)
-        for _ in range(500):
-            with trio.move_on_after(0):
-                await ref.send(AwaitDurable(receipt))
-            async with trio.open_nursery() as nursery:
-                nursery.start_soon(ref.ask, AwaitDurable(receipt))
-                await wait_all_tasks_blocked()
-                nursery.cancel_scope.cancel()
-        assert one.snapshot().waiters <= 128
-        store.let_go()
 
 
 # -- restarts
@@ -158,19 +129,8 @@ async def test_a_crash_loses_nothing_that_was_accepted(caplog: pytest.LogCapture
         receipts = [await submit(ref, name, 1) for name in "abc"]
         await store.until_begun("a", 1)
         receipts += [await submit(ref, "a", 2), await submit(ref, "a", 3)]
-        answers: list[Any] = []
-
-        async def wait(receipt: MetadataReceipt) -> None:
-            answers.append(await outcome_of(ref.ask, AwaitDurable(receipt)))
-
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(wait, receipts[0])
-            await wait_all_tasks_blocked()
-            assert isinstance(await outcome_of(ref.ask, GetSnapshot()), ActorCrashed)
-            await eventually(lambda: ref.generation == 2)
-        # Asks fail with the crash, but the receipts stay pending and no waiter slot leaks.
-        (told,) = answers
-        assert isinstance(told, Exception)
+        assert isinstance(await outcome_of(ref.ask, GetSnapshot()), ActorCrashed)
+        await eventually(lambda: ref.generation == 2)
         assert [receipt.outcome for receipt in receipts] == [None] * 5
         snapshot = await ref.ask(GetSnapshot())
         assert (snapshot.accepting, snapshot.pending_operations, snapshot.waiters) == (True, 4, 0)
@@ -179,7 +139,7 @@ async def test_a_crash_loses_nothing_that_was_accepted(caplog: pytest.LogCapture
         assert store.begun == [("a", 1)]
         receipts.append(await submit(ref, "d", 1))
         store.let_go()
-        assert [await ref.ask(AwaitDurable(receipt)) for receipt in receipts] == [1, 1, 1, 3, 3, 1]
+        assert [await receipt.durable() for receipt in receipts] == [1, 1, 1, 3, 3, 1]
     assert sorted(store.begun) == [("a", 1), ("a", 3), ("b", 1), ("c", 1), ("d", 1)]
     assert store.most_of_one == 1
     assert system.report is not None
@@ -204,7 +164,7 @@ async def test_write_that_finishes_during_a_restart_keeps_its_outcome() -> None:
         assert receipts[1].outcome == CommitOutcomeUnknown(1, "sync_parent")
         await eventually(lambda: ref.generation == 2)
         assert await one.clear_fence("b") is None
-        assert await ref.ask(AwaitDurable(await submit(ref, "c", 1))) == 1
+        assert await (await submit(ref, "c", 1)).durable() == 1
 
 
 @pytest.mark.actor_system(unread_failures=ZeroDivisionError)
