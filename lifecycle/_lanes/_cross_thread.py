@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import threading
+from contextlib import suppress
 from typing import TYPE_CHECKING, Generic, TypeVar, final
 
 import trio
@@ -27,19 +28,6 @@ T = TypeVar("T")
 class CrossThreadCall(Generic[T]):
     """A call that runs `start` as a task of `scope`. With `after_close`, a draining scope also accepts it."""
 
-    __slots__ = (
-        "_after_close",
-        "_call",
-        "_cancelled",
-        "_deliver",
-        "_done",
-        "_error",
-        "_lane",
-        "_scope",
-        "_start",
-        "_task",
-    )
-
     def __init__(
         self, lane: str, call: str, scope: TaskGroup, start: Callable[[], Awaitable[T]], *, after_close: bool
     ) -> None:
@@ -48,7 +36,7 @@ class CrossThreadCall(Generic[T]):
         self._scope = scope
         self._start: Callable[[], Awaitable[T]] | None = start
         self._after_close = after_close
-        self._deliver: Callable[[], object] = _noop
+        self._deliver: Callable[[], object] = lambda: None
         self._done: tuple[T] | None = None
         self._error: BaseException | None = None
         self._cancelled = False
@@ -80,10 +68,8 @@ class CrossThreadCall(Generic[T]):
                 trio.lowlevel.reschedule(task)
 
         def deliver() -> None:
-            try:
+            with suppress(trio.RunFinishedError):
                 here.run_sync_soon(wake)
-            except trio.RunFinishedError:
-                pass
 
         def abort(_: object) -> trio.lowlevel.Abort:
             nonlocal waiting
@@ -106,11 +92,9 @@ class CrossThreadCall(Generic[T]):
             raise loop_not_running(self._lane, self._call) from None
 
     def _withdraw(self, owner: trio.lowlevel.TrioToken | None) -> None:
-        try:
-            assert owner is not None, "the call was submitted to an event loop"
+        assert owner is not None, "the call was submitted to an event loop"
+        with suppress(trio.RunFinishedError):
             owner.run_sync_soon(self._cancel)
-        except trio.RunFinishedError:
-            pass
 
     def _result(self) -> T:
         if self._done is None:
@@ -166,7 +150,3 @@ class CrossThreadCall(Generic[T]):
         self._cancelled = True
         if self._task is not None:
             self._task.cancel()
-
-
-def _noop() -> None:
-    pass

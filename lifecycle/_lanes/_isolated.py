@@ -42,8 +42,7 @@ class IsolatedLane(Lane):
         Prefer `LaneSet.isolated`, which adds it to the shutdown report. Raises `ConfigInvalid`.
         """
         refuse(policy.mistakes(name))
-        own = attrs.evolve(policy, reserved=policy.max_concurrency)
-        pool = LanePool(name, policy.max_concurrency, [(name, own)])
+        pool = LanePool.isolated(name, policy)
         super().__init__(pool, pool.lane_counters[0], scope)
         if trio.lowlevel.in_trio_run():
             pool.attach()
