@@ -29,6 +29,7 @@ from ._stop_signals import check_handlers, last_stop_signal, program_signalled_a
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
 
+    from actors._job_table._values import ClaimedJob
     from actors._workers._base import WorkerRun
     from actors.app._registry._definition import JobDefinition
     from actors.app._registry._origin import OtherFunction
@@ -69,14 +70,6 @@ class StoredCall(NamedTuple):
     headers: str
 
 
-def read_arguments(read: Callable[[J], Mapping[str, bytes]], stored: J) -> Mapping[str, bytes] | Exception:
-    """Return the value of `StoredCall.arguments`."""
-    try:
-        return dict(read(stored))
-    except Exception as error:
-        return error
-
-
 class Announcement(NamedTuple):
     """A failure that its attempt has not shown to the hooks, or not announced to the web framework as final."""
 
@@ -99,7 +92,7 @@ class Announcement(NamedTuple):
                         args, kwargs = job.arguments.decode(call.arguments)
                         job.on_failure(*args, **kwargs)
 
-        attempt = attrs.evolve(describe(job, *call[:3]), is_last=self.is_final)
+        attempt = attrs.evolve(describe(job, call), is_last=self.is_final)
         function = HookedCall(job, attempt, call.headers, fail, Attempt()).call if self.to_hooks else fail
         try:
             call_with_connections(job.name, partial(call_as, attempt, function))
@@ -121,24 +114,15 @@ def announcement_for(job: JobDefinition, call: StoredCall, attempt: Attempt, out
 class Runner(NamedTuple):
     """Where a job's attempts run: `prepare` and `job_handler`, or their substitutes for a child process."""
 
-    prepare: Callable[..., Call]
+    prepare: Callable[[JobDefinition, StoredCall, Attempt], Call]
     handler: Callable[[JobDefinition, Callable[[Any], Call]], JobHandler[Any]]
     is_in_child: bool = False
     announce: Callable[[JobDefinition, Announcement], Awaitable[bool]] | None = None
     """Makes an announcement in a child process, or returns False."""
 
 
-def prepare(
-    job: JobDefinition,
-    id: str,
-    failures: int,
-    scheduled_at: float,
-    read: Callable[[J], Mapping[str, bytes]],
-    stored: J,
-    headers: str,
-    record: Attempt,
-) -> Call:
-    """Return the call of an attempt, with its hooks and span. `headers` are those that were stored with the job.
+def prepare(job: JobDefinition, stored: StoredCall, record: Attempt) -> Call:
+    """Return the call of an attempt, with its hooks and span.
 
     `record` receives the result of a job that keeps it, or that `is_awaited`. Raises `UnknownFields` if this version
     cannot take the job.
@@ -147,25 +131,26 @@ def prepare(
     check_handlers(record.started_at)
     function: Callable[[], object]
     try:
-        args, kwargs = job.arguments.decode(read(stored))
+        if isinstance(stored.arguments, Exception):
+            raise stored.arguments
+        args, kwargs = job.arguments.decode(stored.arguments)
         function = partial(job.function, *args, **kwargs)
         if job.result is not None:
             function = partial(job.result.call, function, partial(setattr, record, "result"))
         elif record.is_awaited and job.unkept_result is not None:
             function = partial(job.unkept_result.observe, function, partial(setattr, record, "result"))
         if job.on_failure is not None:
-            function = partial(
-                _call_or_announce, job, failures, record, function, partial(job.on_failure, *args, **kwargs)
-            )
+            announce = partial(job.on_failure, *args, **kwargs)
+            function = partial(_call_or_announce, job, stored.failures, record, function, announce)
     except UnknownFields:
         raise
     except Exception as error:
         if not is_hooked:
             return error
         function = partial(_raise, error)
-    attempt = describe(job, id, failures, scheduled_at)
+    attempt = describe(job, stored)
     call = _call_in_own_context if job.is_async and job.loop == "trio" else call_as
-    return partial(call, attempt, HookedCall(job, attempt, headers, function, record) if is_hooked else function)
+    return partial(call, attempt, HookedCall(job, attempt, stored.headers, function, record) if is_hooked else function)
 
 
 def _call_or_announce(
@@ -191,8 +176,9 @@ def _call_in_own_context(attempt: JobAttempt, function: Callable[[], object]) ->
     return function()
 
 
-def describe(job: JobDefinition, id: str, failures: int, scheduled_at: float) -> JobAttempt:
+def describe(job: JobDefinition, stored: StoredCall) -> JobAttempt:
     """Return what `current_job` returns during an attempt."""
+    id, failures, scheduled_at, _, _ = stored
     return JobAttempt(id, job.name, failures + 1, utc_time(scheduled_at), is_last=failures >= job.retries)
 
 
@@ -271,11 +257,15 @@ def leave_for_another(run: WorkerRun, label: str, error: UnknownFields | OtherFu
     return min(MAX_PASS_DELAY, max(MIN_PASS_DELAY, age / 10)) * run.context.system.random.uniform(0.75, 1.0)
 
 
-def arguments_of(data: bytes) -> dict[str, bytes]:
-    """Return the arguments in a job's row. Raises `ValueError`."""
+def stored_call(row: ClaimedJob) -> StoredCall:
+    """Return the call in a row of the job table."""
+    arguments: Mapping[str, bytes] | Exception
     try:
-        return _decode(data)
+        arguments = _decode(row.arguments)
     except msgspec.MsgspecError as error:
-        raise ValueError(
+        arguments = ValueError(
             f"Cannot read the stored arguments: it is not a job; only enqueue() may write to a job's queue ({error})"
-        ) from None
+        )
+    except Exception as error:
+        arguments = error
+    return StoredCall(row.id, row.failures, row.scheduled_at, arguments, row.headers)

@@ -14,7 +14,7 @@ from contextlib import aclosing, suppress
 from contextvars import Context
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING, Final, final
+from typing import TYPE_CHECKING, Any, Final, cast, final
 
 import trio
 
@@ -29,7 +29,15 @@ from actors.app._queues import (
     refusal_on_etcd,
 )
 from actors.app._registry._definition import CRON_PREFIX
-from actors.mq import ChannelError, ChannelNotFound, ChannelSettings, ClientClosed, PutInterrupted, open_channels
+from actors.mq import (
+    ChannelError,
+    ChannelNotFound,
+    ChannelSettings,
+    ClientClosed,
+    PayloadDamaged,
+    PutInterrupted,
+    open_channels,
+)
 from actors.mq._job_queues._conversion import ID_HEADER, ORIGIN_HEADER, TIME_HEADER, TRACE_HEADER
 from actors.mq._payload._codec import SECRET_HEADER
 from leases import LeasesError, StoreUnavailable
@@ -90,8 +98,7 @@ class ChannelQueues(JobQueues):
         with trio.move_on_after(within):
             try:
                 producer = await self._producer(request.channel)
-                headers, delay = _schedule(request, self.stores.clock.now())
-                await producer.put(request.arguments, headers=headers, delay=delay, priority=request.priority)
+                await _put(producer, request, self.stores.clock.now())
                 return
             except trio.Cancelled as cancelled:
                 cause = cancelled.__cause__
@@ -146,12 +153,10 @@ async def put_once(client: ChannelClient, request: JobRequest, capacity: int) ->
     """Store one job without a running app. Raises channel and store errors."""
     settings = ChannelSettings.of(channel_options(client.stores, request.channel, capacity))
     async with aclosing(await client.open_tolerant_producer_(request.channel, settings)) as producer:
-        headers, delay = _schedule(request, client.stores.clock.now())
-        await producer.put(request.arguments, headers=headers, delay=delay, priority=request.priority)
+        await _put(producer, request, client.stores.clock.now())
 
 
-def _schedule(request: JobRequest, now: float) -> tuple[dict[str, str | float], float]:
-    """Return a job's headers and delay."""
+async def _put(producer: Producer, request: JobRequest, now: float) -> None:
     at = now + request.delay if request.at is None else request.at
     headers: dict[str, str | float] = {ID_HEADER: request.id, TIME_HEADER: at}
     if request.module:
@@ -160,7 +165,14 @@ def _schedule(request: JobRequest, now: float) -> tuple[dict[str, str | float], 
         headers[SECRET_HEADER] = request.secret
     if request.headers:
         headers[TRACE_HEADER] = json.dumps(request.headers)
-    return headers, request.delay_left(now)
+    await producer.put(request.arguments, headers=headers, delay=request.delay_left(now), priority=request.priority)
+
+
+def arguments_in(payload: Any) -> dict[str, bytes]:
+    """Return the payload of a message as the arguments of a job. Raises `PayloadDamaged`."""
+    if payload.__class__ is not dict or not {*map(type, payload.values())} <= {bytes}:
+        raise PayloadDamaged("it is not a job; only enqueue() may write to a job's channel")
+    return cast("dict[str, bytes]", payload)
 
 
 def _is_in_doubt(cause: BaseException | None) -> bool:

@@ -3,21 +3,21 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, ClassVar, Final, cast, final
+from typing import TYPE_CHECKING, ClassVar, Final, final
 
 import trio
 
-from actors.app._attempt._attempts import StoredCall, flag_cancelled, leave_for_another, read_arguments, still_running
+from actors.app._attempt._attempts import StoredCall, flag_cancelled, leave_for_another, still_running
 from actors.app._attempt._outcome import delay_after
 from actors.app._attempt._worker import AttemptWorker, worker_died
 from actors.app._registry._origin import Origins, OtherFunction
-from actors.mq import ChannelNotFound, Message, PayloadDamaged
+from actors.mq import ChannelNotFound, Message
 from actors.mq._job_queues._conversion import ID_HEADER, ORIGIN_HEADER, TIME_HEADER, TRACE_HEADER
 from actors.mq._worker import ChannelWorker
 from lifecycle._util._background import running
 from transport.wire._values import UnknownFields
 
-from ._queues import channel_options
+from ._queues import arguments_in, channel_options
 
 if TYPE_CHECKING:
     from actors._store_retry import StoreRetry
@@ -62,8 +62,13 @@ class JobWorker(AttemptWorker[Message], ChannelWorker):
         return f"job {self._job.name} {_id_of(job)}"
 
     def _stored(self, job: Message) -> StoredCall:
-        arguments = read_arguments(_arguments_of, job)
-        return StoredCall(_id_of(job), self._failures.get(job, 0), _scheduled_time(job), arguments, _headers_of(job))
+        arguments: dict[str, bytes] | Exception
+        try:
+            arguments = arguments_in(job.payload)
+        except Exception as error:
+            arguments = error
+        headers = str(job.headers.get(TRACE_HEADER, ""))
+        return StoredCall(_id_of(job), self._failures.get(job, 0), _scheduled_time(job), arguments, headers)
 
     async def _consume(self, run: WorkerRun, retry: StoreRetry) -> None:
         with run.until_stopping(), suppress(ChannelNotFound):
@@ -90,16 +95,7 @@ class JobWorker(AttemptWorker[Message], ChannelWorker):
                 return
             try:
                 self._origins.check(str(message.headers.get(ORIGIN_HEADER, "")))
-                self._running[message] = self._runner.prepare(
-                    self._job,
-                    _id_of(message),
-                    message.failures_,
-                    scheduled_at=at,
-                    read=_arguments_of,
-                    stored=message,
-                    headers=_headers_of(message),
-                    record=attempt,
-                )
+                self._running[message] = self._runner.prepare(self._job, self._stored(message), attempt)
             except (UnknownFields, OtherFunction) as error:
                 delay = leave_for_another(run, self._label(message), error, self._client.stores.clock.now() - at)
                 if message.is_in_flight:
@@ -154,17 +150,6 @@ def _id_of(message: Message) -> str:
     return str(message.headers.get(ID_HEADER) or message.id)
 
 
-def _headers_of(message: Message) -> str:
-    return str(message.headers.get(TRACE_HEADER, ""))
-
-
 def _scheduled_time(message: Message) -> float:
     at = message.headers.get(TIME_HEADER)
     return at if isinstance(at, float) else message.put_at
-
-
-def _arguments_of(message: Message) -> dict[str, bytes]:
-    fields: Any = message.payload
-    if not isinstance(message.payload, dict) or not {*map(type, fields.values())} <= {bytes}:
-        raise PayloadDamaged("it is not a job; only enqueue() may write to a job's channel")
-    return cast("dict[str, bytes]", fields)

@@ -208,9 +208,7 @@ def attempt(
             if _State.signal:
                 _interrupt(_State.signal, None)
             try:
-                call = prepare(
-                    job, *stored[:3], dict[str, bytes], cast("Any", stored.arguments), stored.headers, record
-                )
+                call = prepare(job, stored, record)
             except UnknownFields as error:
                 return Reply(lacks=", ".join(map(repr, error.paths)))
             if isinstance(call, Exception):

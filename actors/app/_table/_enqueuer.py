@@ -10,6 +10,7 @@ from collections import defaultdict
 from functools import partial
 from typing import TYPE_CHECKING, Final, final
 
+import attrs
 import trio
 
 from actors._job_table._open import open_job_store
@@ -34,16 +35,14 @@ MAX_BATCH_BYTES: Final = 1_000_000
 
 
 @final
+@attrs.define(eq=False)
 class _Entry:
     """One caller's job. `result` is whether it was stored, or the error of the insert."""
 
-    __slots__ = ("deadline", "result", "retry", "row")
-
-    def __init__(self, row: NewJob, retry: EnqueueRetry, deadline: float) -> None:
-        self.deadline = deadline
-        self.row = row
-        self.retry = retry
-        self.result: bool | LeasesError | None = None
+    row: NewJob
+    retry: EnqueueRetry
+    deadline: float
+    result: bool | LeasesError | None = None
 
 
 @final
@@ -71,7 +70,7 @@ class Enqueuer(JobQueues):
         retry, counts = EnqueueRetry([request], self._registry, self._uid), self.counters.of(request.channel)
         row = request.row(self._registry, self.stores.clock.now() if request.delay else 0.0)
         entry, turn = _Entry(row, retry, trio.current_time() + within), self._turns[request.channel]
-        counts.enqueueing += 1
+        counts.waiting += 1
         try:
             if not (is_behind := turn.locked()):
                 # A sender that times out first wakes this caller in time, which saves it a cancel scope of its own.
@@ -89,17 +88,17 @@ class Enqueuer(JobQueues):
                     return
         finally:
             self._pending.pop(entry, None)
-            counts.enqueueing -= 1
+            counts.waiting -= 1
         raise retry.timed_out() from retry.error
 
     async def enqueue_all(self, requests: Sequence[JobRequest]) -> list[str]:
         retry, counts = EnqueueRetry(requests, self._registry, self._uid), self.counters.of(requests[0].channel)
-        counts.enqueueing += 1
+        counts.waiting += 1
         try:
             with trio.move_on_after(ENQUEUE_TIMEOUT):
                 return await retry.run(partial(self._insert_all, requests), trio.sleep, self.stores.random)
         finally:
-            counts.enqueueing -= 1
+            counts.waiting -= 1
         raise retry.timed_out() from retry.error
 
     async def unfinished(self, job: JobDefinition) -> tuple[int, float | None]:
@@ -186,7 +185,7 @@ class Enqueuer(JobQueues):
         """Add a job to the metrics."""
         counts = self.counters.of(stored.queue)
         counts.put += 1
-        counts.put_bytes += len(stored.arguments)
+        counts.put_size += len(stored.arguments)
 
 
 def _next_batch(pending: Iterable[_Entry]) -> list[_Entry]:

@@ -25,47 +25,32 @@ BACKLOG_INTERVAL: Final = 5.0
 SCRAPED_WITHIN: Final = 300.0
 
 
-@attrs.define(eq=False)
-class QueueCounts:
-    """The totals of one queue in this process, and from `enqueueing` on its current numbers."""
-
-    queue: str
-    is_served: bool = False
-    put: int = 0
-    put_bytes: int = 0
-    got: int = 0
-    succeeded: int = 0
-    failed: int = 0
-    dead: int = 0
-    enqueueing: int = 0
-    claims: int = 0
-
-
 @final
 class Counters:
     """The counts of all queues of a running app."""
 
     def __init__(self) -> None:
-        self._queues: dict[str, QueueCounts] = {}
+        self._queues: dict[str, ChannelCounters] = {}
         self._unreported: dict[str, int] = {}
         self._has_finished = trio.Event()
         self._backlogs: dict[str, QueueRecord] = {}
         self._backlogs_wanted = trio.Event()
         self._scraped_at = -inf
 
-    def of(self, queue: str) -> QueueCounts:
-        """Return the counts of a queue, which is in the metrics from now on."""
+    def of(self, queue: str) -> ChannelCounters:
+        """Return the counts of a queue, which is in the metrics from now on. `in_hand` is the number of its claims."""
         if (counts := self._queues.get(queue)) is None:
-            self._queues[queue] = counts = QueueCounts(queue)
+            self._queues[queue] = counts = ChannelCounters(producers=1)
         return counts
 
-    def finished(self, counts: QueueCounts, *, has_succeeded: bool) -> None:
+    def finished(self, queue: str, *, has_succeeded: bool) -> None:
         """Count a job that has succeeded or failed permanently."""
-        counts.succeeded += has_succeeded
+        counts = self._queues[queue]
+        counts.done += has_succeeded
         counts.dead += not has_succeeded
         if not self._unreported:
             self._has_finished.set()
-        self._unreported[counts.queue] = self._unreported.get(counts.queue, 0) + 1
+        self._unreported[queue] = self._unreported.get(queue, 0) + 1
 
     async def wait_for_finished(self) -> None:
         """Wait until `take_finished` has something to return."""
@@ -97,26 +82,14 @@ class Counters:
 
     def channels(self) -> dict[str, ChannelCounters]:
         """Return the values for a scrape, by queue."""
-        if trio.lowlevel.in_trio_run() and any(each.is_served for each in self._queues.values()):
+        if trio.lowlevel.in_trio_run() and any(each.consumers for each in self._queues.values()):
             self._scraped_at = trio.current_time()
             self.note_backlog()
-        return {queue: self._values(counts) for queue, counts in self._queues.items()}
+        return {queue: self._values(queue, counts) for queue, counts in self._queues.items()}
 
-    def _values(self, counts: QueueCounts) -> ChannelCounters:
-        values = ChannelCounters(
-            put=counts.put,
-            put_size=counts.put_bytes,
-            got=counts.got,
-            done=counts.succeeded,
-            failed=counts.failed,
-            dead=counts.dead,
-            waiting=counts.enqueueing,
-            messages=counts.claims,
-            in_hand=counts.claims,
-            producers=1,
-            consumers=int(counts.is_served),
-        )
-        if counts.is_served and (record := self._backlogs.get(counts.queue)) is not None:
+    def _values(self, queue: str, counts: ChannelCounters) -> ChannelCounters:
+        values = attrs.evolve(counts, messages=counts.in_hand)
+        if counts.consumers and (record := self._backlogs.get(queue)) is not None:
             # Each worker reports an equal share of the waiting jobs, so that their sum is the whole queue.
             workers = max(1, len(record.workers))
             values.messages += ceil((record.waiting + record.scheduled) / workers)

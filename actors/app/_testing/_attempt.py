@@ -21,13 +21,11 @@ from actors._workers._handler import JobHandler, timeout_error
 from actors._workers._outage import MAX_INTERVAL
 from actors._workers._process import Attempt
 from actors.app._attempt._attempts import (
-    StoredCall,
     announcement_for,
-    arguments_of,
     flag_cancelled,
     job_handler,
     prepare,
-    read_arguments,
+    stored_call,
 )
 from actors.app._attempt._django_connections import django_connections
 from actors.app._attempt._outcome import decide, may_be_outage, settlement_of
@@ -84,9 +82,9 @@ class ManualAttempt:
     def run(self, random: Random) -> tuple[Settlement, BaseException | None]:
         """Return what to record, and the error unless it ends in a cancellation, a snooze or a granted `Retry`."""
         job, row, record = self._job, self.row, self._record
-        described = row.id, row.failures, row.scheduled_at
+        stored = stored_call(row)
         try:
-            call = prepare(job, *described, arguments_of, row.arguments, row.headers, record)
+            call = prepare(job, stored, record)
             if isinstance(call, Exception):
                 raise call
             fresh_context().run(self._call, call)
@@ -97,7 +95,6 @@ class ManualAttempt:
         if is_excused := record.error is not None and may_be_outage(job, record.error):
             record.snooze = MAX_INTERVAL
         outcome = decide(job, row.failures, record.error, is_cancelled=self._is_cancelled, is_excused=is_excused)
-        stored = StoredCall(*described, read_arguments(arguments_of, row.arguments), row.headers)
         announcement = announcement_for(job, stored, record, outcome)
         if announcement is not None and not isinstance(record.error, KeyboardInterrupt):
             fresh_context().run(announcement.make, job)

@@ -18,7 +18,7 @@ from actors.mq._channel._settings import FIXED_SETTINGS, ChannelSettings, stated
 from actors.mq._errors import ChannelDiffers, ChannelNotFound, NoMessage
 from actors.mq._stats._failed_messages import list_dead_letters
 
-from ._conversion import STORED_SETTINGS, copy_marker_key, failed_message, queue_settings, stored_settings
+from ._conversion import STORED_SETTINGS, copy_marker_key, failed_message, operator_settings, queue_settings
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -67,7 +67,7 @@ async def configure(context: ClientContext, queue: Queue, options: Mapping[str, 
     changes = stated(settings, STORED_SETTINGS)
     if "capacity_bytes" in options:
         changes["capacity_bytes"] = settings.capacity_bytes
-    text = msgspec.json.encode(stored_settings(record) | changes).decode() if changes else None
+    text = msgspec.json.encode(operator_settings(record) | changes).decode() if changes else None
     capacity, max_failed = settings.capacity, settings.max_dead_letters
     if not await queue.table.configure(queue.name, capacity=capacity, max_failed=max_failed, settings=text):
         raise ChannelNotFound(repr(queue.name))

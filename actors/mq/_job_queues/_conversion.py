@@ -49,7 +49,7 @@ def copy_marker_key(app: str, queue: str) -> str:
     return f"apps/{app}/copies/{queue}"
 
 
-def stored_settings(queue: QueueRecord) -> dict[str, Any]:
+def operator_settings(queue: QueueRecord) -> dict[str, Any]:
     """Return those of `STORED_SETTINGS` that an operator has set."""
     stored = msgspec.json.decode(queue.settings or "{}", type=dict[str, Any])
     return {name: stored[name] for name in STORED_SETTINGS if name in stored}
@@ -68,7 +68,7 @@ def queue_settings(queue: QueueRecord, channel: ChannelSettings | None = None) -
         )
     own_limit = None if channel.max_dead_letters == FORMER_DEAD_LETTERS else channel.max_dead_letters
     limit = queue.max_failed or own_limit
-    return attrs.evolve(channel, **stored_settings(queue), capacity=queue.capacity, max_dead_letters=limit)
+    return attrs.evolve(channel, **operator_settings(queue), capacity=queue.capacity, max_dead_letters=limit)
 
 
 def queue_snapshot(queue: QueueRecord, channel: ChannelSnapshot | None) -> ChannelSnapshot:
