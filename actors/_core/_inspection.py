@@ -11,6 +11,7 @@ from collections import OrderedDict
 from itertools import islice
 from typing import TYPE_CHECKING, Final, final
 
+import attrs
 import trio
 
 from actors._mailbox._envelopes import NO_ITEM
@@ -134,27 +135,22 @@ def _stack(cell: Cell) -> tuple[str, ...]:
 
 
 @final
+@attrs.define(eq=False)
 class ClassCounts:
     """The totals for one actor class. `alive`, `busy`, `queued` and `asks` are gauges; the rest are counters."""
 
-    __slots__ = (
-        "abandoned", "alive", "asks", "busy", "crashes", "dead", "handled", "interrupted_errors", "late_replies",
-        "queued", "restarts", "started",
-    )  # fmt: skip
-
-    def __init__(self) -> None:
-        self.started: int = 0
-        self.restarts: int = 0
-        self.crashes: int = 0
-        self.interrupted_errors: int = 0
-        self.late_replies: int = 0
-        self.handled: int = 0
-        self.abandoned: int = 0
-        self.dead: int = 0
-        self.alive: int = 0
-        self.busy: int = 0
-        self.queued: int = 0
-        self.asks: int = 0
+    started: int = 0
+    restarts: int = 0
+    crashes: int = 0
+    interrupted_errors: int = 0
+    late_replies: int = 0
+    handled: int = 0
+    abandoned: int = 0
+    dead: int = 0
+    alive: int = 0
+    busy: int = 0
+    queued: int = 0
+    asks: int = 0
 
 
 @final
@@ -210,7 +206,7 @@ class ActorStats:
             for record in group.records():
                 if isinstance(record, Cell) and record.generation and record.exit is None:
                     self.begun(record)
-                    self._counts_for(record).restarts += record.generation - 1
+                    self.counts_for(record).restarts += record.generation - 1
 
     def classes(self) -> dict[str, ClassCounts]:
         """Return the totals by class name.
@@ -235,7 +231,8 @@ class ActorStats:
             each.update(cell)
             seen.move_to_end(cell)
 
-    def _counts_for(self, cell: Cell) -> ClassCounts:
+    def counts_for(self, cell: Cell) -> ClassCounts:
+        """Return the totals of the actor's class, to which the caller may add a rare event."""
         name = self._names.of(cell.body.kind)
         sums = self._sums.get(name)
         if sums is None:
@@ -246,7 +243,7 @@ class ActorStats:
 
     def begun(self, cell: Cell) -> None:
         """Count a start or restart."""
-        sums = self._counts_for(cell)
+        sums = self.counts_for(cell)
         if cell in self._seen:
             sums.restarts += 1
             return
@@ -254,21 +251,9 @@ class ActorStats:
         sums.alive += 1
         self._seen[cell] = _ActorSample(sums)
 
-    def crashed(self, cell: Cell) -> None:
-        """Count an unhandled exception."""
-        self._counts_for(cell).crashes += 1
-
-    def interrupted_error(self, cell: Cell) -> None:
-        """Count an exception that a cancellation replaced."""
-        self._counts_for(cell).interrupted_errors += 1
-
-    def late_reply(self, cell: Cell) -> None:
-        """Count a reply that came after the caller stopped waiting."""
-        self._counts_for(cell).late_replies += 1
-
     def dead_letter(self, recipient: Cell) -> None:
         """Count a dead letter addressed to `recipient`."""
-        self._counts_for(recipient).dead += 1
+        self.counts_for(recipient).dead += 1
 
     def ended(self, cell: Cell) -> None:
         """Take the final sample of a terminated actor."""

@@ -6,7 +6,6 @@ import logging
 import random
 from collections import deque
 from contextlib import contextmanager
-from datetime import timedelta
 from threading import get_ident
 from typing import TYPE_CHECKING, Any, Literal, TypeVar, final
 from weakref import WeakKeyDictionary
@@ -21,7 +20,6 @@ from lifecycle import OperationalError, leaves
 from lifecycle._runtime._block import Block
 from lifecycle._tasks._deadline import scope_until
 from lifecycle._util._callables import check_synchronous
-from lifecycle._util._durations import to_seconds
 from lifecycle._util._environment import new_random, seeded_process
 from lifecycle._util._error_observers import report_caught
 from lifecycle._util._exceptions import interrupted_error
@@ -73,14 +71,13 @@ class SystemCore:
     def __init__(
         self,
         service: ServiceContext,
-        shutdown_within: float | timedelta,
+        shutdown_within: float,
         inline: bool,
         slices: Literal["time", "count"],
         tracer: Tracer | None,
         seed: int | None,
         nesting: Nesting,
     ) -> None:
-        shutdown_within = to_seconds(shutdown_within)
         self.public: System = System(self)
         self.service = service
         self.group: TaskGroup = service.group
@@ -133,9 +130,9 @@ class SystemCore:
         """For a mistake that any number of actors can repeat."""
         self._tracebacks = RepeatedTracebacks(self.clock_)
         self._failures: list[Exception] = []
-        self._body_scope = trio.CancelScope()
+        self.body_scope_ = trio.CancelScope()
         root = service.runtime.block_
-        self.block_: Block = root if self._owns_runtime else Block(root.group, self._body_scope)
+        self.block_: Block = root if self._owns_runtime else Block(root.group, self.body_scope_)
         self.block_.owner = self
         self._asked = trio.Event()
         self._mode: StopMode = "drain"
@@ -239,7 +236,7 @@ class SystemCore:
         """Kill the system and cancel its block, because an unsupervised top-level actor failed."""
         self._failures.extend(causes)
         self.end("kill", "failed")
-        self._body_scope.cancel()
+        self.body_scope_.cancel()
 
     # -- services for actors
 
@@ -274,7 +271,7 @@ class SystemCore:
         """
         self.crashes += 1
         if self.census is not None:
-            self.census.crashed(cell)
+            self.census.counts_for(cell).crashes += 1
         if self.group.stop_requested and (handling is not None or cell.is_cleaning_up):
             note_crash(cell, exc)
         if cell.is_ready:  # a failed start raises StartFailed in the spawner instead
@@ -296,14 +293,14 @@ class SystemCore:
             report_caught(error, cell.path, self, excuse="possibly handled")
             self.interrupted_errors += 1
             if self.census is not None:
-                self.census.interrupted_error(cell)
+                self.census.counts_for(cell).interrupted_errors += 1
             self.log_(cell, logging.WARNING, "was cancelled while handling %r", error, error=error)
 
     def count_late_reply_(self, cell: Cell) -> None:
         """Count a reply from `cell` that arrived after the caller stopped waiting."""
         self.late_replies += 1
         if self.census is not None:
-            self.census.late_reply(cell)
+            self.census.counts_for(cell).late_replies += 1
 
     def log_(self, cell: Cell, level: int, text: str, *args: object, error: BaseException | None = None) -> None:
         """Log a record that is attributed to an actor."""
@@ -413,7 +410,3 @@ class SystemCore:
         if not self._asked.is_set():
             self._reason = self.deadline.reason or "closed"
             self._asked.set()
-
-    @property
-    def body_scope_(self) -> trio.CancelScope:
-        return self._body_scope

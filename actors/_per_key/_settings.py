@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from math import inf
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, final
 
 import attrs
 
@@ -29,64 +29,51 @@ _DEFAULT_POLLER_STRATEGY: Final = attrs.evolve(_DEFAULT_STRATEGY, max_restarts=1
 """The limit is out of reach, but finite, so that a drain, which applies the default, counts the earlier restarts."""
 
 
-@attrs.frozen(kw_only=True)
+@final
 class KeySettings:
-    """What the actors of one `PerKey` have in common."""
+    """The settings of all actors of one `PerKey`. The constructor raises `InvalidSetting` or `NotABody`."""
 
-    body: Callable[..., Any]
-    args: tuple[object, ...]
-    body_name: str
-    mailbox: Mailbox
-    inline: bool | None
-    strategy: Strategy
-    poller_strategy: Strategy
-    """The strategy of a key that no message would start again."""
-    idle_timeout: float
-    max_keys: int
-    label: Callable[[Any], object] | None
+    def __init__(
+        self,
+        body: Callable[..., Any],
+        args: tuple[object, ...],
+        *,
+        mailbox: Mailbox | None,
+        inline: bool | None,
+        strategy: Strategy | None,
+        idle_timeout: float | timedelta | None,
+        max_keys: int,
+        label: Callable[[Any], object] | None,
+    ) -> None:
+        if strategy is not None:
+            _check_strategy(strategy)
+        seconds = to_optional_seconds(idle_timeout)
+        if seconds is not None and not (is_number(seconds, allow_inf=True) and seconds > 0):
+            raise InvalidSetting(f"idle_timeout must be None or a number of seconds above 0 (got {idle_timeout!r})")
+        if not is_integer(max_keys, 1):
+            raise InvalidSetting(f"max_keys must be an integer of at least 1 (got {max_keys!r})")
+        if label is not None:
+            _check_label(label)
+        if is_actor(body):
+            raise NotABody(repr(body), "a single instance, which all keys would share")
+        sample = body_of(body, (None, *args), inline=True)
+        if not sample.accepts_arguments():  # Nobody waits for a key's first start, so nobody else would raise this.
+            raise InvalidSetting(
+                f"per_key() passes a key and {len(args)} more arguments, which {sample.name} cannot take. Give it a"
+                " parameter for the key, before the others."
+            )
 
-
-def check_settings(
-    body: Callable[..., Any],
-    args: tuple[object, ...],
-    *,
-    mailbox: Mailbox | None,
-    inline: bool | None,
-    strategy: Strategy | None,
-    idle_timeout: float | timedelta | None,
-    max_keys: int,
-    label: Callable[[Any], object] | None,
-) -> KeySettings:
-    """Return the settings, or raise `InvalidSetting` or `NotABody`."""
-    if strategy is not None:
-        _check_strategy(strategy)
-    seconds = to_optional_seconds(idle_timeout)
-    if seconds is not None and not (is_number(seconds, allow_inf=True) and seconds > 0):
-        raise InvalidSetting(f"idle_timeout must be None or a number of seconds above 0 (got {idle_timeout!r})")
-    if not is_integer(max_keys, 1):
-        raise InvalidSetting(f"max_keys must be an integer of at least 1 (got {max_keys!r})")
-    if label is not None:
-        _check_label(label)
-    if is_actor(body):
-        raise NotABody(repr(body), "a single instance, which all keys would share")
-    sample = body_of(body, (None, *args), inline=True)
-    if not sample.accepts_arguments():  # Nobody waits for a key's first start, so nobody else would raise this.
-        raise InvalidSetting(
-            f"per_key() passes a key and {len(args)} more arguments, which {sample.name} cannot take. Give it a"
-            " parameter for the key, before the others."
-        )
-    return KeySettings(
-        body=body,
-        args=args,
-        body_name=sample.name,
-        mailbox=mailbox_of(body, mailbox),
-        inline=inline,
-        strategy=strategy or _DEFAULT_STRATEGY,
-        poller_strategy=strategy or _DEFAULT_POLLER_STRATEGY,
-        idle_timeout=seconds or inf,
-        max_keys=max_keys,
-        label=label,
-    )
+        self.body = body
+        self.args = args
+        self.body_name: str = sample.name
+        self.mailbox: Mailbox = mailbox_of(body, mailbox)
+        self.inline = inline
+        self.strategy: Strategy = strategy or _DEFAULT_STRATEGY
+        self.poller_strategy: Strategy = strategy or _DEFAULT_POLLER_STRATEGY
+        """The strategy of a key that no message would start again."""
+        self.idle_timeout: float = seconds or inf
+        self.max_keys = max_keys
+        self.label = label
 
 
 def _check_strategy(strategy: Strategy) -> None:

@@ -39,11 +39,6 @@ def explains_calls(ref: object) -> bool:
     return vars(type(ref)).get("__getattr__") is _raise_missing_attribute
 
 
-def original_class(ref: object) -> type[object]:
-    """Return the class with which `ref` was created."""
-    return type(ref).__bases__[0] if explains_calls(ref) else type(ref)
-
-
 def _message_classes() -> list[type[object]]:
     base: type[object] = cast("Any", Call)
     return base.__subclasses__()
