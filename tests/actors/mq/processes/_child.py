@@ -195,7 +195,7 @@ class Worker:
             raise AssertionError(f"{message} has another message's content: {message.payload!r:.80}")
         # A message that was chosen for a move is overtaken even if its consumer dies before the move is written.
         feed = message.feed
-        moved = frozenset(one.origin.id for one in (message._item, *feed._writer.unwritten(feed.backlog)) if one.origin)
+        moved = frozenset(one.origin.id for one in (message._item, *feed.writer.unwritten(feed.backlog)) if one.origin)
         self.tell(Event("handed", _name(message), message.id.rpartition("/")[0], message.deliveries, message.id, moved))
         return message
 
