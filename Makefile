@@ -34,8 +34,8 @@ TEST_RESULTS := build/test-results.jsonl
 # those, and the tests of `make check`.
 UNSCALED := build/unscaled-tests.txt
 # The tests of the actor model, `lifecycle` and `actors.net`. Those of stored calls need PostgreSQL.
-CORE := tests/lifecycle $(addprefix tests/actors/,core mailbox methods net per_key program routing stopping supervision telemetry)
-CORE += --ignore=tests/actors/methods/test_entities.py
+CORE := tests/lifecycle $(addprefix tests/actors/,model net program)
+CORE += --ignore=tests/actors/model/methods/test_entities.py
 SCENARIOS := tests/acceptance/test_scenarios.py
 # Disabled rules: 9xx requires a checkpoint in every function, but the docstrings say which functions have one. 124 forbids
 # an async function without an await, which a handler may be. 114 needs a list of the functions that take a task_status.
@@ -140,7 +140,7 @@ soak: $(VENV)/.test servers
 	$(BIN)/python -m tests.actors.mq.model --postgres --count 50
 	$(BIN)/python -m tests.actors.app.model --count 1000
 	$(BIN)/python -m tests.actors.app.model --entities --count 300
-	TENURE_TEST_FULL=1 TENURE_TEST_JOB_SEEDS=100 $(BIN)/python -m pytest -q tests/actors/job_table/test_model.py
+	TENURE_TEST_FULL=1 TENURE_TEST_JOB_SEEDS=100 $(BIN)/python -m pytest -q tests/actors/jobs/table/test_model.py
 	TENURE_TEST_SOAK=1 $(PYTEST) -q $(WORKERS) $$(grep -rl --include='test_*.py' 'soak=' tests)
 	$(BIN)/python -m tests.actors.testing.simulation --seeds 2000
 	$(BIN)/python -m tests.soak --full-size

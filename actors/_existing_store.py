@@ -33,8 +33,8 @@ async def missing_store(url: object) -> str | None:
 def _missing_file(url: str) -> str | None:
     import sqlite3  # Other backends must work on a Python built without it.
 
-    from leases.sqlite._connection import GuardedConnection
-    from leases.sqlite._url import SqliteUrl
+    from leases._sql.sqlite._connection import GuardedConnection
+    from leases._sql.sqlite._url import SqliteUrl
 
     try:
         path = SqliteUrl.parse(url).path

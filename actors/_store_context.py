@@ -17,15 +17,15 @@ from lifecycle._util._environment import id_random, new_random, process_name
 from lifecycle._util._rate_limited_log import RateLimitedLog
 from lifecycle._util._wall_clock import WallClock
 
-from ._core._current import current_cell
-from ._core._internals import core_of
-from ._stopping._infrastructure import wait_for_other_actors
-from ._stopping._ranks import StopRank
-from ._stopping._slow_stop import internal_stop
-from ._supervision._backoff import Backoff
-from ._supervision._child import Child
-from ._supervision._numbered import supervise_numbered
-from ._supervision._policy import one_for_one
+from ._model.core._current import current_cell
+from ._model.core._internals import core_of
+from ._model.stopping._infrastructure import wait_for_other_actors
+from ._model.stopping._ranks import StopRank
+from ._model.stopping._slow_stop import internal_stop
+from ._model.supervision._backoff import Backoff
+from ._model.supervision._child import Child
+from ._model.supervision._numbered import supervise_numbered
+from ._model.supervision._policy import one_for_one
 from .keepalive import LeaseKeepalive, WatchFollower
 
 if TYPE_CHECKING:
@@ -34,9 +34,9 @@ if TYPE_CHECKING:
 
     from leases import CoordinationStore
 
-    from ._core._system import System
-    from ._core._system_core import SystemCore
-    from ._supervision._handle import Supervision
+    from ._model.core._system import System
+    from ._model.core._system_core import SystemCore
+    from ._model.supervision._handle import Supervision
 
 CLOSE_MARGIN: Final = 0.25
 """Seconds before the shutdown deadline at which a context's actors stop. Messages in flight stay reserved."""

@@ -19,7 +19,7 @@ import trio
 from actors.app import App, Job
 from benchmarks._common import _command
 from benchmarks._common._processes import ROOT
-from leases.postgres._pool import ConnectionPool
+from leases._sql.postgres._pool import ConnectionPool
 from leases.sqlite._client import WorkerClient
 from tests._postgres import PostgresServer
 

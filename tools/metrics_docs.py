@@ -9,9 +9,9 @@ import re
 import sys
 from typing import Final
 
+from actors._jobs.monitor import METRICS as JOBS
+from actors._model.telemetry._metrics import METRICS as ACTORS
 from actors._queue_metrics import METRICS as CHANNELS
-from actors._telemetry._metrics import METRICS as ACTORS
-from actors.app._monitor import METRICS as JOBS
 from actors.entities._metrics import METRICS as ENTITIES
 from actors.node._metrics import METRICS as NODES
 from actors.tubes._metrics import METRICS as TUBES

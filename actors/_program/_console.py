@@ -7,12 +7,12 @@ import sys
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Final
 
-from actors._core._internals import core_of
+from actors._model.core._internals import core_of
 
 if TYPE_CHECKING:
     from collections.abc import Generator
 
-    from actors._core._system import System
+    from actors._model.core._system import System
     from lifecycle import ShutdownReport
 
 LOG_FORMAT: Final = "%(asctime)s %(levelname)s %(name)s: %(message)s"
@@ -52,7 +52,7 @@ def print_report(report: ShutdownReport) -> None:
 
 def print_awaited_work(system: System) -> None:
     """Tell the person who has pressed Ctrl-C why the program has not ended yet, and how to end it."""
-    from actors._core._idle._work import describe_work
+    from actors._model.core._idle._work import describe_work
 
     work = describe_work(core_of(system))
     waiting = f"Waiting at most {core_of(system).within_:g} s for the accepted work" + (f": {work}" if work else "")

@@ -10,19 +10,19 @@ from typing import TYPE_CHECKING, Final, TypeVar, overload
 
 from trio.lowlevel import in_trio_task
 
-from actors._core._current import current_cell
-from actors._core._deferred import take_inline_ask
-from actors._core._inline import PENDING, run_inline
-from actors._core._internals import queue_of
-from actors._core._ref import Ref
-from actors._core._reply import check_timeout
-from actors._mailbox._envelopes import INLINE
+from actors._model.core._current import current_cell
+from actors._model.core._deferred import take_inline_ask
+from actors._model.core._inline import PENDING, run_inline
+from actors._model.core._internals import queue_of
+from actors._model.core._ref import Ref
+from actors._model.core._reply import check_timeout
+from actors._model.mailbox._envelopes import INLINE
 
 from ._stepped_ask import SteppedAsk
 from ._to_trio import call
 
 if TYPE_CHECKING:
-    from actors._core._message import Asked
+    from actors._model.core._message import Asked
     from actors.entities import EntityRef
 
 M = TypeVar("M")

@@ -13,11 +13,11 @@ import trio
 from trio.lowlevel import RunVar
 
 from actors import aio
-from actors._core._internals import queue_of
-from actors._core._methods._ref_errors import explain_calls_on, explains_calls
-from actors._core._raises import declared_for, log_unreceived
-from actors._core._ref import Ref
 from actors._errors import SystemStopped
+from actors._model.core._internals import queue_of
+from actors._model.core._methods._ref_errors import explain_calls_on, explains_calls
+from actors._model.core._raises import declared_for, log_unreceived
+from actors._model.core._ref import Ref
 from lifecycle._util._environment import simulated_environment
 
 if TYPE_CHECKING:
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
     from datetime import timedelta
 
-    from actors._core._message import Asked, Exit
+    from actors._model.core._message import Asked, Exit
     from lifecycle import StopMode
 
 M_contra = TypeVar("M_contra", contravariant=True)

@@ -8,7 +8,7 @@ from typing import Any, final
 
 import sniffio
 
-from actors._core._reply import Ask, timeout_error
+from actors._model.core._reply import Ask, timeout_error
 
 
 @final

@@ -10,14 +10,20 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
+    from actors._jobs._current import JobAttempt as JobAttempt, current_job as current_job
+    from actors._jobs._info import (
+        AttemptInfo as AttemptInfo,
+        JobFailed as JobFailed,
+        JobInfo as JobInfo,
+        JobState as JobState,
+    )
+    from actors._jobs._queues import EnqueueFailed as EnqueueFailed
+    from actors._jobs._retry import Retry as Retry
+
     from ._app import App as App
-    from ._current import JobAttempt as JobAttempt, current_job as current_job
     from ._entities._job_ended import JobEnded as JobEnded
     from ._entities._topic import AppTopic as AppTopic
-    from ._info import AttemptInfo as AttemptInfo, JobFailed as JobFailed, JobInfo as JobInfo, JobState as JobState
     from ._job import Job as Job, JobCall as JobCall
-    from ._queues import EnqueueFailed as EnqueueFailed
-    from ._retry import Retry as Retry
     from ._tester import JobTester as JobTester
 else:
     from lifecycle._util._lazy import export_lazily

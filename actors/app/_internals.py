@@ -14,9 +14,9 @@ if TYPE_CHECKING:
     from contextlib import AbstractAsyncContextManager
 
     from actors import System
+    from actors._jobs.client._route import Route
 
     from ._app import App
-    from ._client._route import Route
 
 
 def route_of(app: App) -> Route:

@@ -12,7 +12,7 @@ from django.core import checks
 from django.core.exceptions import ImproperlyConfigured
 from django.utils import timezone
 
-from actors.app._info import job_info, stored_id
+from actors._jobs._info import job_info, stored_id
 from actors.app._internals import route_of
 from transport.wire._values import check_size
 

@@ -15,7 +15,7 @@ from urllib.parse import parse_qs, quote, urlencode, urlsplit
 
 from django.db import DatabaseError, connections
 
-from leases.postgres._logins import LOGINS
+from leases._sql.postgres._logins import LOGINS
 
 from ._sqlite_store import sqlite_url
 

@@ -15,15 +15,15 @@ from typing import TYPE_CHECKING, Final
 import trio
 from django.db import DEFAULT_DB_ALIAS, connections
 
-from actors._job_table._open import open_job_store
-from actors.app._framework import Framework
+from actors._jobs._framework import Framework
+from actors._jobs.table._open import open_job_store
 from leases import LeasesError, open_store
 from lifecycle._util._logs import get_logger
 
 from ._sqlite_store import database_file, store_path_for
 
 if TYPE_CHECKING:
-    from actors._job_table._protocol import JobStore
+    from actors._jobs.table._protocol import JobStore
 
 RELEASE_DEPTH: Final = 3
 """The most levels by which a release's folder can be above the link."""

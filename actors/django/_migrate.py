@@ -12,8 +12,8 @@ from django.core.management import CommandError
 from django.db import DEFAULT_DB_ALIAS
 
 from actors import cli
+from actors._jobs.registry._imports import APPS
 from actors.app._internals import required_partitions, route_of
-from actors.app._registry._imports import APPS
 from lifecycle._util._parse import environment_variable, is_postgres_url
 
 from ._databases import is_same_database, store_of

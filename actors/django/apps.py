@@ -16,7 +16,7 @@ class TenureConfig(AppConfig):
 
     def import_models(self) -> None:
         """Install the defaults before any application's `ready` can use an app."""
-        from actors.app._framework import Framework
+        from actors._jobs._framework import Framework
 
         from ._framework import Django
 

@@ -10,13 +10,13 @@ from typing import TYPE_CHECKING
 
 from trio.lowlevel import current_task, in_trio_task
 
-from actors._core._current import current_cell
-from actors._core._deadlock import must_await
+from actors._model.core._current import current_cell
+from actors._model.core._deadlock import must_await
 
 from ._runtime._activation import EntityActor
 
 if TYPE_CHECKING:
-    from actors._core._cell import Cell
+    from actors._model.core._cell import Cell
 
     from ._runtime._activation import Activation
 

@@ -9,13 +9,13 @@ from typing import TYPE_CHECKING, Any, Generic, NoReturn, TypeVar, final
 
 import trio
 
-from actors._core._current import current_cell
-from actors._core._deadlock import TrackedWait
-from actors._core._methods._ref_errors import missing_attribute
-from actors._core._reply import check_timeout
 from actors._errors import ActorStopped, AskCycle, WrongThread
-from actors._job_table._ends import EndMessage, Recipient
-from actors._telemetry._tracing import TracedMessage
+from actors._jobs.table._ends import EndMessage, Recipient
+from actors._model.core._current import current_cell
+from actors._model.core._deadlock import TrackedWait
+from actors._model.core._methods._ref_errors import missing_attribute
+from actors._model.core._reply import check_timeout
+from actors._model.telemetry._tracing import TracedMessage
 from actors.node import DeliveryUnknown
 
 from ._call_chain import waiting_turn
@@ -39,9 +39,9 @@ from ._stores._protocol import IMMEDIATELY
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 
-    from actors._core._cell import Cell
-    from actors._core._message import Asked
-    from actors._telemetry._tracing import Tracer
+    from actors._model.core._cell import Cell
+    from actors._model.core._message import Asked
+    from actors._model.telemetry._tracing import Tracer
 
     from ._entity import Entity
     from ._entity_type import EntityType, MessageType

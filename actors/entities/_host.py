@@ -7,12 +7,12 @@ from typing import TYPE_CHECKING, ClassVar, Final, Never, final
 
 import trio
 
-from actors._core._actor import Actor
-from actors._core._internals import cell_of
 from actors._errors import ActorStopped
-from actors._stopping._infrastructure import wait_for_other_actors
-from actors._stopping._ranks import StopRank
-from actors._supervision._policy import one_for_one
+from actors._model.core._actor import Actor
+from actors._model.core._internals import cell_of
+from actors._model.stopping._infrastructure import wait_for_other_actors
+from actors._model.stopping._ranks import StopRank
+from actors._model.supervision._policy import one_for_one
 from lifecycle import leaves
 
 from ._hosts._gateway import Gateway
@@ -30,9 +30,9 @@ from ._runtime._partitions import PartitionTable
 if TYPE_CHECKING:
     from collections.abc import Collection
 
-    from actors._core._inbox import Inbox
-    from actors._core._message import Exit
-    from actors._core._ref import AnyRef
+    from actors._model.core._inbox import Inbox
+    from actors._model.core._message import Exit
+    from actors._model.core._ref import AnyRef
     from actors.node import Cluster
 
     from ._runtime._context import EntityContext

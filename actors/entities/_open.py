@@ -9,12 +9,12 @@ from typing import TYPE_CHECKING, Any, Final
 import attrs
 import trio
 
-from actors._core._internals import core_of
 from actors._errors import InvalidSetting, StartFailed
-from actors._stopping._slow_stop import internal_stop
-from actors._supervision._backoff import Backoff
-from actors._supervision._child import Child
-from actors._supervision._policy import one_for_one
+from actors._model.core._internals import core_of
+from actors._model.stopping._slow_stop import internal_stop
+from actors._model.supervision._backoff import Backoff
+from actors._model.supervision._child import Child
+from actors._model.supervision._policy import one_for_one
 from leases import StoreError
 from lifecycle import leaves
 from lifecycle._metrics._discovery import observed
@@ -32,8 +32,8 @@ from ._stores._open import admin_url, open_entity_store
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable, Iterable, Mapping, Sequence
 
-    from actors._core._system import System
-    from actors._supervision._handle import Supervision
+    from actors._model.core._system import System
+    from actors._model.supervision._handle import Supervision
     from actors.mq import Producer
     from actors.node import Cluster
 

@@ -13,7 +13,7 @@ from ._streams import STREAM_ERRORS, as_tls
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from actors._core._cell import Cell
+    from actors._model.core._cell import Cell
 
     from ._capacity import Slot
     from ._client import ServerParts

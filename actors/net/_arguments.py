@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING, Any, Final, TypeGuard, cast
 
 import trio
 
-from actors._core._actor import Actor, is_actor
-from actors._core._body import mailbox_of, takes_inbox
-from actors._core._system import System
 from actors._errors import InvalidSetting
+from actors._model.core._actor import Actor, is_actor
+from actors._model.core._body import mailbox_of, takes_inbox
+from actors._model.core._system import System
 from lifecycle._util._callables import call_target, name_of, own_signature
 from lifecycle._util._validation import is_integer
 
@@ -20,7 +20,7 @@ from ._mailbox import check_mailbox
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from actors._mailbox._settings import Mailbox
+    from actors._model.mailbox._settings import Mailbox
 
     from ._admission import Handshake
     from ._limits import Limits

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
     import trio
 
-    from actors._core._cell import Cell
+    from actors._model.core._cell import Cell
 
     from ._connection import Connection
     from ._limits import Limits

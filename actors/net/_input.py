@@ -23,13 +23,13 @@ from typing import TYPE_CHECKING, Any, ClassVar, final
 import attrs
 import trio
 
-from actors._core._current import CURRENT
-from actors._core._message import Request
 from actors._errors import ActorCrashed, ActorError, MessageDropped, MessageRefused
+from actors._model.core._current import CURRENT
+from actors._model.core._message import Request
 from lifecycle._util._error_observers import report_caught
 
 if TYPE_CHECKING:
-    from actors._core._cell import Cell
+    from actors._model.core._cell import Cell
 
     from ._connection import Connection
     from ._limits import Limits

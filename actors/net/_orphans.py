@@ -19,9 +19,9 @@ from ._timeouts import RECHECK_DELAY
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from actors._core._cell import Cell
-    from actors._core._reply import Ask
-    from actors._core._timer_queue import TimerEntry
+    from actors._model.core._cell import Cell
+    from actors._model.core._reply import Ask
+    from actors._model.core._timer_queue import TimerEntry
 
 
 @final

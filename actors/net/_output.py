@@ -19,7 +19,7 @@ import trio
 from lifecycle._util._direct_socket import DirectSocket
 
 if TYPE_CHECKING:
-    from actors._mailbox._queue import MessageQueue
+    from actors._model.mailbox._queue import MessageQueue
 
     from ._timeouts import Timeouts
 

@@ -16,10 +16,10 @@ PACKAGES: Final = ("actors", "lifecycle")
 
 MODULES: Final = (
     "_tenure.packages",
-    "actors._core._idle._wait",
-    "actors._core._trace_hooks",
-    "actors._mailbox._budgeted",
-    "actors._mailbox._traced",
+    "actors._model.core._idle._wait",
+    "actors._model.core._trace_hooks",
+    "actors._model.mailbox._budgeted",
+    "actors._model.mailbox._traced",
     "decimal",
     "lifecycle._report._json",
     "lifecycle._report._render",

@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Final, final
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from actors._core._system_core import SystemCore
-    from actors._core._timer_queue import TimerEntry
+    from actors._model.core._system_core import SystemCore
+    from actors._model.core._timer_queue import TimerEntry
 
     from ._limits import Limits
 

@@ -30,7 +30,7 @@ from ._text import MAX_TEXT, WHOLE_TEXT
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from actors._core._system import System
+    from actors._model.core._system import System
     from actors.entities._admin._session import Selection
     from transport import HttpRequest, HttpResponse
 

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias, final
 import attrs
 
 if TYPE_CHECKING:
-    from actors._core._cell import Cell
+    from actors._model.core._cell import Cell
 
     from ._tree_index import FlatTree
 

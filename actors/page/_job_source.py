@@ -1,6 +1,6 @@
 """What the dashboard reads from an app and asks of it, as protocols, so that this package need not import `App`.
 
-`actors.app._monitor` implements and documents them under the same names. A `status` argument must have come from the
+`actors._jobs.monitor` implements and documents them under the same names. A `status` argument must have come from the
 same monitor.
 """
 
@@ -13,8 +13,8 @@ if TYPE_CHECKING:
 
     from prometheus_client import Metric
 
-    from actors._job_table._control import Action, JobState, Position, QueueOverview
-    from actors._job_table._values import AttemptRecord
+    from actors._jobs.table._control import Action, JobState, Position, QueueOverview
+    from actors._jobs.table._values import AttemptRecord
 
 
 class JobMonitor(Protocol):

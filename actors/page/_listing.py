@@ -8,7 +8,7 @@ from urllib.parse import parse_qsl
 
 import attrs
 
-from actors._core._inspection import restarts_of
+from actors._model.core._inspection import restarts_of
 
 from ._answers import Refused
 from ._rows import row_of
@@ -17,7 +17,7 @@ from ._tree_index import YieldTimer
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
-    from actors._core._cell import Cell
+    from actors._model.core._cell import Cell
 
     from ._presenter import Presenter
     from ._rates import Rates

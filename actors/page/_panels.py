@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final, final
 import attrs
 import trio
 
-from actors._core._internals import core_of
+from actors._model.core._internals import core_of
 from lifecycle import MetricsUnavailable, Schedule
 
 from ._cached_read import CachedRead
@@ -32,8 +32,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from actors import System
-    from actors._core._cell import Cell
-    from actors._supervision._leader import Candidate, Holder
+    from actors._model.core._cell import Cell
+    from actors._model.supervision._leader import Candidate, Holder
     from actors.mq import ChannelClient
     from leases import LeaseManager
     from lifecycle import Schedules, ServiceLifecycle

@@ -14,17 +14,17 @@ from weakref import WeakKeyDictionary
 import attrs
 import msgspec
 
-from actors._core._cell import Cell
-from actors._core._ended import EndedCell
-from actors._core._inspection import awaits_replacement, body_name
-from actors._core._internals import core_of
+from actors._model.core._cell import Cell
+from actors._model.core._ended import EndedCell
+from actors._model.core._inspection import awaits_replacement, body_name
+from actors._model.core._internals import core_of
 from lifecycle._util._text import printable
 
 from ._text import MAX_TEXT, REDACTED, PublicText, public_path
 from ._tree_index import YieldTimer, filter_text
 
 if TYPE_CHECKING:
-    from actors._core._system import System
+    from actors._model.core._system import System
 
     from ._tree_index import FlatTree
 

@@ -11,13 +11,13 @@ from typing import TYPE_CHECKING, Final, NamedTuple, final
 
 import trio
 
-from actors._core._internals import core_of
+from actors._model.core._internals import core_of
 from lifecycle._util._environment import id_random
 
 from ._tree_index import YieldTimer
 
 if TYPE_CHECKING:
-    from actors._core._system import System
+    from actors._model.core._system import System
 
     from ._tree_index import FlatTree
 

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 import trio
 
-from actors._core._inspection import cells_of, dump_actor, restarts_of
-from actors._mailbox._envelopes import SystemEnvelope
+from actors._model.core._inspection import cells_of, dump_actor, restarts_of
+from actors._model.mailbox._envelopes import SystemEnvelope
 from lifecycle._util._struct import Struct
 
 from ._text import public, public_path
@@ -17,8 +17,8 @@ from ._text import public, public_path
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
-    from actors._core._cell import Cell
-    from actors._telemetry._dump import ActorDump
+    from actors._model.core._cell import Cell
+    from actors._model.telemetry._dump import ActorDump
     from lifecycle import Budget
 
 MAX_LISTED: Final = 200

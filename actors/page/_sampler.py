@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, final
 import attrs
 import trio
 
-from actors._core._internals import core_of
+from actors._model.core._internals import core_of
 
 from ._history import ActorHistory, SampleBuffer
 from ._tree_index import FlatTree, TreeIndex, YieldTimer
@@ -20,8 +20,8 @@ from ._tree_index import FlatTree, TreeIndex, YieldTimer
 if TYPE_CHECKING:
     from collections.abc import Generator
 
-    from actors._core._cell import Cell
-    from actors._core._system import System
+    from actors._model.core._cell import Cell
+    from actors._model.core._system import System
 
     from ._history import Sample
     from ._subtrees import SubtreeSums

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from actors._core._inspection import awaits_replacement, restarts_of
+from actors._model.core._inspection import awaits_replacement, restarts_of
 from lifecycle._util._struct import Struct
 
 from ._rows import row_of
@@ -12,8 +12,8 @@ from ._text import public
 from ._tree_index import YieldTimer
 
 if TYPE_CHECKING:
-    from actors._core._cell import Cell
-    from actors._core._recovery import CrashSummary
+    from actors._model.core._cell import Cell
+    from actors._model.core._recovery import CrashSummary
 
     from ._sampler import TreeSample
 

@@ -15,7 +15,7 @@ from ._text import public
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence, Sized
 
-    from actors._supervision._leader import Candidate, Holder
+    from actors._model.supervision._leader import Candidate, Holder
     from actors.entities import EntitiesSnapshot
     from actors.mq import ChannelSnapshot
     from actors.node import NodeSnapshot

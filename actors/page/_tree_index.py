@@ -8,16 +8,16 @@ from typing import TYPE_CHECKING, Final, final
 import attrs
 import trio
 
-from actors._core._inspection import body_name, walk
-from actors._core._internals import core_of
+from actors._model.core._inspection import body_name, walk
+from actors._model.core._internals import core_of
 
 from ._discovery import classify
 from ._text import MAX_NAME, printable_path
 
 if TYPE_CHECKING:
-    from actors._core._cell import Cell
-    from actors._core._system import System
-    from actors._mailbox._queue import MessageQueue
+    from actors._model.core._cell import Cell
+    from actors._model.core._system import System
+    from actors._model.mailbox._queue import MessageQueue
 
     from ._discovery import PanelActors, PanelName, Role
 

@@ -15,9 +15,9 @@ import attrs
 import trio
 
 from actors import Actor, InvalidSetting, Lagged, MessageDropped, NotABody, Supervisor, Terminated
-from actors._core._body import takes_inbox
-from actors._core._deferred import deferred_of, sender_of
-from actors._core._handlers import HandlerTable
+from actors._model.core._body import takes_inbox
+from actors._model.core._deferred import deferred_of, sender_of
+from actors._model.core._handlers import HandlerTable
 from lifecycle._util._callables import resolved
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._error_observers import report_outage
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
     from actors import Inbox
-    from actors._core._cell import Cell
+    from actors._model.core._cell import Cell
 
 Body = TypeVar("Body", bound="Callable[..., Actor[Any]] | Callable[..., Awaitable[None]]")
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final, final
 import trio
 
 from _tenure.observation import OBSERVATIONS, Observation
-from actors._core._current import CURRENT
+from actors._model.core._current import CURRENT
 from lifecycle._util._environment import simulated_environment
 from lifecycle._util._unseen_failures import UnseenFailures
 

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, ClassVar, Generic, TypeVar
 
-from actors._core._actor import Actor
+from actors._model.core._actor import Actor
 from lifecycle._metrics._discovery import observed, observer_variable
 
 if TYPE_CHECKING:
-    from actors._core._message import Exit
-    from actors._supervision._handle import Supervision
+    from actors._model.core._message import Exit
+    from actors._model.supervision._handle import Supervision
     from lifecycle import TaskHandle
 
 M_contra = TypeVar("M_contra", contravariant=True)

@@ -13,7 +13,7 @@ from importlib import import_module
 from typing import Any, Final, TypeAlias
 from urllib.parse import urlsplit
 
-from actors._job_table._control import run_blocking
+from actors._jobs.table._control import run_blocking
 from actors.app import App, Job
 from benchmarks._common._harness import CaseFailed, Sample
 from benchmarks._peers._jobs import argument

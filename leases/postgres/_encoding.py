@@ -5,10 +5,11 @@ from __future__ import annotations
 from struct import Struct
 from typing import TYPE_CHECKING, Final, NamedTuple, final
 
+from leases._sql.postgres._binary import bigint_array, bytea_array
+
 from .._store._transaction import Delete, DeletePrefix, Get, List, Put, TransactionResult
 from .._store._values import KeyValue, Page
 from . import _routines
-from ._binary import bigint_array, bytea_array
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence

@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING, Final, final
 
 import trio
 
+from leases._sql.postgres._binary import bigint, bigint_array, boolean, double
 from lifecycle._util._rate_limited_log import RateLimitedLog
 
 from .._errors import LeasesError
 from . import _routines
-from ._binary import bigint, bigint_array, boolean, double
 from ._hints import ANY_KEY
 
 if TYPE_CHECKING:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, final
 
+from leases._sql.postgres._binary import bigint, bigint_array, boolean, bytea_array
 from leases.payload._store import PayloadUsage
 
 from .._errors import LeaseNotFound, OutcomeUnknown, StoreSilent
@@ -12,7 +13,6 @@ from .._store._payload_frame import encode_frame
 from .._store._payload_validation import check_names
 from .._store._validation import check_lease_id, check_prefix
 from . import _routines
-from ._binary import bigint, bigint_array, boolean, bytea_array
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence

@@ -10,9 +10,16 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from ._listener import CHANNEL
-from ._sequences import IdentityColumn
-from ._settings import PLANNER_CLAUSE, SET_PLANNER, call_procedure, lock_timeout_domain, placeholders, write_procedure
+from leases._sql.postgres._listener import CHANNEL
+from leases._sql.postgres._sequences import IdentityColumn
+from leases._sql.postgres._settings import (
+    PLANNER_CLAUSE,
+    SET_PLANNER,
+    call_procedure,
+    lock_timeout_domain,
+    placeholders,
+    write_procedure,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from typing import Final
 
-from ._repair import Repair
+from leases._sql.postgres._repair import Repair
+from leases._sql.postgres._settings import SCHEMA_LOCK
+
 from ._routines import FORMAT, INDEXES, ROUTINES
-from ._settings import SCHEMA_LOCK
 
 HAS_SCHEMA: Final = "SELECT 1 WHERE to_regclass('tenure_store') IS NOT NULL"
 SELECT_SCHEMAS: Final = """SET LOCAL quote_all_identifiers = off;

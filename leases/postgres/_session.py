@@ -8,6 +8,10 @@ from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar, final
 
 import trio
 
+from leases._sql.postgres._binary import bigint, boolean, decode_rows
+from leases._sql.postgres._pool import ConnectionPool
+from leases._sql.postgres._repair import LOST_ROW_ADVICE
+from leases._sql.postgres._settings import script_settings
 from lifecycle._util._logs import get_logger
 from lifecycle._util._rate_limited_log import RateLimitedLog
 
@@ -23,21 +27,17 @@ from .._errors import (
     StoreUnavailable,
 )
 from . import _routines
-from ._binary import bigint, boolean, decode_rows
 from ._encoding import Reply
-from ._pool import ConnectionPool
-from ._repair import LOST_ROW_ADVICE
 from ._schema import CREATION, HAS_SCHEMA, MISSING_PRIVILEGES, REPAIR, SELECT_FORMAT, SELECT_SCHEMAS
-from ._settings import script_settings
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
 
     from psycopg.pq.abc import PGresult
 
-    from ._blocking import BlockingPool
-    from ._pool import CallKind
-    from ._url import PostgresUrl
+    from leases._sql.postgres._blocking import BlockingPool
+    from leases._sql.postgres._pool import CallKind
+    from leases._sql.postgres._url import PostgresUrl
 
 _log = get_logger("tenure.leases.postgres")
 

@@ -36,11 +36,12 @@ from typing import TYPE_CHECKING, Final, final
 
 import trio
 
+from leases._sql.postgres._binary import bigint, bytea_array
+
 from .._errors import Compacted, LeasesError, StoreClosed, WatchLost
 from .._store._validation import prefix_range
 from .._store._values import Batch, Changed, Removed
 from . import _routines
-from ._binary import bigint, bytea_array
 from ._hints import ANY_KEY, KEEP_POLLING, POLL_WINDOW, decode_hint, directory_of
 
 if TYPE_CHECKING:

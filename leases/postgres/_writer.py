@@ -12,12 +12,13 @@ from typing import TYPE_CHECKING, Final, final
 import attrs
 import trio
 
+from leases._sql.postgres._listener import CHANNEL
+
 from .._errors import LeaseNotFound, LeasesError, OutcomeUnknown, StoreClosed, StoreUnavailable
 from .._store._transaction import Put
 from . import _routines
 from ._encoding import transaction_arguments
 from ._hints import HintPolicy, changed_directories
-from ._listener import CHANNEL
 
 if TYPE_CHECKING:
     from collections.abc import Callable

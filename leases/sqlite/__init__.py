@@ -1,4 +1,7 @@
-"""The implementation of `leases.SqliteStore`, whose connections the job table and the entity store share."""
+"""The implementation of `leases.SqliteStore`, whose thread also runs the SQL of jobs and entities.
+
+Its connections are in `leases._sql.sqlite`.
+"""
 
 from __future__ import annotations
 

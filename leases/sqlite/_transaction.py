@@ -7,9 +7,9 @@ from math import inf
 from typing import TYPE_CHECKING, TypeVar
 
 from leases._errors import LeaseExists, LeaseNotFound, NewerFormat, NotAStore
+from leases._sql.sqlite import _clock
 from leases._store._values import LeaseGrant, LeaseInfo
 
-from . import _clock
 from ._keyspace import Keyspace
 from ._schema import FORMAT
 

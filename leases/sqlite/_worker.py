@@ -35,10 +35,10 @@ from sqlite3 import Error as SqliteError
 from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias
 
 from leases._errors import LeasesError
+from leases._sql.sqlite import _clock
+from leases._sql.sqlite._error_mapping import is_corrupt, is_full, is_locked, store_error
 
-from . import _clock
 from ._database import Database
-from ._error_mapping import is_corrupt, is_full, is_locked, store_error
 from ._pacing import MAX_POLL, WatchPacing
 from ._requests import GROUP_REQUESTS
 

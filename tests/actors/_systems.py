@@ -12,7 +12,7 @@ from actors import Actor, Child, Request, handles, one_for_one
 
 if TYPE_CHECKING:
     from actors import Mailbox, Ref, System
-    from actors._core._cell import Cell
+    from actors._model.core._cell import Cell
 
 
 class Crash(Exception):

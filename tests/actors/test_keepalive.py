@@ -316,7 +316,7 @@ async def test_an_actor_may_have_its_own_keepalive_below_it() -> None:
 @virtual
 async def test_keepalive_waits_for_actors_that_stop_later(monkeypatch: pytest.MonkeyPatch) -> None:
     """A supervisor's children stop one at a time, each exactly when the keepalive actor polls."""
-    monkeypatch.setattr("actors._stopping._infrastructure.SHUTDOWN_POLL_INTERVAL", 0.25)
+    monkeypatch.setattr("actors._model.stopping._infrastructure.SHUTDOWN_POLL_INTERVAL", 0.25)
     store, manager = MemoryStore(), LeaseManager()
     ends: list[str] = []
     async with small_system() as system:

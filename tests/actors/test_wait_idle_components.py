@@ -175,10 +175,10 @@ import sys, trio, actors
 
 async def main():
     async with actors.open_system() as system:
-        assert "actors._core._idle" not in sys.modules
+        assert "actors._model.core._idle" not in sys.modules
         await system.wait_idle()
 
 trio.run(main)
-assert "actors._core._idle" in sys.modules and not {"pytest", "trio.testing"} & set(sys.modules)
+assert "actors._model.core._idle" in sys.modules and not {"pytest", "trio.testing"} & set(sys.modules)
 """
     assert subprocess.run([sys.executable, "-c", program], cwd=ROOT, timeout=TIMEOUT).returncode == 0

@@ -61,7 +61,7 @@ def lint_imports(root: Path) -> subprocess.CompletedProcess[str]:
         ("actors._planted", "leases._planted"),
         ("actors.mq._planted", "actors.tubes._planted"),
         ("actors.entities._planted", "actors.app"),
-        ("actors.app._client", "actors.app._app"),
+        ("actors._jobs.client", "actors.app._app"),
     ],
 )
 def test_forbidden_import_is_detected(tmp_path: Path, importer: str, imported: str) -> None:

@@ -17,11 +17,11 @@ import attrs
 import msgspec
 import trio
 
-from actors._core._reply import check_timeout
-from actors._job_table._control import UNFINISHED_STATES
-from actors._job_table._values import NewJob
-from actors.app._client._base import CallTimedOut, async_caller
-from actors.app._framework import Framework
+from actors._jobs._framework import Framework
+from actors._jobs.client._base import CallTimedOut, async_caller
+from actors._jobs.table._control import UNFINISHED_STATES
+from actors._jobs.table._values import NewJob
+from actors._model.core._reply import check_timeout
 from actors.app._job import new_job_id
 from actors.entities import EntityRef
 from actors.entities._for_app import (
@@ -50,11 +50,11 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from datetime import timedelta
 
-    from actors._job_table._control import JobDetails, QueueOverview
-    from actors._job_table._values import WorkerRecord
-    from actors.app._client._base import Caller, Client, Command
-    from actors.app._client._route import Route
-    from actors.app._registry._definition import JobDefinition
+    from actors._jobs.client._base import Caller, Client, Command
+    from actors._jobs.client._route import Route
+    from actors._jobs.registry._definition import JobDefinition
+    from actors._jobs.table._control import JobDetails, QueueOverview
+    from actors._jobs.table._values import WorkerRecord
     from actors.entities import EntitySettings
 
 M = TypeVar("M")

@@ -19,11 +19,11 @@ import msgspec
 import trio
 
 from actors._errors import ActorError, ActorStopped
-from actors._supervision._backoff import Backoff
-from actors.app._current import current_job
-from actors.app._registry._definition import ENTITY_PREFIX, JobDefinition, Registry
-from actors.app._registry._hooks import Tracing
-from actors.app._retry import Retry
+from actors._jobs._current import current_job
+from actors._jobs._retry import Retry
+from actors._jobs.registry._definition import ENTITY_PREFIX, JobDefinition, Registry
+from actors._jobs.registry._hooks import Tracing
+from actors._model.supervision._backoff import Backoff
 from actors.entities._for_app import Response, StoredRequest, error_response, path_of, stored_name_of
 from actors.node import DeliveryUnknown, NotDelivered
 from leases import LeasesError
@@ -34,8 +34,8 @@ from ._request_blame import BlameRecords
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
+    from actors._jobs.client._route import RunningApp
     from actors._store_context import StoreContext
-    from actors.app._client._route import RunningApp
 
 CONCURRENCY: Final = 1000
 """High, because a request that waits for a busy key must not delay those of other keys."""

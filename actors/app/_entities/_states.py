@@ -12,8 +12,8 @@ from lifecycle._util._callables import name_of
 from ._on_demand_ref import describe
 
 if TYPE_CHECKING:
-    from actors.app._client._base import Client
-    from actors.app._client._route import Route
+    from actors._jobs.client._base import Client
+    from actors._jobs.client._route import Route
     from actors.entities._for_app import EntityType, KeyRange, Row
 
 

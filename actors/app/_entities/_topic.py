@@ -12,14 +12,14 @@ import msgspec
 import trio
 
 from actors._errors import InvalidSetting
-from actors.app._registry._definition import check_name
+from actors._jobs.registry._definition import check_name
 from actors.entities._for_app import MAX_KEY_BYTES, MAX_VALUE_BYTES, encode_text
 from transport.wire._values import ValueCodec, check_size
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, AsyncIterator, Callable
 
-    from actors.app._client._route import Route
+    from actors._jobs.client._route import Route
 
     from ._topic_feed import TopicFeed
 

@@ -16,8 +16,8 @@ from typing import TYPE_CHECKING, Final, NamedTuple, Never, final
 
 import trio
 
-from actors._core._inbox import Inbox
 from actors._errors import SystemStopped
+from actors._model.core._inbox import Inbox
 from actors._store_retry import CallRetry
 from actors.entities._for_app import decode_text
 from leases import Changed, LeasesError
@@ -28,8 +28,8 @@ from ._topic_relay import batch_key, decode_batch
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from actors.app._client._route import RunningApp
-    from actors.app._registry._definition import Registry
+    from actors._jobs.client._route import RunningApp
+    from actors._jobs.registry._definition import Registry
     from leases import Change, KeyValue, WatchStream
 
     from ._topic import Subscriber

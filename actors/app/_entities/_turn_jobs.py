@@ -8,17 +8,17 @@ import msgspec
 import trio
 
 from actors._errors import ActorError
-from actors._job_table._control import START
-from actors.app._queues import JobRequest
+from actors._jobs._queues import JobRequest
+from actors._jobs.table._control import START
 from leases import LeasesError
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from actors._job_table._protocol import JobStore
-    from actors._job_table._values import NewJob
-    from actors.app._registry._definition import JobDefinition, Registry
-    from actors.app._table._enqueuer import Enqueuer
+    from actors._jobs.registry._definition import JobDefinition, Registry
+    from actors._jobs.table._protocol import JobStore
+    from actors._jobs.table._values import NewJob
+    from actors._jobs.worker._enqueuer import Enqueuer
 
 OUTBOX_FORMATS: Final = (1, 2)
 """A job of format 2 can have a lock key and an entity."""

@@ -23,8 +23,8 @@ from typing import TYPE_CHECKING, Final, TypeAlias, final
 import attrs
 import trio
 
-from actors._core._internals import core_of
 from actors._errors import SystemStopped
+from actors._model.core._internals import core_of
 from actors.aio._bridge import LOOP_BORROWER
 
 from ._asyncio_loops import explain_other_loop
@@ -35,11 +35,11 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable
     from contextlib import AbstractAsyncContextManager
 
-    from actors._job_table._ends import EndMessage
-    from actors._job_table._manual import ManualStore
-    from actors._job_table._protocol import JobStore
-    from actors.app._client._route import Route, RunningApp
-    from actors.app._settings import AppSettings
+    from actors._jobs._settings import AppSettings
+    from actors._jobs.client._route import Route, RunningApp
+    from actors._jobs.table._ends import EndMessage
+    from actors._jobs.table._manual import ManualStore
+    from actors._jobs.table._protocol import JobStore
     from actors.entities import Entities, MemoryEntityStore
 
     from ._asyncio_loops import AsyncioLoops

@@ -35,7 +35,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar, cast, final
 
 import trio
 
-from actors.app._attempt._django_connections import django_connections
+from actors._jobs.attempt._django_connections import django_connections
 from lifecycle._util._error_observers import report_outage
 from lifecycle._util._exception_tree import related_errors
 from lifecycle._util._text import error_text
@@ -48,7 +48,7 @@ from ._test_clients import open_portal
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator
 
-    from actors.app._registry._definition import Registry
+    from actors._jobs.registry._definition import Registry
 
 T = TypeVar("T")
 

@@ -16,22 +16,22 @@ from typing import TYPE_CHECKING, Final, final
 
 import trio
 
-from actors._job_table._values import Failure, Settlement
-from actors._workers._handler import JobHandler, timeout_error
-from actors._workers._outage import MAX_INTERVAL
-from actors._workers._process import Attempt
-from actors.app._attempt._attempts import (
+from actors._jobs._framework import Framework
+from actors._jobs._retry import is_retry
+from actors._jobs.attempt._attempts import (
     announcement_for,
     flag_cancelled,
     job_handler,
     prepare,
     stored_call,
 )
-from actors.app._attempt._django_connections import django_connections
-from actors.app._attempt._outcome import decide, may_be_outage, settlement_of
-from actors.app._children._interruption import Interruption
-from actors.app._framework import Framework
-from actors.app._retry import is_retry
+from actors._jobs.attempt._django_connections import django_connections
+from actors._jobs.attempt._outcome import decide, may_be_outage, settlement_of
+from actors._jobs.children._interruption import Interruption
+from actors._jobs.table._values import Failure, Settlement
+from actors._workers._handler import JobHandler, timeout_error
+from actors._workers._outage import MAX_INTERVAL
+from actors._workers._process import Attempt
 from lifecycle._util._fresh_context import fresh_context
 
 from ._asyncio_loops import explain_other_loop
@@ -42,8 +42,8 @@ if TYPE_CHECKING:
     from random import Random
     from types import FrameType
 
-    from actors._job_table._values import ClaimedJob
-    from actors.app._registry._definition import JobDefinition
+    from actors._jobs.registry._definition import JobDefinition
+    from actors._jobs.table._values import ClaimedJob
 
     from ._apps import BlockApps
 

@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final, TypeVar, cast, final
 
 import trio
 
-from actors._core._current import current_cell
-from actors.app._client._base import Caller
-from actors.app._client._on_demand import ManualClient
-from actors.app._client._route import Override
+from actors._jobs.client._base import Caller
+from actors._jobs.client._on_demand import ManualClient
+from actors._jobs.client._route import Override
+from actors._model.core._current import current_cell
 
 from ._process_clock import real_monotonic
 
@@ -21,13 +21,13 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Generator, Sequence
     from concurrent.futures import Executor, Future
 
-    from actors._job_table._manual import ManualStore
-    from actors._job_table._values import Inserted, NewJob
-    from actors.app._client._base import Command
-    from actors.app._client._route import RunningApp
-    from actors.app._queues import JobRequest
-    from actors.app._registry._definition import Registry
-    from actors.app._settings import AppSettings
+    from actors._jobs._queues import JobRequest
+    from actors._jobs._settings import AppSettings
+    from actors._jobs.client._base import Command
+    from actors._jobs.client._route import RunningApp
+    from actors._jobs.registry._definition import Registry
+    from actors._jobs.table._manual import ManualStore
+    from actors._jobs.table._values import Inserted, NewJob
 
     from ._apps import BlockApps
     from ._runner import Runner

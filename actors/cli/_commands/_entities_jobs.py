@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING
 
 import trio
 
+from actors._jobs._store import open_app_store
+from actors._jobs.monitor import JobBrowser, JobMonitor
 from actors.app._internals import route_of
-from actors.app._monitor import JobBrowser, JobMonitor
-from actors.app._store import open_app_store
 from leases import LeasesError
 
 if TYPE_CHECKING:

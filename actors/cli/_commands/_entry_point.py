@@ -25,9 +25,9 @@ if TYPE_CHECKING:
     from types import ModuleType
 
     from actors import System, Tracer
+    from actors._jobs.registry._definition import Registry
     from actors.aio import AdminApp
     from actors.app import App
-    from actors.app._registry._definition import Registry
 
 SIGNATURE_HINT = "expected an `async def` that takes a `System` or a `ServiceContext`"
 
@@ -213,7 +213,7 @@ def log_start(app: App, jobs: str | None, *, is_new: bool, has_log_level: bool) 
         is_new: Whether the store has just been created.
         has_log_level: Whether the command was given a log level, which alone can suppress the line.
     """
-    from actors.app._framework import Framework
+    from actors._jobs._framework import Framework
     from actors.app._internals import route_of, selected_jobs
 
     store = describe_store(route_of(app).configured_url())

@@ -70,7 +70,7 @@ def run(arguments: list[str]) -> int:
 
     from actors import ActorError, InvalidSetting
     from actors._existing_store import missing_store
-    from actors.app._framework import Framework
+    from actors._jobs._framework import Framework
     from actors.app._internals import route_of
     from leases import LeaseContractViolation, LeasesError
 

@@ -7,16 +7,16 @@ from collections import Counter
 from difflib import get_close_matches
 from typing import TYPE_CHECKING, Final, final
 
-from actors._job_table._control import JOB_STATES
-from actors.app._info import stored_id
-from actors.app._internals import route_of
-from actors.app._monitor import (
+from actors._jobs._info import stored_id
+from actors._jobs.monitor import (
     JobBrowser,
     JobMonitor,
     JobSelection,
     JobStatus,
     NotChanged,
 )
+from actors._jobs.table._control import JOB_STATES
+from actors.app._internals import route_of
 from actors.cli._format import printable
 from actors.cli._help import UsageError, fail
 
@@ -24,8 +24,8 @@ from ._jobs_command import JobsCommand, Progress, state_word
 from ._jobs_text import counted
 
 if TYPE_CHECKING:
-    from actors._job_table._control import Action, JobState
-    from actors.app._monitor import Changed
+    from actors._jobs.monitor import Changed
+    from actors._jobs.table._control import Action, JobState
 
 _MIN_PROGRESS: Final = 1000
 """An action on more jobs shows its progress."""

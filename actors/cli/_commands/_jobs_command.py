@@ -11,16 +11,16 @@ from typing import TYPE_CHECKING, Final, final
 
 import attrs
 
-from actors.app._framework import Framework
-from actors.app._internals import route_of
-from actors.app._monitor import (
+from actors._jobs._framework import Framework
+from actors._jobs._store import open_app_store
+from actors._jobs.monitor import (
     JobBrowser,
     JobMonitor,
     JobSelection,
     JobStatus,
     JobView,
 )
-from actors.app._store import open_app_store
+from actors.app._internals import route_of
 from actors.cli._format import printable
 from actors.cli._help import UsageError
 from lifecycle._util._redact import redact
@@ -30,7 +30,7 @@ from ._jobs_text import counted
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from actors._job_table._control import JobState
+    from actors._jobs.table._control import JobState
     from actors.app import App
 
 _SPELLINGS: Final = {"canceled": "cancelled"}

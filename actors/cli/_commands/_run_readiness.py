@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 import trio
 
 from actors import System
-from actors._core._slow_start import SLOW_START
+from actors._model.core._slow_start import SLOW_START
 from lifecycle._util._callables import layers, name_of, signature_of
 from lifecycle._util._logs import get_logger
 

@@ -50,7 +50,7 @@ def describe_store(url: str) -> str:
     """Return a valid URL without its credentials, and with an absolute path if it names a file."""
     url = normalize_url(url)
     if backend_of(url) == "sqlite":
-        from leases.sqlite._url import SqliteUrl
+        from leases._sql.sqlite._url import SqliteUrl
 
         url = f"sqlite:{SqliteUrl.parse(url).path}"
     return redact(url)

@@ -9,10 +9,10 @@ from weakref import WeakSet
 
 import trio
 
-from actors._core._actor import Actor
-from actors._core._deferred import deferred_of
-from actors._core._handlers import handles
-from actors._core._trace_hooks import trace_of
+from actors._model.core._actor import Actor
+from actors._model.core._deferred import deferred_of
+from actors._model.core._handlers import handles
+from actors._model.core._trace_hooks import trace_of
 from actors.entities._errors import TooManyRequests, path_of
 from actors.entities._partition_map import partition_of
 from actors.entities._runtime._call import Call
@@ -25,7 +25,7 @@ from ._protocol import AtStake, Invoke, MessagesDue, PartitionsMoved, Response, 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from actors._core._reply import Ask, DeferredReply
+    from actors._model.core._reply import Ask, DeferredReply
     from actors.entities._runtime._activations import ActivationTable
     from actors.entities._runtime._call import Result
 

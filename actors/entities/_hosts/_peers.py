@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING, Any, Final, cast, final
 
 import trio
 
-from actors._core._actor import Actor
-from actors._core._internals import cell_of, queue_of
-from actors._core._reply import Ask
 from actors._errors import ActorError
+from actors._model.core._actor import Actor
+from actors._model.core._internals import cell_of, queue_of
+from actors._model.core._reply import Ask
 from actors.entities._errors import path_of
 from actors.entities._partition_map import GENERATED_ID_PREFIX
 from actors.node import NotDelivered, NotSerializable
@@ -21,8 +21,8 @@ from ._protocol import AtStake, Invoke, MessagesDue, PartitionsMoved, Response, 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
 
-    from actors._core._cell import Cell
-    from actors._core._ref import Ref
+    from actors._model.core._cell import Cell
+    from actors._model.core._ref import Ref
     from actors.entities._runtime._activations import ActivationTable
     from actors.entities._runtime._call import Call, Destination, Result
     from actors.entities._runtime._context import EntityContext

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Final
 import attrs
 import trio
 
-from actors._core._current import current_cell
-from actors._core._message import Request
 from actors._errors import MailboxFull, MessageRefused
+from actors._model.core._current import current_cell
+from actors._model.core._message import Request
 from actors.entities._errors import InvalidState, OwnersLost, TooManyRequests, TurnFailed, owners_lost, path_of
 from actors.node import DeliveryUnknown, NotDelivered, RemoteFailure
 from actors.node._remoting._error_codec import remote_failure

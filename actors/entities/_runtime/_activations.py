@@ -11,7 +11,7 @@ from urllib.parse import quote
 import trio
 
 from actors._errors import ActorStopped, SystemStopped
-from actors._supervision._child import Child
+from actors._model.supervision._child import Child
 from actors.entities._errors import TooManyRequests, path_of
 from lifecycle._util._fresh_context import template_context
 
@@ -21,9 +21,9 @@ from ._replies import RequestIndex
 from ._wakeup import Wakeup
 
 if TYPE_CHECKING:
-    from actors._core._cell import Cell
-    from actors._supervision._child import AnyChild
-    from actors._supervision._handle import Supervision
+    from actors._model.core._cell import Cell
+    from actors._model.supervision._child import AnyChild
+    from actors._model.supervision._handle import Supervision
     from actors.entities._stores._protocol import EntityId
 
     from ._call import Call

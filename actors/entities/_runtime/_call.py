@@ -10,8 +10,8 @@ from lifecycle._util._struct import Struct
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from actors._core._cell import Cell
-    from actors._telemetry._tracing import TracedMessage
+    from actors._model.core._cell import Cell
+    from actors._model.telemetry._tracing import TracedMessage
     from actors.entities._stores._protocol import EntityId, StoredMessage
 
 Result: TypeAlias = bytes | Exception

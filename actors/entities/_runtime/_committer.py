@@ -51,7 +51,7 @@ from ._wakeup import Wakeup
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from actors._job_table._values import NewJob
+    from actors._jobs.table._values import NewJob
     from actors.entities._stores._protocol import StoredMessage, StoredReply, StoredState
 
     from ._activation import Activation

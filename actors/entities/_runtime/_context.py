@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Final, final
 import attrs
 import trio
 
-from actors._core._internals import core_of
 from actors._errors import InvalidSetting
+from actors._model.core._internals import core_of
 from actors.entities._errors import store_problem
 from actors.entities._partition_map import CHANNEL_PREFIX, partitions_of
 from actors.entities._snapshot import EntitiesSnapshot, EntityTypeSnapshot
@@ -24,8 +24,8 @@ from ._backpressure import RelayBackpressure
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 
-    from actors._core._system import System
-    from actors._core._system_core import SystemCore
+    from actors._model.core._system import System
+    from actors._model.core._system_core import SystemCore
     from actors.entities._app_services import AppServices, Bridge, Clock, JobTable, Relay
     from actors.entities._entities import Entities
     from actors.entities._entity_type import EntityType

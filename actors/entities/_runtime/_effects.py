@@ -5,9 +5,9 @@ from __future__ import annotations
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Final
 
-from actors._core._timer_queue import check_delay, check_period
 from actors._errors import InvalidSetting
-from actors._job_table._ends import MESSAGE_TYPE as JOB_ENDED, Recipient
+from actors._jobs.table._ends import MESSAGE_TYPE as JOB_ENDED, Recipient
+from actors._model.core._timer_queue import check_delay, check_period
 from actors.entities._partition_map import (
     CHANNEL_PREFIX,
     MAX_KEY_BYTES,
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
     from datetime import timedelta
 
-    from actors._job_table._values import NewJob
+    from actors._jobs.table._values import NewJob
     from actors.entities._app_services import RegisteredJob, RegisteredTopic
     from actors.entities._entity_type import EntityType
     from actors.mq import Payload

@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING, Final, TypeAlias, final
 import trio
 from trio.lowlevel import Abort, current_task, reschedule, wait_task_rescheduled
 
-from actors._core._current import current_cell
-from actors._core._timer_queue import TimerEntry
 from actors._errors import ActorStopped, MailboxFull
+from actors._model.core._current import current_cell
+from actors._model.core._timer_queue import TimerEntry
 from actors.entities._errors import TooManyRequests, path_of, rejected_by_store
 from actors.node import DeliveryUnknown, NotDelivered
 from lifecycle._util._backoff import backoff_delay
@@ -22,7 +22,7 @@ from lifecycle._util._struct import Struct
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from actors._core._deadlock import Edge
+    from actors._model.core._deadlock import Edge
     from actors.entities._stores._protocol import EntityId
 
     from ._call import Call, Destination, Result

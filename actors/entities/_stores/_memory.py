@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, TypeVar, TypeVarTuple, final
 
 import trio
 
-from actors._job_table._ends import MESSAGE_TYPE as JOB_ENDED, EndMessage
+from actors._jobs.table._ends import MESSAGE_TYPE as JOB_ENDED, EndMessage
 from leases import OutcomeUnknown, ServerError, StoreClosed, StoreUnavailable
 from lifecycle._util._struct import replace
 

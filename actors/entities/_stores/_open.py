@@ -65,7 +65,7 @@ def admin_url(where: str | MemoryEntityStore) -> str | None:
         return None
     if entity_backend_of(where) == "postgres":
         return where
-    from leases.sqlite._url import SqliteUrl
+    from leases._sql.sqlite._url import SqliteUrl
 
     url = SqliteUrl.parse(where)
     return f"sqlite:{url.path}?timeout={url.timeout:f}"

@@ -10,8 +10,8 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, TypeAlias, cast
 
-from leases.postgres._binary import decode_rows
-from leases.postgres._settings import SET_PLANNER
+from leases._sql.postgres._binary import decode_rows
+from leases._sql.postgres._settings import SET_PLANNER
 from lifecycle._util._parse import is_postgres_url
 from lifecycle._util._struct import Struct
 
@@ -22,10 +22,10 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
     from sqlite3 import Connection
 
-    from actors._job_table._blocking import BlockingStore
-    from actors._job_table._postgres._blocking import BlockingPostgres
-    from actors._job_table._sqlite._blocking import BlockingSqlite
-    from actors._job_table._sqlite._transaction import JobTransaction
+    from actors._jobs.table._blocking import BlockingStore
+    from actors._jobs.table._postgres._blocking import BlockingPostgres
+    from actors._jobs.table._sqlite._blocking import BlockingSqlite
+    from actors._jobs.table._sqlite._transaction import JobTransaction
 
 Row: TypeAlias = tuple[bytes, int, bytes]
 """An entity's key, and the version and the data of its state."""

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Iterable
 
     from leases import Change, CoordinationStore, KeyValue, PrefixView
-    from leases.sqlite._presence import PresenceLock
+    from leases._sql.sqlite._presence import PresenceLock
 
     from ._membership import ChannelMembership
 

@@ -12,15 +12,15 @@ from typing import TYPE_CHECKING, Any, Generic, Literal, Self, TypeVar, final
 
 import trio
 
-from actors._core._internals import cell_of
-from actors._stopping._slow_stop import internal_stop
+from actors._model.core._internals import cell_of
+from actors._model.stopping._slow_stop import internal_stop
 from actors.mq._errors import ClientClosed, CloseFailed
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Generator
     from types import TracebackType
 
-    from actors._core._ref import Ref
+    from actors._model.core._ref import Ref
 
     from ._engine import EndpointEngine
 

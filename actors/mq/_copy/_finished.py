@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING, Final
 
 import trio
 
-from actors._job_table._control import START
-from actors._job_table._values import MAX_PAGE_BYTES, WORKER_TTL, WorkerDeclaration
+from actors._jobs.table._control import START
+from actors._jobs.table._values import MAX_PAGE_BYTES, WORKER_TTL, WorkerDeclaration
 from lifecycle._util._environment import id_random
 
 from ._source import CopyFailed
@@ -15,8 +15,8 @@ from ._source import CopyFailed
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from actors._job_table._control import JobDetails
-    from actors._job_table._protocol import JobStore
+    from actors._jobs.table._control import JobDetails
+    from actors._jobs.table._protocol import JobStore
 
 _PAGE: Final = 1000
 _BEAT_INTERVAL: Final = 1.0

@@ -22,9 +22,9 @@ import attrs
 import msgspec
 import trio
 
-from actors._job_table._open import open_job_store
-from actors._job_table._transfers import imported_rows, unexported_rows
-from actors._job_table._values import UNFINISHED, WORKER_TTL, QueueDeclaration, State
+from actors._jobs.table._open import open_job_store
+from actors._jobs.table._transfers import imported_rows, unexported_rows
+from actors._jobs.table._values import UNFINISHED, WORKER_TTL, QueueDeclaration, State
 from actors.mq._channel._keys import name_key
 from actors.mq._job_queues._conversion import QUEUE_ID_BASE, copy_marker_key
 from leases import NO_LEASE, Compare, Delete, Put, RecordDamaged
@@ -36,8 +36,8 @@ from ._source import POLL_INTERVAL, CopyFailed
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
 
-    from actors._job_table._protocol import JobStore
-    from actors._job_table._values import QueueRecord, StoredJob
+    from actors._jobs.table._protocol import JobStore
+    from actors._jobs.table._values import QueueRecord, StoredJob
     from leases import CoordinationStore
 
 _PAGE: Final = 1000

@@ -175,7 +175,7 @@ async def _probe_locks(store: CoordinationStore, channels: Sequence[SourceChanne
     scheme, _, path = store.uid.partition(":")
     found: dict[int, bool] = {}
     if scheme == "sqlite":
-        from leases.sqlite._presence import hold_presence_lock
+        from leases._sql.sqlite._presence import hold_presence_lock
 
         with hold_presence_lock(path) as lock:
             for channel in channels:

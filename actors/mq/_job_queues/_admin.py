@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from actors._job_table._transfers import finish_import, sources
-from actors._job_table._values import State, StoredJob
+from actors._jobs.table._transfers import finish_import, sources
+from actors._jobs.table._values import State, StoredJob
 from actors.mq import _admin
 from actors.mq._channel._keys import DEAD, ChannelKeys
 from actors.mq._channel._settings import FIXED_SETTINGS, ChannelSettings, stated

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 import attrs
 import msgspec
 
-from actors._job_table._values import CRASH_SUFFIX, WORKER_TTL
+from actors._jobs.table._values import CRASH_SUFFIX, WORKER_TTL
 from actors.mq._channel._records import DeadLetterInfo
 from actors.mq._channel._settings import DEFAULT_DELIVERIES, FORMER_DEAD_LETTERS, MPMC, MPSC, ChannelSettings
 from actors.mq._errors import PayloadDamaged
@@ -21,7 +21,7 @@ from lifecycle._util._struct import replace
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from actors._job_table._values import QueueRecord, StoredJob
+    from actors._jobs.table._values import QueueRecord, StoredJob
     from actors.mq._payload._codec import Scalar
 
 QUEUE_ID_BASE: Final = 10**12

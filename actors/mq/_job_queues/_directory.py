@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Final, final
 
 import attrs
 
-from actors._job_table._open import open_job_store
-from actors._job_table._values import State
+from actors._jobs.table._open import open_job_store
+from actors._jobs.table._values import State
 from actors.mq._channel._keys import ChannelKeys
 from actors.mq._channel._records import Meta, read
 from actors.mq._channel._settings import ChannelSettings, stated
@@ -21,8 +21,8 @@ from ._conversion import QUEUE_ID_BASE, queue_settings, queue_snapshot
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from actors._job_table._protocol import JobStore
-    from actors._job_table._values import QueueRecord, StoredJob
+    from actors._jobs.table._protocol import JobStore
+    from actors._jobs.table._values import QueueRecord, StoredJob
     from actors.mq._stats._snapshots import ChannelSnapshot
     from leases import CoordinationStore, PayloadStore
 

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import attrs
 
-from actors._core._current import current_cell
+from actors._model.core._current import current_cell
 from actors.mq._channel._keys import DEAD, ChannelKeys
 from actors.mq._channel._limits import oldest_keys
 from actors.mq._channel._records import Batch, DeadLetterInfo, Meta, read, size_of
@@ -18,7 +18,7 @@ from lifecycle._util._contents import class_only
 from lifecycle._util._error_observers import report_job_read
 
 if TYPE_CHECKING:
-    from actors._job_table._values import StoredJob
+    from actors._jobs.table._values import StoredJob
     from actors.mq._channel._client_context import ClientContext
     from leases import KeyValue
 

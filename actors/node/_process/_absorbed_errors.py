@@ -10,7 +10,7 @@ from actors.node._remoting._error_codec import remote_failure
 from lifecycle._util._error_observers import report_caught
 
 if TYPE_CHECKING:
-    from actors._core._cell import Cell
+    from actors._model.core._cell import Cell
     from lifecycle._util._unseen_failures import UnseenFailures
 
 AbsorbedError: TypeAlias = tuple[str, str, str, str]

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from actors._core._recovery import recovery_of
+from actors._model.core._recovery import recovery_of
 from lifecycle._util._error_observers import report_caught
 from lifecycle._util._logs import get_logger
 
 if TYPE_CHECKING:
-    from actors._core._cell import Cell
+    from actors._model.core._cell import Cell
     from actors.node._errors import NotSerializable
 
 _log = get_logger("tenure.actors.node")

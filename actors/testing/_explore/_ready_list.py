@@ -11,8 +11,8 @@ import random
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, final
 
-from actors._core._current import CURRENT
-from actors._core._runner._task import run as run_actor
+from actors._model.core._current import CURRENT
+from actors._model.core._runner._task import run as run_actor
 from actors.testing._locations import task_location
 from lifecycle._util._trio_internals import find_internal, require_internals
 

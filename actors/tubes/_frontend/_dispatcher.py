@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias, final
 import trio
 from trio.lowlevel import ParkingLot, checkpoint, wait_readable
 
-from actors._core._timer_queue import TimerQueue
+from actors._model.core._timer_queue import TimerQueue
 
 from ._poller import Poller
 from ._session_task import CloseConnection
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     import socket
     from collections.abc import Callable, Sequence
 
-    from actors._core._timer_queue import TimerEntry
+    from actors._model.core._timer_queue import TimerEntry
     from actors.tubes._owner._channel import OwnerChannel
 
     from ._session_task import SessionTask, WaitReason

@@ -11,9 +11,9 @@ import attrs
 import trio
 from trio.lowlevel import wait_readable
 
-from actors._core._actor import Actor
-from actors._core._handlers import handles
-from actors._core._message import Request
+from actors._model.core._actor import Actor
+from actors._model.core._handlers import handles
+from actors._model.core._message import Request
 from actors.tubes._listen import name_of
 from lifecycle._util._accept import AcceptPolicy
 from lifecycle._util._fork import close_in_child

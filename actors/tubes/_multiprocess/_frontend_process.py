@@ -11,12 +11,12 @@ from typing import TYPE_CHECKING, ClassVar, Final, cast, final
 import attrs
 import trio
 
-from actors._core._actor import Actor
-from actors._core._handlers import handles
-from actors._core._message import Request
-from actors._supervision._backoff import Backoff
-from actors._supervision._child import Child
-from actors._supervision._policy import one_for_one
+from actors._model.core._actor import Actor
+from actors._model.core._handlers import handles
+from actors._model.core._message import Request
+from actors._model.supervision._backoff import Backoff
+from actors._model.supervision._child import Child
+from actors._model.supervision._policy import one_for_one
 from actors.tubes._frontend._frontend import Frontend
 from actors.tubes._frontend._server_state import ServerState
 

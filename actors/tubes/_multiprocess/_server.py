@@ -12,10 +12,10 @@ from typing import TYPE_CHECKING, Any, Final
 
 import trio
 
-from actors._core._handlers import handles
-from actors._supervision._backoff import Backoff
-from actors._supervision._child import Child
-from actors._supervision._policy import one_for_one
+from actors._model.core._handlers import handles
+from actors._model.supervision._backoff import Backoff
+from actors._model.supervision._child import Child
+from actors._model.supervision._policy import one_for_one
 from actors.node import in_process
 from actors.tubes._datadir._directory import open_directory
 from actors.tubes._datadir._fence import local_files
@@ -41,8 +41,8 @@ if TYPE_CHECKING:
     import socket
     from collections.abc import Sequence
 
-    from actors._core._ref import Ref
-    from actors._core._reply import DeferredReply
+    from actors._model.core._ref import Ref
+    from actors._model.core._reply import DeferredReply
     from actors.tubes._datadir._directory import DataDirectory
     from actors.tubes._datadir._ids_file import IdsFile
     from lifecycle import RunBlocking

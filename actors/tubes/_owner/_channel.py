@@ -9,13 +9,13 @@ from typing import TYPE_CHECKING, final
 import trio
 from trio.lowlevel import ParkingLot
 
-from actors._core._inline import try_ask_inline
 from actors._errors import ActorCrashed, ActorStopped
+from actors._model.core._inline import try_ask_inline
 
 from ._messages import Batch, GetStats, OwnerReply
 
 if TYPE_CHECKING:
-    from actors._core._ref import Ref
+    from actors._model.core._ref import Ref
 
     from ._messages import Envelope, SessionEvent, SessionRef
 

@@ -12,7 +12,7 @@ from .test_admin_jobs import STAFF, fail, mounted
 @pytest.fixture(autouse=True)
 def small_steps(monkeypatch):
     monkeypatch.setattr("actors.page._jobs_api.PART_TIME", 0)
-    monkeypatch.setattr("actors.app._monitor._selection.STEP", 3)
+    monkeypatch.setattr("actors._jobs.monitor._selection.STEP", 3)
 
 
 async def read(client, name, **query):

@@ -8,8 +8,8 @@ import pytest
 import trio
 
 from actors import aio
+from actors._jobs.monitor import JobMonitor
 from actors.app import App
-from actors.app._monitor import JobMonitor
 from tests._subprocess import TIMEOUT
 
 from ..page._served import write_token

@@ -18,7 +18,7 @@ from actors.testing import run_simulation
 from leases import open_store
 from tests._postgres import sql
 from tests.actors.entities._backup import assert_backup_restores
-from tests.actors.job_table._table import open_table
+from tests.actors.jobs.table._table import open_table
 
 from ._accounts import Add, Echo, Line, accounts, eventually
 from ._support import SIMULATED, start, tenure, until

@@ -13,7 +13,7 @@ from actors.app import App, JobEnded
 from actors.entities import Entity, EntitySettings
 from actors.mq import open_channels
 from actors.testing import run_simulation
-from tests.actors.job_table._table import open_table
+from tests.actors.jobs.table._table import open_table
 
 from ._accounts import Add, Ends, Line, Start, accounts, ends_of, eventually
 from ._support import SIMULATED, start, tenure, until

@@ -25,9 +25,9 @@ from actors.app import App, Retry, current_job
 from actors.entities import Entity
 from actors.tracing import OpenTelemetryTracer
 from tests._subprocess import TIMEOUT
+from tests.actors.jobs.attempt.test_around_attempt import KINDS, errors_of_failed, job_of
 
 from ._support import SIMULATED, Get, failed_jobs, until
-from .test_around_attempt import KINDS, errors_of_failed, job_of
 
 
 class Spans:

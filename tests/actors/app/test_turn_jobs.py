@@ -10,7 +10,7 @@ import pytest
 import trio
 
 from actors import Actor, ActorCrashed, Request, handles
-from actors._job_table._values import Survey
+from actors._jobs.table._values import Survey
 from actors.app import App, JobEnded
 from actors.entities import Entity
 from actors.entities._stores._memory import MemoryEntityClient
@@ -166,7 +166,7 @@ async def test_a_worker_in_another_process_need_not_poll(url, monkeypatch):
         return Survey(ready, suspect, 3600)
 
     for module in "_postgres._worker", "_sqlite._store":
-        monkeypatch.setattr(f"actors._job_table.{module}.Survey", without_polling)
+        monkeypatch.setattr(f"actors._jobs.table.{module}.Survey", without_polling)
     host, worker, runs = shop(url, jobs="none"), App("shop", url), []
 
     @worker.job

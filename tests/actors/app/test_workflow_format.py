@@ -25,7 +25,7 @@ from leases import open_store
 from tests._postgres import PostgresServer, sql
 from tests._subprocess import ROOT
 from tests.actors.entities._backup import assert_backup_restores
-from tests.actors.job_table._table import open_table
+from tests.actors.jobs.table._table import open_table
 from transport.wire._values import ValueCodec
 
 from ._accounts import Add, Line, Start, accounts, ends_of, eventually

@@ -136,5 +136,5 @@ async def test_large_actions_show_their_progress(jobs, url, capsys):
 )
 async def test_commands_for_one_job_or_page_count_nothing(jobs, url, monkeypatch, arguments):
     (id,) = await fail(jobs, (charge, "a"))
-    monkeypatch.delattr("actors._job_table._sqlite._admin.queues")
+    monkeypatch.delattr("actors._jobs.table._sqlite._admin.queues")
     await jobs(*(id if each == "ID" else each for each in arguments))

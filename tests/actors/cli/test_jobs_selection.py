@@ -222,7 +222,7 @@ async def test_a_missed_tick_runs_once_with_its_own_time(run, store, other_app, 
     if runs or time.time() > tick.timestamp():
         pytest.skip("the machine was too slow to miss the tick")
     await trio.sleep(tick.timestamp() + 1.5 - time.time())
-    monkeypatch.setattr("actors.app._monitor._status.MAX_LATENESS", 0)
+    monkeypatch.setattr("actors._jobs.monitor._status.MAX_LATENESS", 0)
     assert f"Enqueue it with: tenure jobs {OTHER} --retry nightly" in await run()
     text = await run("--retry", "nightly")
     assert ("the missed run" in text, f"--show nightly-{tick:%Y%m%dT%H%M%SZ}\n" in text) == (True, True)

@@ -8,9 +8,9 @@ import sys
 import pytest
 import trio
 
+from actors._jobs._store import AppStore
+from actors._jobs.monitor import JobMonitor
 from actors.app import App
-from actors.app._monitor import JobMonitor
-from actors.app._store import AppStore
 from leases import NO_LEASE, open_store
 from tests._polling import until
 from tests._releases import extract_release

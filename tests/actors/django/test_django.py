@@ -11,7 +11,7 @@ import pytest
 
 from actors.django._databases import postgres_url
 from actors.django._sqlite_store import sqlite_url
-from leases.postgres._url import PostgresUrl
+from leases._sql.postgres._url import PostgresUrl
 from tests._polling import wait_for
 from tests._postgres import sql
 from tests.project.tutorial_runner import marked_blocks

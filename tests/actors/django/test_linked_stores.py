@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from actors._job_table._values import State
+from actors._jobs.table._values import State
 from actors.django._linked_stores import _SOURCE, _TOKEN, _collect, _stores_beside_links
-from tests.actors.job_table._table import open_table
+from tests.actors.jobs.table._table import open_table
 
 
 def test_the_store_of_another_database_at_the_same_place_is_left_alone(tmp_path):

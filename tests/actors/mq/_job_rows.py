@@ -7,9 +7,9 @@ from contextlib import asynccontextmanager
 
 import msgspec
 
-from actors._job_table._open import open_job_store
-from actors._job_table._transfers import Marker, marker_key
-from actors._job_table._values import Failure, NewJob, Settlement, State, StoredJob, WorkerDeclaration
+from actors._jobs.table._open import open_job_store
+from actors._jobs.table._transfers import Marker, marker_key
+from actors._jobs.table._values import Failure, NewJob, Settlement, State, StoredJob, WorkerDeclaration
 from leases import NO_LEASE
 
 FAILURE = Failure(error_type="KeyError", error="KeyError: 'x'", location="shop.py:3 in work", traceback="Traceback")

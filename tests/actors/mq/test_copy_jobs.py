@@ -8,8 +8,8 @@ from itertools import count
 import pytest
 import trio
 
-from actors._job_table._open import open_job_store
-from actors._job_table._values import UNFINISHED, QueueDeclaration, Settlement, State
+from actors._jobs.table._open import open_job_store
+from actors._jobs.table._values import UNFINISHED, QueueDeclaration, Settlement, State
 from actors.mq import channels, open_channels
 from actors.mq._copy import _queues
 from actors.mq._copy._run import copy_channels, open_stores

@@ -9,10 +9,10 @@ import pytest
 import trio
 
 from actors import Child, one_for_one, open_system
-from actors._job_table._open import open_job_store
-from actors._job_table._values import AttemptRecord, NewJob, State, StoredJob
-from actors.app._monitor import JobMonitor
-from actors.app._store import AppStore
+from actors._jobs._store import AppStore
+from actors._jobs.monitor import JobMonitor
+from actors._jobs.table._open import open_job_store
+from actors._jobs.table._values import AttemptRecord, NewJob, State, StoredJob
 from actors.mq import (
     ChannelClosed,
     ChannelDiffers,
@@ -28,7 +28,7 @@ from actors.mq import (
 from leases import PermissionRefused, open_store
 from lifecycle._util._struct import replace
 from tests._subprocess import TIMEOUT
-from tests.actors.job_table._table import restore
+from tests.actors.jobs.table._table import restore
 
 from ._job_rows import enqueue, fail, interrupt_transfer, working, write_channel
 

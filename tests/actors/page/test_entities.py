@@ -96,7 +96,7 @@ async def test_show_names_the_jobs_that_it_cannot_read(url, cli, monkeypatch):
     orders = Orders(url)
     async with orders.app.open():
         ids = await orders.place("17")
-    monkeypatch.setattr("actors.app._monitor.JobBrowser.summaries", unavailable)
+    monkeypatch.setattr("actors._jobs.monitor.JobBrowser.summaries", unavailable)
     assert (await cli("show", url, "Order", "17", "--json"))["jobs"] == [{"id": id} for id in reversed(ids)]
     assert ids[0] in await cli("show", url, "Order", "17")
 

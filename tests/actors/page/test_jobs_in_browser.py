@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from actors.app._monitor import JobMonitor
+from actors._jobs.monitor import JobMonitor
 from actors.page import PageSettings
 from benchmarks.page._browser import Tab, open_tab
 from tests._polling import until
@@ -201,7 +201,7 @@ async def test_a_mounted_tab_follows_the_login(chromium, tmp_path):
 
 async def test_a_search_selects_the_jobs_to_retry(chromium, tmp_path, monkeypatch):
     monkeypatch.setattr("actors.page._jobs_api.PART_TIME", 0)
-    monkeypatch.setattr("actors.app._monitor._selection.STEP", 2)
+    monkeypatch.setattr("actors._jobs.monitor._selection.STEP", 2)
     shop, document = Shop(), "5f" * 12
     async with standalone(shop, PageSettings(admin_token_file=write_token(tmp_path))) as page:
         await fail(shop, page, "visa 1", "amex", document, "visa 2", "amex", "visa 3")

@@ -9,7 +9,7 @@ import pytest
 import trio
 
 from actors import Child, one_for_one, open_system
-from actors._core._current import current_cell
+from actors._model.core._current import current_cell
 from actors.mq import ChannelWorker, open_channels
 from actors.tubes import TubeClient, TubeJob, TubeNotFound, TubeWorker
 from leases.memory import MemoryStore

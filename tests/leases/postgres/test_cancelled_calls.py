@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from leases import NO_LEASE, Put, open_leases, open_store
-from leases.postgres import _pool
+from leases._sql.postgres import _pool
 
 pytestmark = pytest.mark.system
 

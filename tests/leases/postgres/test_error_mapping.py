@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from leases import LoginRefused, NotAStore, PermissionRefused, StoreUnavailable, StoreUrlInvalid
-from leases.postgres._error_mapping import NOT_POSTGRES, READ_ONLY, connect_error
-from leases.postgres._url import PostgresUrl
+from leases._sql.postgres._error_mapping import NOT_POSTGRES, READ_ONLY, connect_error
+from leases._sql.postgres._url import PostgresUrl
 
 DOWN = 'connection to server at "certificate" failed: Connection refused Is the server running on that host'
 WRONG_PASSWORD = "FATAL: 28P01: Passwort-Authentifizierung für Benutzer »shop« fehlgeschlagen"

@@ -11,7 +11,8 @@ import pytest
 import trio
 
 from leases import open_store
-from leases.postgres import _listener, _maintenance
+from leases._sql.postgres import _listener
+from leases.postgres import _maintenance
 from tests._postgres import sql, until
 
 from ._helpers import TIMEOUT, put, receive

@@ -12,7 +12,7 @@ import trio
 from actors.entities._stores._open import open_entity_store
 from actors.mq import open_channels
 from leases import BlockCache, StoreUrlInvalid, open_leases, open_store
-from leases.postgres import _url
+from leases._sql.postgres import _url
 from tests._postgres import sql
 
 from ._helpers import TIMEOUT, connect, fails, put
@@ -90,8 +90,8 @@ async def test_a_caller_that_gives_up_before_the_timeout_gets_past_a_silent_host
 
 @pytest.mark.parametrize(("balance", "expected"), [("disable", 1), ("random", 2)])
 async def test_load_balance_hosts(postgres, postgres_url, service, balance, expected):
-    from leases.postgres._connect import connect
-    from leases.postgres._url import PostgresUrl
+    from leases._sql.postgres._connect import connect
+    from leases._sql.postgres._url import PostgresUrl
 
     service(host=f"127.0.0.1,{postgres.place}", port=postgres.port, load_balance_hosts=balance)
     url, hosts = PostgresUrl.parse(f"postgresql://tenure@/{database_of(postgres_url)}?service=shop&timeout=60"), set()

@@ -10,7 +10,7 @@ import trio
 
 from actors.mq import open_channels
 from leases import NO_LEASE, open_payloads, open_store
-from leases.sqlite import _clock
+from leases._sql.sqlite import _clock
 
 from ._helpers import write_lock
 

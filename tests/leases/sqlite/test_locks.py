@@ -13,8 +13,8 @@ from functools import partial
 import pytest
 
 from leases import NO_LEASE, open_store
-from leases.sqlite import _locks
-from leases.sqlite._locks import FileLocks
+from leases._sql.sqlite import _locks
+from leases._sql.sqlite._locks import FileLocks
 
 from ._helpers import CHILD, sql
 

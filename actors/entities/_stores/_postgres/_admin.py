@@ -12,11 +12,11 @@ import psycopg
 import trio
 from psycopg.rows import tuple_row
 
-from leases.postgres._connect import connect
-from leases.postgres._connection import note_warning
-from leases.postgres._error_mapping import READ_ONLY, StatementFailed, statement_error
-from leases.postgres._settings import script_settings
-from leases.postgres._url import PostgresUrl
+from leases._sql.postgres._connect import connect
+from leases._sql.postgres._connection import note_warning
+from leases._sql.postgres._error_mapping import READ_ONLY, StatementFailed, statement_error
+from leases._sql.postgres._settings import script_settings
+from leases._sql.postgres._url import PostgresUrl
 
 from ._schema import HAS_SCHEMA
 

@@ -6,8 +6,8 @@ from typing import Final
 
 from actors.entities._stores._common import FENCED_RELEASE
 from actors.entities._stores._metadata import FORMAT, new_metadata_row
-from leases.postgres._repair import Repair
-from leases.postgres._settings import SCHEMA_LOCK
+from leases._sql.postgres._repair import Repair
+from leases._sql.postgres._settings import SCHEMA_LOCK
 
 from ._routines import DOMAIN, ROUTINES
 

@@ -8,9 +8,9 @@ import time
 from contextlib import ExitStack, closing, contextmanager
 from typing import TYPE_CHECKING, Any, Final, TypeVar, final
 
-from leases.sqlite._connection import GuardedConnection
-from leases.sqlite._error_mapping import is_locked, store_error
-from leases.sqlite._url import SqliteUrl
+from leases._sql.sqlite._connection import GuardedConnection
+from leases._sql.sqlite._error_mapping import is_locked, store_error
+from leases._sql.sqlite._url import SqliteUrl
 
 from ._schema import read_metadata
 

@@ -7,12 +7,12 @@ from contextlib import asynccontextmanager
 from functools import partial
 from typing import TYPE_CHECKING, final
 
-from actors._job_table._sqlite._admit import admit
-from actors._job_table._sqlite._file import begin
+from actors._jobs.table._sqlite._admit import admit
+from actors._jobs.table._sqlite._file import begin
 from actors.entities._stores._common import single_state
 from actors.entities._stores._metadata import FORMAT, adopt_count, check_metadata
 from leases import SqliteStore
-from leases.sqlite._clock import uptime
+from leases._sql.sqlite._clock import uptime
 
 from . import _queries
 from ._operations import SqliteOperations
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Collection, Mapping, Sequence
     from sqlite3 import Connection
 
-    from actors._job_table._values import NewJob
+    from actors._jobs.table._values import NewJob
     from actors.entities._stores._metadata import StoreMetadata
     from actors.entities._stores._protocol import EntityStore, Owners, Renewal, WriteBatch
 

@@ -10,8 +10,8 @@ import pytest
 import time_machine
 import trio
 
+from actors._jobs.cron._ticks import read_record
 from actors.app import current_job
-from actors.app._cron._ticks import read_record
 from actors.app._entities._topic_relay import batch_key, decode_batch
 from leases import open_store
 from tests._polling import until

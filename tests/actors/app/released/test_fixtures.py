@@ -10,8 +10,8 @@ import pytest
 import time_machine
 import trio
 
-from actors._job_table._open import open_job_store
-from actors._job_table._values import State, StoredJob
+from actors._jobs.table._open import open_job_store
+from actors._jobs.table._values import State, StoredJob
 from actors.app import JobAttempt, current_job
 from actors.cli import main
 from actors.mq import open_channels

@@ -17,7 +17,7 @@ from trio.testing import wait_all_tasks_blocked
 from actors.cli import main
 from actors.entities._stores._open import open_entity_store
 from leases import NewerFormat, NotAStore, OutcomeUnknown, StoreFull, StoreUnavailable
-from leases.postgres._pool import MAX_CONNECTIONS, REPLY_GRACE
+from leases._sql.postgres._pool import MAX_CONNECTIONS, REPLY_GRACE
 from tests._postgres import PostgresServer, sql, until
 from tests.actors.entities.stores._data import (
     ALICE,

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from actors.cli import main
 from actors.entities._stores._open import open_entity_store
 from leases import NotAStore, OutcomeUnknown, StoreUnavailable
-from leases.postgres._pool import MAX_CONNECTIONS
+from leases._sql.postgres._pool import MAX_CONNECTIONS
 from tests._postgres import PostgresServer, sql, until
 from tests.actors.entities.stores._data import acquire, batch, put, read, renew, sample, write
 from tests.actors.entities.stores._postgres import connect, fails, locked, put_in_batch

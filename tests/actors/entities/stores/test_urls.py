@@ -11,7 +11,7 @@ from psycopg.conninfo import make_conninfo
 from actors import InvalidSetting
 from actors.entities._stores._open import entity_backend_of, open_entity_store
 from leases import StoreUrlInvalid
-from leases.postgres._url import PostgresUrl
+from leases._sql.postgres._url import PostgresUrl
 
 
 @pytest.mark.parametrize(

@@ -120,7 +120,7 @@ class PostgresSimulation(Simulation):
             trio.lowlevel.add_instrument(instrument := _ClockFile(stack.enter_context(clock.open("wb"))))
             stack.callback(trio.lowlevel.remove_instrument, instrument)
             clock.chmod(0o644)
-            stack.enter_context(patch.multiple("leases.postgres._connection", **waits))
+            stack.enter_context(patch.multiple("leases._sql.postgres._connection", **waits))
             stack.enter_context(patch("trio.to_thread.run_sync", _run_inline))
             stack.enter_context(patch("leases.postgres._maintenance.time", wraps=time, monotonic=trio.current_time))
             url += "?options=-csearch_path=public,pg_catalog"

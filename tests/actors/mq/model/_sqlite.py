@@ -102,7 +102,7 @@ class SqliteSimulation(Simulation):
 
     async def _main(self):
         with (
-            patch("leases.sqlite._clock.uptime", trio.current_time),
+            patch("leases._sql.sqlite._clock.uptime", trio.current_time),
             patch("leases.sqlite._transaction.secrets.randbelow", self.random.randrange),
         ):
             self.store = _Root(self._url)

@@ -35,7 +35,7 @@ _LATE = [
     "anyio._backends._trio",
     "leases.etcd._etcd3py_session",
     "leases.payload._redis._pool",
-    "actors._supervision._handle",
+    "actors._model.supervision._handle",
 ]
 _context = multiprocessing.get_context("forkserver")
 _context.set_forkserver_preload([main.__module__, *_LATE])

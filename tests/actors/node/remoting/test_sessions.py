@@ -12,7 +12,7 @@ from actors import ActorStopped, Exit, Ref, StartFailed, Terminated
 from actors.node import DeliveryUnknown, Node, NodeActor, NodeLost, NodeSettings, NodeStopped, NotDelivered
 from actors.testing import open_test_system
 from tests.actors._systems import Doer, DoNow, outcome_of
-from tests.actors.core.test_watch import Watcher, watch
+from tests.actors.model.core.test_watch import Watcher, watch
 from tests.actors.node._pair import Ask, Crash, Note, Pair, Recorder, Slowly, Watch, open_pair
 from transport import ListenFailed
 

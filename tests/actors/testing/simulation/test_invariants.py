@@ -11,7 +11,7 @@ import pytest
 from msgspec.structs import replace
 
 from actors import Terminated
-from actors._mailbox._queue import MessageQueue
+from actors._model.mailbox._queue import MessageQueue
 from actors.entities._runtime._activation import Activation
 from actors.entities._runtime._committer import GroupCommitter
 from actors.entities._stores._common import is_empty

@@ -1,0 +1,168 @@
+"""The descriptions of a stored job for applications, and their conversion from a row. Sans-I/O."""
+
+from __future__ import annotations
+
+import re
+from contextlib import suppress
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, ClassVar, Final
+
+import attrs
+import msgspec
+
+from actors._errors import ActorError
+from actors._jobs.table._control import UNFINISHED_STATES, JobState as JobState, Position
+from actors._jobs.table._values import AttemptRecord
+from actors._model.core._current import current_cell
+from lifecycle._util._error_classes import exported_from
+from lifecycle._util._error_observers import NOT_THE_TEST, report_job_read
+from transport.wire._values import MASK, shown_value
+
+if TYPE_CHECKING:
+    from actors._jobs.table._control import JobDetails
+    from actors._jobs.table._values import StoredJob
+
+    from .registry._definition import ArgumentCodec, JobDefinition
+
+_decode_arguments: Final = msgspec.msgpack.Decoder(dict[str, bytes]).decode
+
+
+# These two are dataclasses, which FastAPI and pydantic can serialize.
+@dataclass(frozen=True, kw_only=True)
+class AttemptInfo:
+    """One attempt at a job, in `JobInfo.attempts`. The last three fields are None unless it has failed."""
+
+    worker: str
+    """The process that ran it, as `HOST:PID`."""
+    started_at: datetime | None
+    """In UTC. None for an attempt of a job in a channel, which records no time."""
+    error_type: str | None = None
+    """The module and class of its exception, such as `builtins.KeyError`. None if its process died."""
+    error: str | None = None
+    """One line with the class and text of its exception, or the reason that it has no result."""
+    traceback: str | None = field(default=None, repr=False)
+
+
+@dataclass(frozen=True, kw_only=True)
+class JobInfo:
+    """A stored job, from `Job.get` or `Job.list`. Times are in UTC, by the store's clock.
+
+    Example::
+
+        app = App("shop", "embedded:")
+
+        @app.job
+        def mail(user: int) -> None: ...
+
+        async with app.open():
+            info = await mail.get(await mail.options(delay=60).enqueue(7))
+            assert (info.state, info.arguments) == ("scheduled", {"user": 7})
+    """
+
+    id: str
+    name: str
+    state: JobState
+    """`waiting` is due. `scheduled` waits for its delay or snooze, and `retrying` for the backoff after a failure."""
+    arguments: dict[str, object] = field(repr=False)
+    """Those that the caller passed, by parameter name. A job that has succeeded has them only with `keep_result`."""
+    priority: int
+    enqueued_at: datetime
+    scheduled_at: datetime
+    """As in `JobAttempt`."""
+    finished_at: datetime | None
+    """When it succeeded, failed permanently or was cancelled."""
+    attempts: tuple[AttemptInfo, ...]
+    """The last ten that failed, oldest first, and then the one that is running or has succeeded."""
+    position_: ClassVar[Position | None] = None
+    """Its place in a list. It is set on each instance, but is no field, so that serializers omit it."""
+
+
+@exported_from("actors.app")
+@attrs.define(eq=False)
+class JobFailed(ActorError):
+    """The job that `Job.result` awaits has failed permanently or was cancelled. `info` has its state and attempts."""
+
+    info: JobInfo
+
+    def __str__(self) -> str:
+        info = self.info
+        if info.state == "cancelled":
+            return f"Job {info.name} {info.id} was cancelled"
+        return f"Job {info.name} {info.id} has failed" + (f": {info.attempts[-1].error}" if info.attempts else "")
+
+
+def job_info(job: JobDefinition, details: JobDetails) -> JobInfo:
+    """Describe one of the calls of `job` for the application, which thereby learns of its failed attempts."""
+    row, state = details.job, details.state
+    # A test that polls a job until it succeeds reads its failed attempts without looking at them.
+    report_job_read(row.id, current_cell() if state == "failed" else NOT_THE_TEST)
+    arguments: dict[str, object] = {}
+    for name, data in stored_arguments(row).items():
+        try:
+            arguments[name] = job.arguments.decode_one(name, data)
+        except (KeyError, ValueError):  # It is from another version of the function.
+            arguments[name] = shown_argument(name, data, row.secret, job.arguments)
+    info = object.__new__(JobInfo)
+    vars(info).update(  # The initializer of a frozen dataclass takes three times as long.
+        id=row.id,
+        name=job.name,
+        state=state,
+        arguments=arguments,
+        priority=row.priority,
+        enqueued_at=utc_time(row.enqueued_at),
+        scheduled_at=utc_time(row.scheduled_at),
+        finished_at=None if state in UNFINISHED_STATES else utc_time(row.at),
+        attempts=tuple(map(_attempt_info, attempts_of(details))),
+        position_=details.position,
+    )
+    return info
+
+
+def stored_id(text: str) -> str:
+    """Return an id as it is stored, from one that was pasted with spaces or has passed through upper case."""
+    text = text.strip()
+    return text.lower() if re.fullmatch("[0-9A-F]{24}", text) else text
+
+
+def _attempt_info(record: AttemptRecord) -> AttemptInfo:
+    return AttemptInfo(
+        worker=record.worker,
+        started_at=None if record.started_at is None else utc_time(record.started_at),
+        error_type=record.error_type or None,
+        error=record.problem or None,
+        traceback=record.traceback or None,
+    )
+
+
+def attempts_of(details: JobDetails) -> tuple[AttemptRecord, ...]:
+    """Return the failed attempts, and the one that is running or has succeeded."""
+    if details.state not in ("running", "succeeded"):
+        return details.job.attempts
+    ended_at = None if details.state == "running" else details.job.at
+    return *details.job.attempts, AttemptRecord(worker=details.worker, started_at=details.started_at, ended_at=ended_at)
+
+
+def stored_arguments(job: StoredJob) -> dict[str, bytes]:
+    """Return a row's serialized arguments, or none if they are gone or were not written by `enqueue`."""
+    try:
+        return _decode_arguments(job.arguments)
+    except (msgspec.MsgspecError, UnicodeError):
+        return {}
+
+
+def shown_argument(name: str, value: object, secret: str, codec: ArgumentCodec | None) -> object:
+    """Mask the secrets that the job's writer or this version declares, or the whole value if their place is unknown."""
+    was_secret, is_secret = name in secret.split(","), codec is not None and name in codec.secret.split(",")
+    if isinstance(value, bytes) and (is_secret or not was_secret):
+        with suppress(ValueError):
+            return shown_value(value) if codec is None else codec.show(name, value)
+    return MASK if was_secret or is_secret else value
+
+
+def utc_time(seconds: float) -> datetime:
+    """Convert seconds since the epoch."""
+    try:
+        return datetime.fromtimestamp(seconds, UTC)
+    except (ValueError, OverflowError, OSError):  # Only another program can have stored such a time.
+        return datetime.fromtimestamp(0, UTC)

@@ -1,0 +1,50 @@
+"""Open an app's store, and choose the engine of its jobs: the job table, or on etcd channels.
+
+An app on the job table imports nothing of `actors.mq`, unless its store also has channels in the app's cluster. Their
+jobs are from etcd or from an older release, and move into the table; see `_channels/_import`.
+"""
+
+from __future__ import annotations
+
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager
+from typing import TYPE_CHECKING, NamedTuple
+
+from actors._jobs.table._open import can_have_job_table
+from actors._model.core._internals import core_of
+from actors._model.core._open_system import open_system
+from actors._model.stopping._infrastructure import outlasting_actors
+from actors._store_context import running_context
+from leases import open_store
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator
+
+    from actors import System
+    from actors._store_context import StoreContext
+
+    from .etcd._engine import ChannelEngine
+
+
+class AppStore(NamedTuple):
+    """An app's open store. `channel_engine` is None if its jobs are rows of the job table."""
+
+    context: StoreContext
+    channel_engine: ChannelEngine | None
+
+
+@asynccontextmanager
+async def open_app_store(url: str, app: str, system: System | None = None) -> AsyncGenerator[AppStore, None]:
+    """Open a store during a block, with its actors in `system` or in a private one. Raises store errors."""
+    async with AsyncExitStack() as stack:
+        after_block = stack.enter_context(ExitStack())  # It exits last, so it also covers the closing of the store.
+        store = await stack.enter_async_context(open_store(url))
+        host = system or await stack.enter_async_context(open_system(name=f"{app} store"))
+        if can_have_job_table(store):
+            yield AppStore(await stack.enter_async_context(running_context(store, host, app)), None)
+        else:
+            from .etcd._engine import open_engine
+
+            engine = await stack.enter_async_context(open_engine(store, host, app))
+            yield AppStore(engine.stores, engine)
+        if system is not None:
+            after_block.enter_context(outlasting_actors(core_of(system)))

@@ -1,0 +1,52 @@
+"""Insert the jobs of entities' turns, whatever the capacity; see `JobStore.admit_in_memory`.
+
+Design: One turn can have 10,000 jobs, and its commit holds the file's write lock. A statement for each would wait for
+the GIL that many times. But a job's place depends on the jobs before it, which an INSERT of many rows does not see. So
+the rows go into a temporary view, whose triggers run the ordinary statements. One has a WITH clause in a subquery.
+Older manuals of SQLite rule that out for triggers, but SQLite's own test `with4.test` has covered it since 2018.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING, Final
+
+from leases._sql.sqlite._connection import execute_rows
+
+from ._insert import HAS_ROOM, INSERTS, ensure_queue, hint_for, insert_statement
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Sequence
+
+    from actors._jobs.table._values import NewJob
+
+    from ._transaction import JobTransaction
+
+_VIEW: Final = "tenure_admitted_jobs"
+_PARAMETER: Final = re.compile(r":(\w+)")
+
+
+def admit(tx: JobTransaction, jobs: Sequence[NewJob]) -> None:
+    for queue, capacity in {job.queue: job.capacity for job in jobs}.items():
+        ensure_queue(tx, queue, capacity)
+    rows: list[tuple[object, ...]] = []
+    parameters: dict[str, object] = {}
+    for job in jobs:
+        statement, parameters = insert_statement(tx.app, job, tx.now, tx.take_at())
+        rows.append((INSERTS.index(statement), *parameters.values()))
+        tx.hint(hint_for(job))
+    # A rollback can have removed it again.
+    if not tx.connection.execute("SELECT 1 FROM sqlite_temp_master WHERE name = ?", (_VIEW,)).fetchall():
+        _create_view(tx, parameters.keys())
+    execute_rows(tx.connection, f"INSERT INTO {_VIEW} VALUES {{}}", rows)
+
+
+def _create_view(tx: JobTransaction, parameters: Iterable[str]) -> None:
+    """Its first column is the index of a statement, and the others are the parameters."""
+    execute = tx.connection.execute
+    columns = ", ".join(f"NULL AS {name}" for name in ("statement", *parameters))
+    execute(f"CREATE TEMP VIEW {_VIEW} AS SELECT {columns}")
+    for index, statement in enumerate(INSERTS):
+        body = _PARAMETER.sub(r"new.\1", statement.replace(HAS_ROOM, ""))
+        execute(f"""CREATE TEMP TRIGGER {_VIEW}_{index} INSTEAD OF INSERT ON {_VIEW} WHEN new.statement = {index}
+            BEGIN {body}; END""")

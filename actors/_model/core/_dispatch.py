@@ -1,0 +1,132 @@
+"""Select the handlers that an actor's messages go to.
+
+`bind` copies the handler tables of the current behavior to the cell, where the message loop reads them. Tracing and
+budgets wrap the handlers here, so the loop has no check for either.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, final
+
+from actors._errors import InvalidSetting
+from actors._model.mailbox._envelopes import uncharge
+from actors._model.mailbox._queue import NO_HANDLERS, NONE_INLINE
+
+from ._methods._ref_errors import explain_calls_on
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from actors._model.mailbox._envelopes import MessageEnvelope
+
+    from ._actor import Actor
+    from ._cell import Cell
+
+
+def bind(cell: Cell, target: Actor[Any]) -> None:
+    """Dispatch subsequent messages to the handlers of `target`."""
+    table = target.handlers_
+    cell.target = target
+    cell.sync_handlers = table.sync_handlers
+    cell.async_handlers = table.async_handlers
+    tracer = cell.system.tracer
+    if tracer is not None:
+        from ._trace_hooks import traced_handlers
+
+        cell.sync_handlers, cell.async_handlers = traced_handlers(tracer, cell, table)
+    if cell.mailbox.charged:
+        cell.sync_handlers, cell.async_handlers = _charged_handlers(cell)
+    target.context = cell.context
+    if table.explains_calls:
+        explain_calls_on(cell.ref)
+    if cell.mailbox.inline is not NO_HANDLERS:
+        dispatch_inline(cell)
+
+
+def adopt_subclass(cell: Cell, item: MessageEnvelope) -> bool:
+    """Register a base class's handler for this message class and requeue the message. Return False if none fits."""
+    cell.current = None
+    message, _, _ = item
+    if cell.target is None or not cell.target.handlers_.adopt(type(message)):
+        return False
+    if cell.system.tracer is not None or cell.mailbox.charged:
+        bind(cell, cell.target)  # the table in use is a copy
+    cell.mailbox.put_back([item])
+    return True
+
+
+def _charged_handlers(cell: Cell) -> tuple[dict[type[object], Any], dict[type[object], Any]]:
+    """Wrap the actor's sync and async handlers so that each releases its message's permit."""
+    sync_handlers = {message: _wrap_sync(cell, fn) for message, fn in cell.sync_handlers.items()}
+    async_handlers = {message: _wrap_async(cell, fn) for message, fn in cell.async_handlers.items()}
+    return sync_handlers, async_handlers
+
+
+def _wrap_sync(cell: Cell, fn: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
+    def handler(target: object, message: object) -> object:
+        item = cell.current
+        try:
+            return fn(target, message)
+        finally:
+            if item is not None:
+                uncharge(item)
+
+    return handler
+
+
+def _wrap_async(cell: Cell, fn: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
+    async def handler(target: object, message: object) -> object:
+        item = cell.current
+        try:
+            return await fn(target, message)
+        finally:
+            if item is not None:
+                uncharge(item)
+
+    return handler
+
+
+# -- behaviors
+
+
+@final
+class Behaviors:
+    """The behaviors that `become` has replaced in the current incarnation."""
+
+    __slots__ = ("original", "stack")
+
+    def __init__(self, original: Actor[Any]) -> None:
+        self.original: Actor[Any] = original
+        """The instance that the factory created. Its hooks apply even after `become`."""
+        self.stack: list[Actor[Any]] = []
+
+
+def become(cell: Cell, behavior: Actor[Any], replace: bool) -> None:
+    """See `ActorContext.become`."""
+    if cell.target is None:
+        raise InvalidSetting(f"become() requires a class actor, but {cell.path} is a function actor")
+    if cell.behaviors is None:
+        cell.behaviors = Behaviors(cell.target)
+    if not replace:
+        cell.behaviors.stack.append(cell.target)
+    bind(cell, behavior)
+
+
+def unbecome(cell: Cell) -> bool:
+    """Restore the previous behavior. Return False if there is none."""
+    if cell.behaviors is None or not cell.behaviors.stack:
+        return False
+    bind(cell, cell.behaviors.stack.pop())
+    return True
+
+
+# -- inline dispatch
+
+
+def dispatch_inline(cell: Cell) -> None:
+    """Allow callers to run synchronous handlers inline while the loop is parked, if the settings permit it."""
+    target = cell.target
+    if target is not None and not cell.mailbox.closed:
+        inline = cell.body.inline and target.inline and not cell.mailbox.charged and not cell.mailbox.is_gated
+        is_under_lock = cell.namespace.term is not None  # Only the message loop checks that the lock is still held.
+        cell.mailbox.inline = target.handlers_.sync_handlers if inline and not is_under_lock else NONE_INLINE

@@ -1,0 +1,175 @@
+"""The dispatcher, which runs the tasks that messages wake without a round of Trio's scheduler for each.
+
+A round polls for I/O and checks the timers, which costs more than a small handler. So a message puts its receiver's
+task in the system's own queue, and one Trio task takes the steps of that queue for a time slice. An ask goes further,
+and takes the step of an idle receiver at once. If the handler does not suspend, its caller does not either.
+
+Only the order of runnable tasks differs from Trio's, which does not specify one. `_task_steps` defines a step.
+
+Invariants:
+
+- While the queue is not empty, the dispatcher's task is running or runnable. So Trio never finds the program idle
+  early.
+- A task that was woken before a turn of the dispatcher runs in that turn, as in a round of Trio. One that is woken
+  later runs only within the slice, so timers and I/O get their turn however many messages follow.
+- A step inside an ask is charged to the caller's slice.
+- While a message that was sent to a busy actor waits for a round, so does every wake-up. Otherwise a loop of asks and
+  tells would outrun a receiver whose handler suspends, and overflow its mailbox.
+
+It is off with `inline=False`, where slices are counted, and if Trio lacks a private name. A wake-up is then a call of
+`reschedule`. The test kit counts slices, because stored replays depend on the order of tasks.
+
+Rejected:
+
+- Running an async handler in the caller's task. Its cancel scopes, nurseries and locks would belong to the caller.
+- Taking woken tasks from Trio's own queue when an actor parks. That saves the round, but not the cost of `reschedule`.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from threading import get_ident
+from typing import TYPE_CHECKING, Final, final
+
+import trio
+from trio.lowlevel import Abort, checkpoint, enable_ki_protection, reschedule
+
+from ._deadline import deadline_of
+from ._task_steps import TaskSteps, can_step, is_claimed_or_running
+from ._waits import RESUME, prepare_wait, wait_again
+
+if TYPE_CHECKING:
+    from trio.lowlevel import Task
+
+    from actors._model.mailbox._queue import MessageQueue
+
+    from ._loop import TimeSlice
+    from ._reply import Ask
+
+_CLOSED: Final = 0
+
+
+@final
+class Dispatcher:
+    """The woken tasks of one system."""
+
+    __slots__ = ("_queue", "_sleeper", "_slice", "_steps", "_thread")
+
+    _steps: TaskSteps  # set when it opens
+
+    def __init__(self, slice_: TimeSlice) -> None:
+        self._slice = slice_
+        self._queue: deque[Task] = deque()
+        self._thread = _CLOSED
+        """The thread that may use the queue. In any other, `reschedule` raises the usual error."""
+        self._sleeper: Task | None = None
+        """The dispatcher's task, while it waits for the queue to fill."""
+
+    # -- waking
+
+    @enable_ki_protection
+    def wake(self, task: Task) -> None:
+        """Resume a task that waits for a message."""
+        if self._thread != get_ident() or (self._slice.backlogs and self._has_backlog(task)):
+            reschedule(task, RESUME)
+            return
+        self._steps.claim(task)
+        self._queue.append(task)
+        if self._sleeper is not None:
+            reschedule(self._sleeper, RESUME)
+            self._sleeper = None
+
+    def _has_backlog(self, woken: Task) -> bool:
+        """Return whether one of `TimeSlice.backlogs` waits for a round. Forget the others until their next message."""
+        backlogs = self._slice.backlogs
+        while backlogs:
+            box, _ = backlogs.popitem()
+            if not box.data:
+                continue
+            reader = box.cell.task
+            needs_no_round = reader is woken or box.postponed is not None or is_claimed_or_running(reader)
+            if not needs_no_round:
+                backlogs[box] = None
+                return True
+        return False
+
+    def wake_asker(self, task: Task) -> None:
+        """Resume a task that waits for a reply."""
+        if self._sleeper is None:
+            self.wake(task)
+        else:  # It needs a round either way, and the dispatcher's turn would add a step.
+            reschedule(task, RESUME)
+
+    @enable_ki_protection
+    def deliver_ask(self, box: MessageQueue, ask: Ask, caller: Task | None) -> bool:
+        """Add a request to the mailbox of an idle actor, and take that actor's step now if possible.
+
+        `caller` is the running task, or None in a task of asyncio. Return whether it has used up its slice in that
+        step, and so must yield even if it has its reply.
+        """
+        task, box.waiter = box.waiter, None
+        assert task is not None
+        box.data.append((ask.message, ask.sender, ask))
+        slice_ = self._slice
+        left, end = slice_.left - 1, slice_.end
+        # A caller that has run past its slice may have run past a deadline too. Trio then cancels the ask in its next
+        # round, before the handler can start.
+        is_late = slice_.clock() > end and caller is not None and deadline_of(caller) <= trio.current_time()
+        # A busy receiver may also be in the dispatcher's queue, which a nested step would overtake.
+        would_outrun = slice_.backlogs and (self._queue or self._has_backlog(task))
+        if is_late or would_outrun or self._thread == _CLOSED or not (steps := self._steps).claim_for_nested_step(task):
+            self.wake(task)
+            return False
+        ask.task, ask.is_caller_running = caller, True
+        steps.step(task, caller)
+        ask.task, ask.is_caller_running = None, False
+        slice_.left, slice_.end = left, end  # The actor has begun a slice of its own.
+        if steps.instruments and caller is not None:  # The handler has added one.
+            self._announce_return(caller)
+        return left < 0 or slice_.clock() > end
+
+    # -- the dispatcher's task
+
+    @enable_ki_protection
+    async def run(self) -> None:
+        """Take steps until cancelled. The caller shields this until the last actor has stopped."""
+        if not can_step():
+            return
+        own, wait = trio.lowlevel.current_task(), prepare_wait(self._abort_sleep)
+        self._steps, self._thread = TaskSteps(), get_ident()
+        try:
+            while True:
+                if self._queue:
+                    await checkpoint()
+                else:
+                    self._sleeper = own
+                    await wait_again(wait)
+                self._take_turn(own)
+        except trio.Cancelled:
+            self._thread = _CLOSED
+            while self._queue:
+                reschedule(self._queue.popleft(), RESUME)
+            raise
+
+    def _abort_sleep(self, _: object) -> Abort:
+        self._sleeper = None
+        return Abort.SUCCEEDED
+
+    def _take_turn(self, own: Task) -> None:
+        queue, steps, clock = self._queue, self._steps, self._slice.clock
+        step, take = steps.step, queue.popleft
+        if steps.instruments:
+            steps.tell_instruments("after_task_step", own)
+        end, left = clock() + self._slice.seconds, self._slice.messages
+        for _ in range(len(queue)):
+            step(take(), own)
+        while queue and left and clock() < end:  # The count matters only if a test has frozen the clock.
+            step(take(), own)
+            left -= 1
+        if steps.instruments:
+            self._announce_return(own)
+
+    def _announce_return(self, task: Task) -> None:
+        """Show the instruments the rest of a task's step as a new step, because other steps have come between."""
+        self._steps.tell_instruments("task_scheduled", task)
+        self._steps.tell_instruments("before_task_step", task)

@@ -1,0 +1,31 @@
+"""How the rest of Tenure reaches the objects behind a `Ref` or a `System`.
+
+They are private attributes, so that `help()` and an editor's completion show only the interface of those classes. Code
+that runs for each message reads `Ref._mailbox` itself, to save a call.
+"""
+
+# pyright: reportPrivateUsage=false
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from actors._model.mailbox._queue import MessageQueue
+
+    from ._cell import Cell
+    from ._ref import Ref
+    from ._system import System
+    from ._system_core import SystemCore
+
+
+def core_of(system: System) -> SystemCore:
+    return system._core
+
+
+def queue_of(ref: Ref[Any]) -> MessageQueue:
+    return ref._mailbox
+
+
+def cell_of(ref: Ref[Any]) -> Cell:
+    return ref._mailbox.cell

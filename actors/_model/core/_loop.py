@@ -1,0 +1,277 @@
+"""The message loop of class actors, and the time slices that make it yield. This is the hot path.
+
+Invariants:
+
+- The loop's own checkpoints come before it dequeues a message, so cancellation never loses one between the mailbox and
+  its handler.
+- No other task runs between dequeuing a message and the return of its synchronous handler.
+- The loop parks, by setting `MessageQueue.waiter`, only when both queues are empty and no handler is running. Inline
+  dispatch relies on this, and is off for the actors that may `wait_for_kill`.
+- An abandoned ask never reaches its handler, and an async handler always runs inside `Cell.scope`.
+
+Design: A trip through Trio's scheduler costs far more than a small handler, so the loop handles a slice of messages per
+trip. The count limit keeps runs on a virtual clock fair and reproducible. The time limit keeps slow handlers from
+delaying other actors for a whole batch.
+
+The loop needs no stop check per message, because a stop or kill empties the mailbox, and a drain ends when it is empty.
+It has no check for tracing or budgets either: `_dispatch` wraps the handlers. An exception simply leaves the loop, and
+`_runner` finds the message in `Cell.current`.
+
+An actor with only synchronous handlers needs no cancel scope. At the first async handler, the loop puts the message
+back and returns with `needs_scope`, and `_runner` calls it again inside a scope.
+
+Rejected:
+
+- A checkpoint per message. It would limit an actor to the speed of a memory channel.
+- A cancel scope per message. It costs several times as much as the dispatch. One scope serves until it is cancelled.
+- Walking the message's base classes at each dispatch. The lookup is by exact class, and `adopt_subclass` adds a
+  subclass to the table on its first miss.
+- Running class actors on `Inbox`, like function actors. That adds a coroutine per message.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from math import inf
+from threading import get_ident
+from time import perf_counter
+from typing import TYPE_CHECKING, Literal, final
+
+import trio
+from trio.lowlevel import checkpoint, current_task
+
+from actors._model.mailbox._envelopes import NO_ITEM
+from actors._model.mailbox._wakeups import DelayedWakeups
+from lifecycle._util._callables import refuse_coroutine
+
+from ._blocking import wait_before_message
+from ._dispatch import adopt_subclass, dispatch_inline
+from ._dispatcher import Dispatcher
+from ._handlers import COROUTINE, PLAIN_HANDLER
+from ._inline import hand_off, raise_inline_error, wake_told
+from ._open_scopes import INNERMOST_SCOPE, close_open_scopes, handler_of, innermost_scope, is_cancelled
+from ._waits import prepare_wait, wait_again
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from actors._model.mailbox._envelopes import MessageEnvelope
+    from actors._model.mailbox._queue import MessageQueue
+
+    from ._cell import Cell
+
+
+MAX_MESSAGES = 64
+"""The maximum number of messages per slice."""
+
+MAX_SECONDS = 50e-6
+"""The maximum duration of a slice, checked after each message."""
+
+
+def _stopped_clock() -> float:
+    return 0.0
+
+
+@final
+class TimeSlice:
+    """The current time slice, shared by all actors of a system.
+
+    A message loop starts a slice, processes messages until it is used up, and yields. An inline ask and a hand-off are
+    charged to the caller's slice. In `count` mode no clock is read, so runs on a virtual clock are reproducible.
+    """
+
+    __slots__ = (
+        "backlogs",
+        "clock",
+        "dispatcher",
+        "dropping_sends",
+        "end",
+        "is_postponing",
+        "left",
+        "messages",
+        "seconds",
+        "skips_yields",
+        "thread",
+        "told",
+        "wakeups",
+    )
+
+    def __init__(self, by: Literal["time", "count"] = "time") -> None:
+        self.messages: int = MAX_MESSAGES
+        self.clock: Callable[[], float] = perf_counter if by == "time" else _stopped_clock
+        self.seconds: float = MAX_SECONDS if by == "time" else inf
+        self.thread: int = get_ident()
+        self.left: int = 0
+        self.end: float = 0.0
+        self.dropping_sends: int = 0
+        """The sends that have dropped a message since one of them yielded."""
+        self.skips_yields: bool = True
+        """Whether actors take the shortcuts that save a trip through the scheduler. `explore` needs those trips to pick
+        another task, and the replays that users have stored count them."""
+        self.is_postponing: bool = False
+        """Whether a loop is running `def` handlers, whose tells add idle actors to `told` instead of waking them."""
+        self.told: deque[MessageQueue] = deque()
+        self.backlogs: dict[MessageQueue, None] = {}
+        """The open mailboxes that have got a message while their actor was busy; see `Dispatcher`. `set.pop` would be
+        slow after a burst, because it scans the table."""
+        self.dispatcher: Dispatcher = Dispatcher(self)
+        self.wakeups: DelayedWakeups | None = DelayedWakeups(self.clock) if by == "time" else None
+
+    @property
+    def is_timed(self) -> bool:
+        """Whether a slice also ends by the clock, so that the order of tasks is not reproducible anyway."""
+        return self.seconds < inf
+
+    def renew(self) -> None:
+        """Start a new slice. Call this after yielding to the scheduler."""
+        self.left = self.messages
+        self.end = self.clock() + self.seconds
+
+
+async def wait_for_kill(cell: Cell) -> None:
+    """Take no message until the leader above the actor, which has lost its lock, kills it."""
+    while cell.ending != "kill":
+        await cell.mailbox.park()
+
+
+@trio.lowlevel.enable_ki_protection
+async def serve(cell: Cell, is_new_task: bool = False) -> None:
+    """Process messages until the actor is asked to stop and its mailbox is empty.
+
+    Return early on the `leave` signal, or with `needs_scope` before the first async handler. A task that
+    `is_new_task` has just come from the scheduler, so its first slice needs no yield.
+
+    This function stays in one piece, because it is the hot path. A call for each message would cost about as much as
+    a small handler, and a coroutine for each slice would add to every wakeup.
+    """
+    box = cell.mailbox
+    slice_ = box.slice
+    clock, told, term = slice_.clock, slice_.told, cell.namespace.term
+    task = current_task()
+    item: MessageEnvelope | None
+    parking: object = None
+    assert cell.task is not None
+    cell.outer_nurseries = len(cell.task.child_nurseries)
+    dispatch_inline(cell)
+    scope = innermost_scope(task)
+    # An actor of `per_key` always starts with a message. If it then gets only inline calls, it needs no queue, which is
+    # a sixth of its memory.
+    has_startup_queue = cell.supervisor is not None and cell.supervisor.restarts_for_messages_
+    try:
+        while True:
+            if cell.signal is not None:
+                if cell.signal == "blocked":
+                    await wait_before_message(cell)
+                if cell.signal == "leave":
+                    return
+            if cell.ending is not None and cell.advance_drain():
+                cell.end_inbox()
+                return
+            if box.data or box.control:
+                if not (is_new_task and slice_.skips_yields) or is_cancelled():
+                    await checkpoint()
+            else:
+                if box.is_gated:
+                    cell.system.shutdown_.note_change(cell)
+                if has_startup_queue:
+                    has_startup_queue = False
+                    box.release()
+                    data, take = box.data, box.taker()  # These still referred to the queue.
+                box.waiter = task  # `MessageQueue.park`, inlined to save a coroutine
+                await wait_again(parking := parking or prepare_wait(box.abort_park))
+                if cell.inline_error is not None:
+                    raise_inline_error(cell)
+            is_new_task = False
+            if term is not None and term.has_expired():  # Once for each slice is enough, because a pause ends one.
+                await wait_for_kill(cell)
+            # Other tasks ran during the wait, which the type checkers do not know.
+            if cell.signal == "leave":  # type: ignore[comparison-overlap]  # pyright: ignore[reportUnnecessaryComparison]
+                return
+            slice_.left = left = slice_.messages
+            slice_.end = end = clock() + slice_.seconds
+            data = box.data
+            take = data.popleft if box.arrivals is None else box.taker()
+            slice_.is_postponing = slice_.skips_yields
+            while left:
+                if box.control:  # not cached: a handler may have just allocated the queue
+                    item = box.control.popleft()
+                elif told:
+                    cell.current = None
+                    if cell.load_indexes is not None:
+                        cell.note_lower_load()
+                    left = hand_off(slice_, task, left, end)
+                    if cell.signal is not None:
+                        break
+                    continue
+                elif data:
+                    item = take()
+                    if item is None:  # `drop_stale` has dropped the rest
+                        break
+                    if box.waiting or box.held:
+                        box.taken(item)
+                else:
+                    break
+                left -= 1
+                cell.current = item
+                if cell.load_indexes is not None:  # The previous message has ended.
+                    cell.note_lower_load()
+                message, _, ask = item
+                handler = cell.sync_handlers.get(type(message))
+                if handler is not None:  # synchronous: no other task runs until it returns
+                    if ask is None:
+                        if (value := handler(cell.target, message)) is not None:
+                            refuse_coroutine(value, handler, PLAIN_HANDLER)
+                    elif not ask.abandoned:
+                        value = handler(cell.target, message)
+                        if type(value) is COROUTINE:
+                            refuse_coroutine(value, handler, PLAIN_HANDLER)
+                        # A handler that stashes or defers the message clears `current`, and must not reply here.
+                        if cell.current is item:
+                            ask.settle(value)
+                    else:
+                        cell.skip(item)
+                        continue
+                else:
+                    if ask is not None and ask.abandoned:
+                        cell.skip(item)
+                        continue
+                    handler = cell.async_handlers.get(type(message))
+                    if handler is None:
+                        if not adopt_subclass(cell, item):
+                            cell.refuse(item)
+                        break  # requeuing may have allocated the data queue, which `data` and `take` cache
+                    slice_.is_postponing = False
+                    if told:
+                        wake_told(slice_)
+                    if cell.scope is None:
+                        cell.signal = "needs_scope"
+                        cell.current = None
+                        box.put_first(item)
+                        return
+                    cell.since = cell.system.clock_()
+                    value = await handler(cell.target, message)
+                    if getattr(task, INNERMOST_SCOPE, None) is not scope:
+                        await close_open_scopes(cell, scope, handler_of(message))
+                    if ask is not None and cell.current is item:
+                        ask.settle(value)
+                    if cell.signal is not None:  # halted, interrupted or stopped during the await
+                        cell.handled += 1
+                        break
+                cell.handled += 1
+                if (data or box.control or told) and clock() >= end:
+                    break
+            slice_.is_postponing = False
+            if told:
+                wake_told(slice_)
+            # Drop these references before parking, so that the message and an unused `DeferredReply` can be collected.
+            cell.current = item = message = ask = value = None
+            if cell.load_indexes is not None:
+                cell.note_lower_load()
+            if getattr(task, INNERMOST_SCOPE, None) is not scope:  # `def` handlers are checked once per slice.
+                await close_open_scopes(cell, scope, handler_of(None))
+    except BaseException as raised:
+        if not isinstance(raised, GeneratorExit):  # which can come from any task or thread
+            wake_told(slice_)
+        if innermost_scope(task) is not scope and not isinstance(raised, GeneratorExit):
+            await close_open_scopes(cell, scope, handler_of((cell.current or NO_ITEM)[0]), raised)  # noqa: ASYNC102
+        raise

@@ -1,0 +1,207 @@
+"""`Call`, and the subclass of it that is derived from the signature of a method."""
+
+from __future__ import annotations
+
+import inspect
+import sys
+from collections.abc import Awaitable, Coroutine
+from contextlib import suppress
+from types import GenericAlias, new_class
+from typing import (
+    TYPE_CHECKING,
+    Any,
+    Final,
+    ForwardRef,
+    Generic,
+    Never,
+    NoReturn,
+    Protocol,
+    TypeVar,
+    Union,
+    cast,
+    get_args,
+    get_origin,
+)
+
+import attrs
+
+from actors._model.core._message import Request
+from actors._model.core._reply import DeferredReply
+from lifecycle._util._annotations import DEFINED_IN, base_arguments, evaluate, runtime_class, union_members
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping, Sequence
+
+A_contra = TypeVar("A_contra", contravariant=True)
+
+_RESERVED_FIELDS: Final = ("self", "stored_name", "removed_fields")
+"""The message's constructor or the entity store would mistake a field with one of these names for its own."""
+
+
+class Call(Generic[A_contra]):
+    """The type of all messages that a class defines with `@method`, as in `Ref[Call[Counter]]`.
+
+    It stands for the union of those message classes, including the inherited ones. In the header of the class itself,
+    quote the name: `class Counter(Actor[Call["Counter"]])`. Add other messages with `|`, as in
+    `Actor[Call["Hub"] | Terminated]`.
+
+    Each such message is an instance of `Call`, and of its method, as in `isinstance(msg, Counter.add)`.
+
+    A subclass that adds methods runs, but type checkers still give its refs the type in its base's header. Put shared
+    methods in a mixin instead.
+
+    Example::
+
+        class Greeter(Actor[Call["Greeter"]]):
+            @method
+            def greet(self, name: str) -> str:
+                return f"Hello, {name}!"
+
+        greeter: Ref[Call[Greeter]] = await system.spawn(Greeter)
+        assert await greeter.ask(Greeter.greet("Ada")) == "Hello, Ada!"
+    """
+
+    __slots__ = ()
+
+    if TYPE_CHECKING:
+
+        def __getattr__(self, parameter: str, /) -> Any: ...
+
+    else:  # Type checkers must go on rejecting the `await`.
+
+        def __await__(self) -> NoReturn:
+            call = f"{type(self).__qualname__.rpartition('<locals>.')[2]}(...)"
+            raise TypeError(
+                f"Cannot await {call}, which only creates a message. Send it with `await ref.ask({call})`. Within the"
+                f" actor, call `self.{type(self).__name__}(...)`."
+            )
+
+    @staticmethod
+    def __tenure_alias__(owner: object) -> object:
+        """Return the union that `Call[owner]` stands for. See `lifecycle._util._annotations.expand`."""
+        from ._decorator import methods_of
+
+        if (cls := runtime_class(owner)) is None:
+            # Its callers then treat it like any other name that cannot be resolved yet.
+            raise NameError(f"Call[...] requires a class (got {owner!r})")
+        messages = tuple(one.annotation_in(owner) for one in methods_of(cls))
+        return Union[messages] if messages else Never  # noqa: UP007
+
+    @staticmethod
+    def __tenure_reply__(message_type: object) -> object:
+        """Return the type of the reply, for serialization. Raises whatever evaluating the return annotation raises."""
+        ((returned,),) = base_arguments(message_type, Request, evaluate)
+        return _delivered(returned)
+
+
+def is_call(message_type: object) -> bool:
+    """Return whether a message class, which may have type arguments, was derived from a method."""
+    return DEFINED_IN in vars(runtime_class(message_type) or object)
+
+
+def read_signature(fn: Callable[..., object]) -> inspect.Signature:
+    """Return the signature of `fn` without evaluating its annotations, which may name later classes."""
+    if sys.version_info >= (3, 14):
+        from annotationlib import Format
+
+        return inspect.signature(fn, annotation_format=Format.FORWARDREF)
+    return inspect.signature(fn)
+
+
+def fields_of(name: str, signature: inspect.Signature, options: Mapping[str, object]) -> list[inspect.Parameter]:
+    """Return the parameters after `self` of the method `name`. Raise `TypeError` unless each can be a field."""
+    parameters = list(signature.parameters.values())
+    for one in parameters:
+        if one.kind in (one.VAR_POSITIONAL, one.VAR_KEYWORD):
+            shown = one.replace(annotation=one.empty)
+            raise TypeError(
+                f"{name} cannot take {shown}, because each parameter becomes a named field of its message. Take a list"
+                " or a dict instead. If this is the signature of a decorator, give that decorator @functools.wraps."
+            )
+    if not parameters or parameters[0].kind is inspect.Parameter.KEYWORD_ONLY:
+        raise TypeError(f"{name} has no parameter for the actor. Add `self` as its first parameter.")
+    for one in parameters[1:]:
+        if one.name in _RESERVED_FIELDS or one.name in options:
+            raise TypeError(f"{name} cannot take {one.name!r}, because its message uses that name. Rename it.")
+    return parameters[1:]
+
+
+def is_optional(parameter: inspect.Parameter) -> bool:
+    """Return whether a parameter has a default."""
+    return parameter.default is not parameter.empty
+
+
+def derive(
+    owners: Sequence[type[object]],
+    name: str,
+    fields: Sequence[inspect.Parameter],
+    reply: object,
+    attributes: Mapping[str, object],
+) -> type[object]:
+    """Return a frozen message class that is known as `name` in its owner, and has the class attributes `attributes`.
+
+    `owners` is the defining class, to which the caller adds the copy that `slots=True` makes.
+    """
+    owner = owners[0]
+
+    def refuse_actor(_message: object, _field: object, first: object) -> None:
+        if owners[-1] in type(first).__mro__:
+            raise TypeError(
+                f"{owner.__name__}.{name}(self, ...) only creates a message. Write self.{name}(...) or"
+                f" super().{name}(...) instead."
+            )
+
+    # If no parameter is optional, Python itself refuses `self` as an extra argument.
+    could_take_self = any(is_optional(one) and one.kind is not one.KEYWORD_ONLY for one in fields)
+    body: dict[str, Any] = {
+        "__module__": owner.__module__,
+        "__qualname__": f"{owner.__qualname__}.{name}",
+        "__annotations__": {one.name: _field_type(one.annotation) for one in fields},
+        DEFINED_IN: owner,
+        **attributes,
+    }
+    for one in fields:
+        default = one.default if is_optional(one) else attrs.NOTHING
+        check = refuse_actor if could_take_self and one is fields[0] else None
+        # Without the alias, attrs would strip a leading underscore from the constructor's parameter.
+        body[one.name] = attrs.field(
+            default=default, kw_only=one.kind is one.KEYWORD_ONLY, alias=one.name, validator=check
+        )
+    bases: list[object] = [Call, GenericAlias(Request, (_or_any(reply),))]
+    if parameters := _type_parameters(owner):
+        bases.append(cast("Any", Generic)[parameters])
+    return attrs.frozen(new_class(name, tuple(bases), exec_body=lambda namespace: namespace.update(body)))
+
+
+def _type_parameters(owner: type[object]) -> tuple[object, ...]:
+    """Return what will be the `__parameters__` of `owner`. Python sets those after it has called `__set_name__`."""
+    bases: tuple[Any, ...] = vars(owner).get("__orig_bases__", ())
+    explicit = [base for base in bases if get_origin(base) in (Generic, Protocol)]
+    generic = explicit or [base for base in bases if get_args(base)]
+    return tuple(dict.fromkeys(one for base in generic for one in base.__parameters__))
+
+
+def _field_type(annotation: object) -> object:
+    # cattrs would evaluate a string itself, with the fields in scope instead of the actor's attributes
+    # (`test_on_another_node`).
+    if isinstance(annotation, str):
+        with suppress(SyntaxError):  # Any text is allowed until the message has to be serialized.
+            return ForwardRef(annotation)
+    return _or_any(annotation)
+
+
+def _or_any(annotation: object) -> object:
+    return Any if annotation is inspect.Parameter.empty else annotation
+
+
+def _delivered(returned: object) -> object:
+    """Return the type that the caller gets, if a method has this return annotation, such as `DeferredReply[int]`."""
+    members = union_members(returned)
+    replies = [_delivered_member(one) for one in members]
+    return returned if replies == members else Union[tuple(replies)]  # noqa: UP007
+
+
+def _delivered_member(returned: Any) -> object:
+    if runtime_class(returned) in (DeferredReply, Awaitable, Coroutine):
+        return _delivered((Any, *get_args(returned))[-1])
+    return type(None) if returned in (Never, NoReturn) else returned

@@ -1,0 +1,383 @@
+"""`Ref`: the typed handle for sending messages to an actor.
+
+An ask runs *inline* if the actor is idle and the handler is a `def`; see `_inline`. That saves two task switches and
+the `Ask` object, which are most of the cost of a queued ask. For another handler, it takes the idle actor's step; see
+`_dispatcher`.
+
+Invariants:
+
+- The inline checkpoint comes before the handler, never between the handler and the reply. If the handler ran and
+  returned a value, the caller gets it.
+- `tell` and `send` never run a handler.
+
+Design: A ref points to the mailbox, not the cell, because `tell` needs nothing else. The mailbox survives restarts, and
+a remote actor only has a different kind of mailbox, so one class serves for all actors.
+
+Rejected:
+
+- A cancel scope for `timeout`. It costs about ten times as much as an inline ask.
+"""
+
+from __future__ import annotations
+
+from datetime import timedelta
+from math import inf
+from threading import get_ident
+from typing import TYPE_CHECKING, Any, ClassVar, Generic, Never, NoReturn, Self, TypeAlias, TypeVar, cast
+
+from trio.lowlevel import cancel_shielded_checkpoint, checkpoint, checkpoint_if_cancelled, current_task
+
+from actors._errors import AskCycle, WouldDeadlock, WrongThread
+from actors._model.mailbox._envelopes import DORMANT, INLINE
+from actors._model.stopping._slow_stop import warn_if_slow
+from actors._model.stopping._work import not_working
+from lifecycle._util._error_observers import report_received
+
+from ._current import current_cell
+from ._deadlock import TrackedWait, begin_ask, end_ask, owns_task, stop_edges
+from ._deferred import take_inline_ask
+from ._inline import PENDING, run_inline
+from ._internals import cell_of
+from ._open_scopes import INNERMOST_SCOPE, IS_CANCELLED
+from ._reply import Ask, check_timeout, raise_timeout
+
+if TYPE_CHECKING:
+    from actors._model.mailbox._queue import MessageQueue
+    from actors._model.telemetry._tracing import Tracer
+
+    from ._cell import Cell
+    from ._message import Asked, Exit
+
+M_contra = TypeVar("M_contra", contravariant=True)
+R = TypeVar("R")
+
+
+class Ref(Generic[M_contra]):
+    """A reference to an actor that accepts messages of type `M_contra`.
+
+    A ref stays valid across restarts, which `generation` counts. Use it only in its system's thread; other threads must
+    go through `trio.from_thread`. Each actor has one ref, so refs compare by identity, and a copy of a ref
+    is the ref itself.
+
+    Example::
+
+        async def collect(inbox: Inbox[str], seen: list[str]) -> None:
+            async for msg in inbox:
+                seen.append(msg)
+
+        seen: list[str] = []
+        ref = await system.spawn(collect, seen)
+        ref.tell("a")  # never waits
+        await ref.send("b")  # waits if the mailbox is full
+        await ref.drain()
+        assert seen == ["a", "b"] and not ref.alive
+    """
+
+    __slots__ = ("__weakref__", "_mailbox")
+
+    _is_reference: ClassVar[bool] = True
+    """Makes `transport.wire` send a ref by address, and refuse to store it."""
+
+    def __init__(self, box: MessageQueue, /) -> None:
+        self._mailbox: MessageQueue = box
+
+    def __repr__(self) -> str:
+        return f"<Ref {self.path}>"
+
+    def __copy__(self) -> Self:
+        return self
+
+    def __deepcopy__(self, _: object) -> Self:
+        return self
+
+    def __reduce__(self) -> NoReturn:
+        raise TypeError(f"Cannot pickle the ref of {self.path}. Send it in a message to another process instead.")
+
+    def _actor_class(self) -> type[object] | None:
+        """Return the class of the recipient, for errors, or None unless it is a running class actor of this process."""
+        actor = self._mailbox.cell.original_instance
+        return type(actor) if actor is not None and actor.handlers_.explains_calls else None
+
+    @property
+    def name(self) -> str:
+        """The actor's name, unique among its siblings."""
+        return self._mailbox.cell.name
+
+    @property
+    def path(self) -> str:
+        """The actor's absolute path, such as `/bank/alice`."""
+        return self._mailbox.cell.path
+
+    @property
+    def generation(self) -> int:
+        """The incarnation number: 1 after the first start, incremented by each restart."""
+        return self._mailbox.cell.generation
+
+    @property
+    def alive(self) -> bool:
+        """Whether the actor has not terminated. True during a restart."""
+        return self._mailbox.cell.exit is None
+
+    @property
+    def depth(self) -> int:
+        """The number of messages in the actor's mailbox."""
+        return self._mailbox.depth
+
+    def tell(self, msg: M_contra, /) -> None:
+        """Send `msg` without waiting (fire and forget). Never blocks and never runs the handler.
+
+        If the actor has terminated or is stopping, the message becomes a dead letter. If a shutdown has stopped it,
+        that makes the report unhealthy.
+
+        Raises `MailboxFull` if the mailbox is full and its policy does not drop a message, and `WrongThread` outside
+        the system's thread.
+        """
+        box = self._mailbox
+        data = box.data
+        # The fast path: there is space, no bookkeeping, and the class is known not to be a control message.
+        if len(data) < box.fast_path_limit and type(msg) in box.data_types and box.slice.thread == get_ident():
+            waiter = box.waiter
+            if waiter is not None:
+                if box.slice.is_postponing and type(msg) in box.inline:  # for a hand-off
+                    box.postponed = waiter
+                    box.slice.told.append(box)
+                else:
+                    box.slice.dispatcher.wake(waiter)
+                box.waiter = None
+            else:
+                box.slice.backlogs[box] = None
+            data.append((msg, current_cell(), None))
+        elif not box.offer((msg, current_cell(), None)):
+            raise box.full()
+
+    async def send(self, msg: M_contra, /) -> None:
+        """Send `msg` with backpressure: under the `wait` policy, block until the mailbox has space.
+
+        Always checks for cancellation, but yields only if it must wait, or once in 64 sends that make a mailbox drop a
+        message. If the call is cancelled, the message was not accepted.
+
+        Blocked sends are admitted in order. While the receiver is busy with fast handlers, a send in a tight loop can
+        take up to a millisecond more to return. Such senders take turns at filling the free space, so their shares can
+        differ severalfold within a second.
+
+        Raises `ActorStopped` if the actor has terminated or is stopping, even if that begins during the wait. Code
+        outside the actors gets it as soon as a shutdown begins.
+
+        Also raises `MailboxFull` under the `reject` policy, and `AskCycle` if the mailbox is full and the
+        receiver is waiting for the sender.
+        """
+        box = self._mailbox
+        data = box.data
+        if (
+            len(data) < box.fast_path_limit  # the fast path of `tell`
+            and type(msg) in box.data_types
+            and box.slice.thread == get_ident()
+            and not getattr(getattr(current_task(), INNERMOST_SCOPE, None), IS_CANCELLED, True)
+        ):
+            if (waiter := box.waiter) is not None:
+                box.slice.dispatcher.wake(waiter)
+                box.waiter = None
+            elif box.spec.policy != "wait":  # With backpressure, it cannot overflow.
+                box.slice.backlogs[box] = None
+            data.append((msg, current_cell(), None))
+        else:
+            await box.send((msg, current_cell(), None))
+
+    async def ask(self, msg: Asked[M_contra, R], /, *, timeout: float | timedelta | None = None) -> R:  # noqa: ASYNC109
+        """Send a request and return the reply.
+
+        `timeout`, in seconds or as a `timedelta`, limits the wait for mailbox space and for the reply. It acts like
+        `trio.fail_after` around the call, but is much cheaper. By default there is none. Enclosing cancel scopes also
+        apply.
+
+        A timeout or cancellation skips a request that is still queued. If its handler is running, the handler is
+        cancelled (see `Request.shield`) and may have had partial effects. Always checks for cancellation before
+        sending, and yields at least once per time slice.
+
+        If the actor is idle and the handler is a `def`, the handler runs inline on the caller's stack. A `def` handler
+        cannot be interrupted, so its reply is returned even if it ran past the timeout. An idle actor with an
+        `async def` handler also starts at once, but in its own task. If it replies without suspending, so does `ask`.
+
+        Raises:
+
+        - `trio.TooSlowError`: the timeout expired. With a timeout of 0, the request is not sent.
+        - `ValueError`: `timeout` is negative or not a duration.
+        - `ActorStopped`: the actor has terminated, or is stopping; see `send`.
+        - The handler's own exception, if it has declared that with `raises=`.
+        - `ActorCrashed`: the handler raised any other exception.
+        - `MailboxFull`, `MessageDropped`: the overflow policy rejected or dropped the request.
+        - `MessageRefused`: the actor has no handler for it.
+        - `NoReply`: the actor finished with it without replying.
+        - `AskCycle`: waiting would deadlock.
+        """
+        box = self._mailbox
+        cell = box.cell
+        if timeout is None:
+            expires_at = inf
+        elif (type(timeout) is int or type(timeout) is float) and timeout > 0:  # the common case, without a call
+            expires_at = cell.system.clock_() + timeout
+        elif seconds := check_timeout(timeout):
+            expires_at = cell.system.clock_() + seconds
+        else:
+            await raise_timeout(cell.path, msg)
+        # A parked loop implies an empty mailbox and no running handler, so an inline call can neither overtake nor
+        # overlap another message.
+        if box.waiter is not None:
+            handler = box.inline.get(type(msg))
+            slice_ = box.slice
+            if handler is not None and slice_.thread == get_ident():
+                task = current_task()
+                scope = getattr(task, INNERMOST_SCOPE, None)
+                slice_.left -= 1
+                if slice_.left < 0 or slice_.clock() > slice_.end:
+                    await checkpoint()
+                    if timeout is not None and cell.system.clock_() >= expires_at:
+                        await raise_timeout(cell.path, msg)
+                    slice_.renew()
+                    handler = box.inline.get(type(msg))
+                elif getattr(scope, IS_CANCELLED, True):  # saves a coroutine
+                    await checkpoint_if_cancelled()
+                # Check again: other tasks may have run during the checkpoint.
+                if handler is not None and box.waiter is not None:  # pyright: ignore[reportUnnecessaryComparison]
+                    cell.inline_expires_at = expires_at
+                    value: R = run_inline(cell, handler, (msg, INLINE, None), task, scope)
+                    if value is not PENDING:
+                        return value
+                    return cast("R", await self._ask_deferred())
+        task = current_task()
+        if getattr(getattr(task, INNERMOST_SCOPE, None), IS_CANCELLED, True):
+            await checkpoint_if_cancelled()
+        if box.slice.thread != get_ident():
+            raise WrongThread(cell.path)
+        asker = current_cell()
+        ask = Ask(msg, asker, cell, expires_at)
+        source = None
+        if box.is_gated and not box.closed:
+            source = await cell.system.shutdown_.intake.before_request(cell, asker)
+        if box.closed:
+            box.check_late_request((msg, asker, ask))
+        blocks_asker = asker is not None and begin_ask(asker, ask, True)
+        tracer = cell.system.tracer
+        try:
+            if tracer is not None:
+                return cast("R", await self._ask_traced(tracer, ask))
+            if box.waiter is None or len(box.data) >= box.fast_path_limit or type(msg) not in box.data_types:
+                self._enqueue(ask)
+            elif box.slice.dispatcher.deliver_ask(box, ask, task) and ask.done:
+                await cancel_shielded_checkpoint()  # The handler has run, so the caller must get its reply.
+                box.slice.renew()
+            reply: R = ask.value if ask.done and ask.error is None else await ask.wait()
+            return reply
+        finally:
+            if blocks_asker:
+                end_ask(ask)
+            if source is not None:
+                cell.system.shutdown_.intake.after_request(source)
+
+    async def _ask_traced(self, tracer: Tracer, ask: Ask) -> Any:
+        from ._trace_hooks import ask_traced
+
+        async def deliver() -> Any:
+            self._enqueue(ask)
+            return await ask.wait()
+
+        return await ask_traced(tracer, ask, deliver())
+
+    async def _ask_deferred(self) -> Any:
+        """Wait for the reply to a message that an inline handler stashed or deferred."""
+        ask = take_inline_ask(self._mailbox.cell)
+        blocks_asker = ask.sender is not None and begin_ask(ask.sender, ask, False)
+        try:
+            return await ask.wait()
+        finally:
+            if blocks_asker:
+                end_ask(ask)
+
+    def _enqueue(self, ask: Ask) -> None:
+        item = (ask.message, ask.sender, ask)
+        box = self._mailbox
+        if len(box.data) < box.fast_path_limit and type(ask.message) in box.data_types:
+            if box.waiter is not None:
+                box.wake()
+            box.data.append(item)
+        elif not box.offer(item):
+            box.add_blocked_send(item)
+
+    async def stop(self) -> Exit:
+        """Stop the actor after its current message, wait for it, and return its `Exit`.
+
+        Queued messages are discarded immediately: asks fail with `ActorStopped` and tells become dead letters. A
+        supervisor does not restart the actor. Dependencies declared with `spawn(needs=...)` apply only to a shutdown
+        and do not delay this call. If the actor makes no progress for 5 s, a warning says what it is waiting for. This
+        is a checkpoint; cancelling it does not withdraw the stop request.
+
+        Raises `WouldDeadlock` if called from the actor or a descendant. It is also raised if the actor is waiting for
+        the caller; the stop request then remains in effect.
+        """
+        return await self._end("stop")
+
+    async def drain(self) -> Exit:
+        """Stop the actor after it has processed its queued messages. Otherwise like `stop`."""
+        return await self._end("drain")
+
+    async def kill(self) -> Exit:
+        """Cancel the actor and its descendants immediately. Otherwise like `stop`."""
+        return await self._end("kill")
+
+    async def wait_stopped(self) -> Exit:
+        """Wait until the actor terminates, and return its `Exit`.
+
+        This is a checkpoint; cancelling it does not affect the actor. Raises `WouldDeadlock` like `stop`.
+        """
+        self._refuse_deadlock("wait_stopped()")
+        with not_working():
+            exit_ = await self._wait_ended("wait_stopped()")
+        report_received(exit_.cause, current_cell())
+        return exit_
+
+    async def _wait_ended(self, operation: str) -> Exit:
+        cell = self._mailbox.cell.stop_target
+        try:
+            with TrackedWait(lambda: stop_edges(cell), stop_of=cell):
+                return await cell.wait_ended()
+        except AskCycle as cycle:
+            raise WouldDeadlock(self.path, operation) from cycle
+
+    async def _end(self, mode: Any) -> Exit:
+        operation = f"{mode}()"
+        self._refuse_deadlock(operation)
+        cell = self._mailbox.cell
+        reminder = warn_if_slow(cell.stop_target, operation)
+        if self._mailbox.waiter is DORMANT:
+            cell.system.dormant_.end_now(cell, mode)
+        else:
+            cell.end(mode)
+        try:  # Only an actor can be part of a deadlock.
+            exit_ = await (cell.wait_ended() if current_cell() is None else self._wait_ended(operation))
+        finally:
+            if reminder is not None:
+                reminder.cancel()
+        self._mailbox.slice.renew()
+        return exit_
+
+    def _refuse_deadlock(self, operation: str) -> None:
+        if self.alive:
+            self._mailbox.cell.check_thread()
+        here: Cell | None = current_cell()
+        if here is None or not owns_task(here, current_task()):
+            return
+        target = self._mailbox.cell.stop_target
+        if target in here.lineage():
+            raise WouldDeadlock(self.path, operation)
+
+
+def checked_cell_of(ref: object, what: str) -> Cell:
+    """Return the cell of `ref`, an argument of `what`. Raise `TypeError` if it is not a `Ref`."""
+    if isinstance(ref, Ref):
+        return cell_of(ref)
+    hint = " Pass its `ref` attribute." if isinstance(getattr(ref, "ref", None), Ref) else ""
+    raise TypeError(f"{what} requires the Ref of an actor or a pool (got {type(ref).__qualname__}).{hint}")
+
+
+AnyRef: TypeAlias = Ref[Never]
+"""A ref to any actor. It can be compared, watched, stopped or listed in `needs`, but not sent messages."""

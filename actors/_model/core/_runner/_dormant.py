@@ -1,0 +1,134 @@
+"""Dormant actors, which get their task only when something needs it.
+
+A Trio task is most of the cost of a spawn, of a stop and of an idle actor's memory. But a class actor without hooks has
+no code of its own to run until a message comes, and inline dispatch runs its `def` handlers in their callers' tasks. So
+such an actor begins *dormant*: it is running and idle, but has no task. Whatever would wake a parked actor starts that
+task, which it then keeps. If it is asked to stop and has nothing to wait for, it terminates without ever having one.
+
+Invariants:
+
+- Until a dormant actor is woken, its mailbox has the `waiter` `DORMANT`, and no queues. The fast paths that resume a
+  waiter directly need a queue, so only `MessageQueue.wake` has to know the difference.
+- A request to stop never terminates the actor within that call, whose callers may be iterating over its siblings.
+- Trio's cancellation reaches only tasks, so a cancellation around the system gives every dormant actor its task.
+
+No actor is dormant with `inline=False`, or where slices are counted, because stored replays depend on the tasks.
+
+Rejected:
+
+- Ending the task of an actor that has become idle again. Its locks would change their owner, and each message to an
+  async handler could cost a new task.
+- A dormant actor with a `stopping` hook. It needs a task in any case, which would then cost time in the shutdown.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, Final, final
+
+import trio
+from trio.lowlevel import enable_ki_protection
+
+from actors._model.core._cell import Cell
+from actors._model.core._dispatch import dispatch_inline
+from actors._model.core._ended import break_cycles
+from actors._model.telemetry._tracing import clear_trace_context
+
+from ._cleanup import EXITS
+from ._task import start_task
+from ._termination import publish_exit, stop_taking_messages
+
+if TYPE_CHECKING:
+    from contextvars import Context
+
+    from actors._model.core._actor import Actor
+    from lifecycle import StopMode, TaskGroup
+
+_HOOKS_WITH_TASK: Final = frozenset({"started", "stopping", "__call__"})
+
+
+@final
+class DormantActors:
+    """The dormant actors of one system. `run` is the task that terminates them."""
+
+    __slots__ = ("_ending", "_idle", "_is_allowed")
+
+    def __init__(self, *, is_allowed: bool) -> None:
+        self._is_allowed = is_allowed
+        self._ending: deque[Cell] = deque()
+        """Those that have been asked to stop."""
+        self._idle = trio.lowlevel.ParkingLot()
+
+    def suits(self, actor_class: type[Actor[Any]]) -> bool:
+        """Return whether an actor of this class could live its whole life without a task."""
+        has_inline_handlers = actor_class.inline and bool(actor_class.handlers_.sync_handlers)
+        return self._is_allowed and has_inline_handlers and _HOOKS_WITH_TASK.isdisjoint(actor_class.hooks_)
+
+    def adopt(self, cell: Cell, context: Context) -> bool:
+        """Make a new actor dormant if possible, and return whether it is. Call it in `context`, which it then keeps."""
+        if cell.target is None or not self.suits(type(cell.target)):
+            return False
+        dispatch_inline(cell)
+        if not cell.mailbox.make_dormant():
+            return False
+        cell.runner, cell.vars = "dormant", context
+        clear_trace_context()
+        return True
+
+    @enable_ki_protection
+    def wake(self, cell: Cell) -> None:
+        """Give a dormant actor its task, unless it may be able to terminate without one."""
+        cell.mailbox.waiter = None
+        if cell.ending is None:
+            start_task(cell)
+            return
+        if not self._ending:
+            self._idle.unpark()
+        self._ending.append(cell)
+
+    @enable_ki_protection
+    def end_now(self, cell: Cell, mode: StopMode) -> None:
+        """Like `Cell.end` for a dormant actor that is not woken, but for a caller that is about to wait for its end.
+
+        Other actors could change during that wait too, so it can terminate at once.
+        """
+        cell.mailbox.waiter = None
+        cell.end(mode)
+        _end_or_start(cell)
+
+    @enable_ki_protection
+    async def run(self) -> None:
+        """Carry out the requests to stop, until cancelled."""
+        while True:
+            while self._ending:
+                _end_or_start(self._ending.popleft())
+            await self._idle.park()
+
+    @enable_ki_protection
+    async def wake_when_cancelled(self, top: TaskGroup) -> None:
+        """Wait for a cancellation, and pass it on. The system's block may be shielded, or be waiting for a drain."""
+        with suppress(trio.Cancelled):  # In the system's nursery, it would replace the error of the block.
+            await trio.sleep_forever()
+        self._is_allowed = False
+        for record in [record for group in top.walk() for record in group.scan_tasks()]:
+            if isinstance(record, Cell) and record.runner == "dormant":
+                record.mailbox.wake()
+
+
+def _end_or_start(cell: Cell) -> None:
+    """Terminate a dormant actor that was asked to stop, or leave that to its task if it may have to wait."""
+    may_restart = cell.supervisor is not None and (not cell.stop_requested or cell.halting)
+    has_failed = cell.inline_error is not None or bool(cell.failures)
+    has_messages = cell.deferred is not None or cell.mailbox.depth > 0
+    has_cleanup = cell.children is not None or cell in cell.system.abandoned_calls_
+    if may_restart or has_failed or has_messages or has_cleanup:
+        start_task(cell)
+    else:
+        cell.vars.run(_terminate, cell)
+
+
+def _terminate(cell: Cell) -> None:
+    assert cell.ending is not None
+    publish_exit(cell, stop_taking_messages(cell, EXITS[cell.ending]), is_interrupted=False)
+    break_cycles(cell)

@@ -1,0 +1,78 @@
+"""The entry point of an actor's task, and its loop over incarnations."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from trio.lowlevel import cancel_shielded_checkpoint, current_task
+
+from actors._model.core._current import CURRENT
+from actors._model.core._ended import break_cycles
+from actors._model.core._recovery import exit_with_failures, failed_in_handler, recovery_of
+from actors._model.telemetry._tracing import clear_trace_context
+
+from ._cleanup import EXITS, exit_failed_resources
+from ._incarnation import run_incarnation
+from ._restart import decide_after_stop_request, wait_for_supervisor
+from ._termination import finish, publish_exit
+
+if TYPE_CHECKING:
+    from actors._model.core._cell import Cell
+    from actors._model.core._message import Exit
+
+
+def start_task(cell: Cell) -> None:
+    """Start the task of an actor that is registered in its group."""
+    cell.group.start_registered(cell, run, cell)
+
+
+async def run(cell: Cell) -> None:
+    """Run the actor until it has terminated."""
+    cell.task = task = current_task()
+    if cell.runner == "dormant":
+        # A copy would not do, because a handler may reset a variable with a token from an earlier one.
+        cell.runner, task.context = "task", cell.vars
+        await cancel_shielded_checkpoint()  # The next step runs in that context.
+    else:
+        cell.runner, cell.vars = "task", task.context
+        CURRENT.set(cell)
+        clear_trace_context()
+    exit_ = EXITS["kill"]  # It remains so if the task itself is cancelled.
+    is_interrupted = True
+    try:
+        try:
+            exit_ = await _run_incarnations(cell)
+        finally:
+            exit_ = await finish(cell, exit_)  # noqa: ASYNC102 (`finish` shields its waits)
+        is_interrupted = False
+    finally:
+        publish_exit(cell, exit_, is_interrupted)
+        break_cycles(cell)
+
+
+async def _run_incarnations(cell: Cell) -> Exit:
+    """Run incarnations until one is not followed by a restart, and return its exit."""
+    fresh = True
+    while True:
+        exit_ = await run_incarnation(cell, fresh)
+        if cell.resources is not None and cell.resources.has_failed:
+            await exit_failed_resources(cell)
+            exit_ = exit_with_failures(cell, exit_)
+        if cell.supervisor is None or not cell.is_ready:  # The spawner gets the failure of a first start.
+            return exit_
+
+        has_crashed = exit_.failed
+        if has_crashed:
+            recovery_of(cell).restart_log.crashed(cell, in_handler=failed_in_handler(cell))
+        if cell.stop_requested:
+            decision, exit_ = await decide_after_stop_request(cell, exit_)
+        else:
+            decision, exit_ = await wait_for_supervisor(cell, exit_)
+        if decision == "end":
+            # A stop that replaces the restart also replaces the exit, but a transaction must still roll back
+            # (`test_transaction_rolls_back_if_a_stop_replaces_the_restart_after_a_crash`).
+            if has_crashed and cell.resources is not None:
+                cell.resources.is_interrupted = True
+            return exit_
+        fresh = decision == "restart"
+        del exit_  # Its traceback refers to the crashed instance.

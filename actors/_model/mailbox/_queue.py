@@ -1,0 +1,759 @@
+"""The mailbox implementation: bounded data and control queues, an overflow policy and one waiting reader.
+
+Invariants:
+
+- An accepted message is handled or accounted for: a dropped ask fails, a dropped tell becomes a dead letter, and an
+  abandoned ask is counted.
+- The control queue is read first, and the overflow policy never drops from it.
+- A termination notice never overtakes a message of the terminated actor. Code that removes a message from `data`, or
+  reorders it, tells `held`.
+- Code that removes a message other than for its handler calls `Cell.note_lower_load`.
+- Blocked sends are admitted oldest first, in the same step that frees their space, so a new send cannot take it.
+- `waiter` is set only while the reader is parked, and the next message to arrive wakes it. A dormant actor counts as
+  parked.
+- Once allocated, `data` is changed only in place, because the message loop caches it.
+- Only framework messages (`post`), requeued ones (`put_first`, `put_back`) and those of other nodes (at `close`) may
+  exceed the limits. Refusing them would lose a termination notice or a message that was already accepted.
+
+Design: `Ref.tell` and `Ref.ask` append to `data` directly while it is shorter than `fast_path_limit`. Everything else
+goes through `offer`. The limit is 0 if the mailbox is closed, unallocated or traced, or needs bookkeeping for its
+policy, its budget or a shutdown, so one comparison covers all of these. The queues are allocated on first use to keep
+idle actors small.
+
+A cancelled send or abandoned ask is only marked and counted. It is removed when the reader reaches it, when its space
+is needed, or when half of the blocked sends may be cancelled, so a burst of timeouts does not cost a scan each.
+
+The queue does not change its cell. It hands the messages that it drops to `Cell.skip`, `discard` or `dead_letter`.
+
+Rejected:
+
+- A Trio memory channel. It has no priorities, cannot drop, replace or requeue a message, and `receive` is a checkpoint
+  for each message.
+- An unbounded mailbox. Overload would exhaust memory instead of causing backpressure or an error.
+- One queue for both kinds of message. A termination notice would wait behind the backlog.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from threading import get_ident
+from typing import TYPE_CHECKING, Any, ClassVar, assert_never
+
+import trio
+from trio.lowlevel import Abort, current_task, wait_task_rescheduled
+
+from actors._errors import MailboxFull, WrongThread
+from actors._model.core._deadlock import must_await
+from actors._model.core._namespace import children_of
+from actors._model.core._open_scopes import is_cancelled
+from actors._model.stopping._origin import origin_of
+
+from ._blocked_sends import BlockedSend, send_when_space
+from ._envelopes import DORMANT, NO_ITEM, BudgetedEnvelope, SystemEnvelope, is_abandoned, timer_of, uncharge
+from ._notices import HeldNotices, IndexedQueue
+from ._old_results import is_old_result
+from ._overflow import ArrivalTimes, CoalescingKeys, displace, displace_oldest
+from ._settings import CoalescePolicy, DropStalePolicy
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from actors._model.core._cell import Cell
+    from actors._model.core._loop import TimeSlice
+    from actors._model.core._message import ControlTypes, DeadReason
+    from actors._model.core._reply import Ask
+
+    from ._envelopes import MessageEnvelope
+    from ._settings import Mailbox, Policy
+    from ._wakeups import DelayedWakeups
+
+NO_HANDLERS: dict[type[object], Any] = {}
+"""The inline handler table of an actor that is closed, crashed or outside its loop. Compared by identity."""
+
+NONE_INLINE: dict[type[object], Any] = {}
+"""The inline handler table of a running actor that has inline dispatch disabled."""
+
+DISCARD_PAUSE = 0.001
+"""Seconds that a discarded `send` takes. Without backpressure, a loop of them would keep time from passing."""
+
+_NO_ITEMS: deque[MessageEnvelope] = deque(maxlen=0)
+"""Stands in for every unallocated queue, so that readers need no check for None."""
+
+
+class MessageQueue:
+    """The message queue of one actor."""
+
+    charged: ClassVar[bool] = False
+    """Whether this is a `BudgetedMessageQueue`."""
+
+    __slots__ = (
+        "abandoned_count",
+        "admitted_streak",
+        "arrivals",
+        "bulk_seconds",
+        "bulk_sends",
+        "cancelled_count",
+        "cell",
+        "closed",
+        "control",
+        "data",
+        "data_types",
+        "dropped",
+        "fast_path_limit",
+        "forward",
+        "held",
+        "inline",
+        "is_control",
+        "is_filtered",
+        "is_gated",
+        "keys",
+        "on_drop",
+        "postponed",
+        "slice",
+        "spec",
+        "waiter",
+        "waiting",
+    )
+
+    def __init__(self, spec: Mailbox, cell: Cell, slice_: TimeSlice, is_control: ControlTypes) -> None:
+        self.spec: Mailbox = spec
+        self.cell: Cell = cell
+        self.slice: TimeSlice = slice_
+        self.is_control: ControlTypes = is_control
+        self.data_types: set[type[object]] = is_control.data_types
+        self.data: deque[MessageEnvelope] = _NO_ITEMS
+        self.control: deque[MessageEnvelope] | IndexedQueue = _NO_ITEMS
+        self.fast_path_limit: int = 0
+        self.waiter: trio.lowlevel.Task | None = None
+        self.postponed: trio.lowlevel.Task | None = None
+        """The reader instead of `waiter`, while a hand-off may process its messages; see `_core._inline`."""
+        self.inline: dict[type[object], Any] = NO_HANDLERS
+        self.waiting: deque[BlockedSend] | None = None
+        self.admitted_streak: int = 0
+        """The blocked sends that the reader has admitted since a blocked sender last resumed; see `_wakeups`."""
+        self.bulk_seconds: float = 0.0
+        self.bulk_sends: float = 0.0
+        """The time that bulk senders have lately needed, and the messages that they have produced in it."""
+        self.held: HeldNotices | None = None
+        self.cancelled_count: int = 0
+        """An upper bound for the number of cancelled sends in `waiting`."""
+        self.abandoned_count: int = 0
+        """An upper bound for the number of abandoned asks in `data`."""
+        self.closed: bool = False
+        self.is_gated: bool = False
+        """Whether the `Intake` of a shutdown decides about each message."""
+        self.is_filtered: bool = False
+        """Whether it is gated or discards old results. One flag saves `offer` a check."""
+        self.dropped: int = 0
+        self.on_drop: Callable[[], None] | None = None
+        """Called after the overflow policy has dropped a message, inside the call that has sent one."""
+        self.forward: Callable[[MessageQueue, MessageEnvelope], bool] | None = None
+        """Gets each tell that comes after the mailbox has closed, and returns whether it has found a recipient."""
+        self.keys: CoalescingKeys | None = None
+        self.arrivals: ArrivalTimes | None = None
+
+    @property
+    def depth(self) -> int:
+        """The number of queued messages, excluding blocked sends."""
+        return len(self.data) + len(self.control)
+
+    @property
+    def has_space(self) -> bool:
+        """Whether the mailbox is open and its data queue is below the limit. Ignores the budget."""
+        return not self.closed and self.depth - len(self.control) < self.spec.limit
+
+    @property
+    def is_running(self) -> bool:
+        """Whether the actor is processing messages, as opposed to starting, restarting or stopping."""
+        cell = self.cell
+        return cell.state == "running" and not self.closed and not cell.failures and cell.inline_error is None
+
+    @property
+    def is_available(self) -> bool:
+        """Whether a router should choose this mailbox."""
+        if (
+            len(self.data) < self.fast_path_limit
+        ):  # the common case, inlined: a local mailbox that is open and has space
+            cell = self.cell
+            return cell.state == "running" and not cell.failures and cell.inline_error is None
+        return self.has_space and self.is_running
+
+    # -- waking the loop
+
+    def wake(self) -> None:
+        """Wake the message loop if it is parked."""
+        waiter = self.waiter or self.postponed
+        if waiter is DORMANT:
+            self.cell.system.dormant_.wake(self.cell)
+        elif waiter is not None:
+            self.slice.dispatcher.wake(waiter)
+            self.waiter = self.postponed = None
+
+    def make_dormant(self) -> bool:
+        """Wait for messages without a reader and return True, if handlers can run inline and nothing was queued."""
+        if self.inline and self.data is _NO_ITEMS and self.control is _NO_ITEMS:
+            self.waiter = DORMANT
+        return self.waiter is DORMANT
+
+    def abort_park(self, _: object) -> Abort:
+        self.waiter = self.postponed = None
+        return Abort.SUCCEEDED
+
+    @trio.lowlevel.enable_ki_protection
+    async def park(self) -> None:
+        """Wait for the next call of `wake`. Cancellable."""
+        self.set_waiter()
+        await wait_task_rescheduled(self.abort_park)
+
+    def set_waiter(self) -> None:
+        """Make the running task the one that `wake` resumes. It must then wait, with `abort_park`."""
+        if self.waiter is not None:
+            raise trio.BusyResourceError(f"Another task is already reading the inbox of {self.cell.path}")
+        self.waiter = current_task()
+
+    # -- enqueuing
+
+    def route(self, message: object) -> MessageQueue:
+        """Return the queue that takes `message`: this one, or for a pool, that of a member. Raises `InvalidRoute`."""
+        return self
+
+    def post(self, message: object, about: Cell | None = None) -> None:
+        """Add a framework message to the control queue, ignoring its limit. Does nothing if the mailbox is closed.
+
+        A termination notice, which has `about`, first waits for the messages of that actor.
+        """
+        if self.is_gated:
+            ended = None if about is None else about.stop_target
+            if ended is not None and ended.is_drained_by_shutdown and not (ended.needs and ended.needs.delegate_of):
+                return  # A watcher must not replace an actor that the shutdown has stopped.
+            self.cell.system.shutdown_.intake.note_activity(self.cell)
+        delegates = self.cell.delegates if self.closed else None
+        if not self.closed or (delegates is not None and delegates.accepts_from(about)):
+            notice = SystemEnvelope((message, None, None))
+            notice.about = about
+            if about is not None and self.abandoned_count:
+                self._reclaim()
+            self._put_notice(notice)
+
+    def _put_notice(self, notice: SystemEnvelope) -> None:
+        if notice.about is None or not (self.data or self.waiting):
+            self.put_control(notice)
+        else:
+            self.held = self.held or HeldNotices(self)
+            self.held.add(notice)
+
+    def offer(self, item: MessageEnvelope) -> bool:
+        """Try to enqueue without blocking. Return False if the sender must wait for space.
+
+        True means that the message was queued, dropped by the policy, or dead-lettered because the mailbox is closed.
+        Raise `MailboxFull` if the policy rejects it, and `ActorStopped` for an ask to a closed mailbox.
+        """
+        if self.slice.thread != get_ident():
+            raise WrongThread(self.cell.path)
+        if (self.closed or self.is_filtered) and not self._accepts_during_stop(item):
+            return True
+        if self.waiter is None and not self.closed:
+            self.slice.backlogs[self] = None
+        message, _, _ = item
+        if self.is_control[type(message)]:
+            self._check_control_limit()
+            self.put_control(item)
+            return True
+        if self.data is _NO_ITEMS:
+            self.open()
+        if self.abandoned_count and len(self.data) >= self.spec.limit:
+            self._reclaim()
+        # `Mailbox` has converted the policies of `lifecycle`. A `cast` would cost a call for each message.
+        policy: Policy = self.spec.policy  # type: ignore[assignment]  # pyright: ignore[reportAssignmentType]
+        if self.keys is not None:
+            self._coalesce(self.keys, item)
+        elif self.arrivals is not None:
+            self._put_timed(self.arrivals, item)
+        elif len(self.data) < self.spec.limit:
+            self.data.append(item)
+            self.wake()
+        elif policy == "wait":
+            return False
+        elif policy == "reject":
+            raise self.full()
+        elif policy == "drop_newest":
+            displace(self, item, "displaced")
+        elif policy == "drop_oldest":
+            displace_oldest(self, "displaced")
+            self.data.append(item)
+        else:
+            assert not isinstance(policy, CoalescePolicy | DropStalePolicy), "`open` has set `keys` or `arrivals`"
+            assert_never(policy)
+        return True
+
+    def offer_quietly(self, item: MessageEnvelope) -> bool:
+        """Try to enqueue, and return whether that succeeded. A closed mailbox produces no error or dead letter."""
+        dropped = self.dropped
+        try:
+            if (self.closed and not self.accepts_late(item)) or not self.offer(item):
+                return False
+        except MailboxFull:
+            return False
+        return self.dropped == dropped or self.spec.policy != "drop_newest"
+
+    def note_miss(self, message: object, sender: Cell | None) -> None:
+        """Record a broadcast that did not fit, unless the overflow policy asks for such gaps."""
+        if self.spec.policy == "wait" and not self.closed:
+            self.cell.dead_letter(message, sender, "full")
+
+    def offer_tick(self, item: MessageEnvelope) -> bool:
+        """Offer a timer's message. Return False if it must wait for space, which it may under every policy."""
+        if self.spec.policy == "drop_newest" and not self.closed and self.free() <= 0:
+            message, _, _ = item
+            if not self.is_control[type(message)]:
+                return False
+        try:
+            return self.offer(item)
+        except MailboxFull:
+            self.open()
+            return False
+
+    def _check_control_limit(self) -> None:
+        control, limit = self.control, self.spec.control_limit
+        if len(control) < limit:
+            return
+        for _ in range(len(control)):
+            item = control.popleft()
+            if is_abandoned(item):
+                self.cell.skip(item)
+            else:
+                control.append(item)
+        if len(control) >= limit:
+            raise MailboxFull(self.cell.path, limit, len(control))
+
+    def free(self) -> int:
+        """Return the free space in the data queue, after removing stale and abandoned messages."""
+        if self.arrivals is not None and self.data:
+            self.arrivals.drop_stale(trio.current_time())
+        if self.abandoned_count:
+            self._reclaim()
+        return self.spec.limit - len(self.data)
+
+    def full(self) -> MailboxFull:
+        """Return the error for a message that does not fit."""
+        return MailboxFull(self.cell.path, self.spec.limit, len(self.data) + len(self.waiting or ()))
+
+    async def send(self, item: MessageEnvelope) -> None:
+        """Enqueue a message, blocking if the policy requires it. See `Ref.send`."""
+        if is_cancelled():
+            await trio.lowlevel.checkpoint_if_cancelled()
+        task = None
+        if self.is_filtered:
+            if self._discards_as_old(item):
+                await trio.sleep(DISCARD_PAUSE)
+                return
+            if self.is_gated and not self.closed:
+                task = await self.cell.system.shutdown_.intake.before_request(self.cell, item[1])
+        dropped = self.dropped
+        try:
+            if not (self._offer_late_send(item) if self.closed else self.offer(item)):
+                _, sender, _ = item
+                if sender is self.cell and must_await(self.cell, current_task()):
+                    raise self.full()  # waiting for its own mailbox would deadlock
+                await send_when_space(self, item)
+            elif self.dropped != dropped:
+                # Such a mailbox never blocks, so a loop would starve every other task. This counts, and reads no clock,
+                # so that a short burst drops the same messages in every run.
+                slice_ = self.slice
+                slice_.dropping_sends = (slice_.dropping_sends + 1) % slice_.messages
+                if not slice_.dropping_sends:
+                    await trio.lowlevel.cancel_shielded_checkpoint()
+        finally:
+            if task is not None:
+                self.cell.system.shutdown_.intake.after_request(task)
+
+    def _offer_late_send(self, item: MessageEnvelope) -> bool:
+        """Like `offer` for a closed mailbox, but raise `ActorStopped` if that refuses the message."""
+        if not self._is_goodbye_to_probe(item[1]):
+            self.check_late_request(item)
+        return self.offer(item)
+
+    def _is_goodbye_to_probe(self, sender: Cell | None) -> bool:
+        """Return whether a hook sends to a probe after its test. That is dropped like a `tell`, and does not raise."""
+        cell = self.cell
+        return cell.is_probe and cell.is_drained_by_shutdown and origin_of(sender, cell.system) == "hook"
+
+    def needs_receiver(self, item: MessageEnvelope) -> bool:
+        """Return whether only the receiver can make space for `item`."""
+        return len(self.data) >= self.spec.limit
+
+    def open(self) -> None:
+        """Allocate the data queue. Idempotent."""
+        if self.data is not _NO_ITEMS:
+            return
+        if self.waiter is DORMANT:  # The fast paths would take it for a task.
+            self.wake()
+        self.data = deque()
+        if isinstance(self.spec.policy, CoalescePolicy):
+            self.keys = CoalescingKeys(self, self.spec.policy)
+        elif isinstance(self.spec.policy, DropStalePolicy):
+            self.arrivals = ArrivalTimes(self, self.spec.policy)
+        elif not self.closed and not self.is_filtered:
+            self.fast_path_limit = self.spec.limit
+
+    def release(self) -> None:
+        """Undo `open` for an empty, plain queue. The caller must not keep a reference to `data`."""
+        if self.fast_path_limit and not (self.data or self.waiting or self.held):
+            self.data, self.fast_path_limit = _NO_ITEMS, 0
+
+    def put_control(self, item: MessageEnvelope) -> None:
+        """Append to the control queue, ignoring its limit."""
+        self._control_queue().append(item)
+        self.wake()
+
+    def _control_queue(self) -> deque[MessageEnvelope] | IndexedQueue:
+        if self.control is _NO_ITEMS:
+            self.control = deque()
+        return self.control
+
+    def _coalesce(self, keys: CoalescingKeys, item: MessageEnvelope) -> None:
+        key = keys.key_of(item)
+        if (index := keys.index_of(key)) >= 0:
+            keys.replace(index, item)
+        elif len(self.data) >= self.spec.limit:
+            raise self.full()
+        else:
+            keys.append(key, item)
+
+    def _put_timed(self, arrivals: ArrivalTimes, item: MessageEnvelope) -> None:
+        now = trio.current_time()
+        arrivals.drop_stale(now)
+        if len(self.data) >= self.spec.limit:
+            raise self.full()
+        arrivals.append(item, now)
+
+    def _reindex(self) -> None:
+        """Rebuild what depends on the positions of messages."""
+        if self.held is not None:
+            self.held.recount()
+        if self.keys is not None:
+            self.keys.rebuild()
+
+    # -- dequeuing
+
+    def taker(self) -> Callable[[], MessageEnvelope | None]:
+        """Return the function that pops the data queue. Call it only while the queue is not empty."""
+        return self.data.popleft if self.arrivals is None else self.arrivals.take_fresh
+
+    def take(self) -> MessageEnvelope | None:
+        """Dequeue the next message, control queue first, and admit a blocked sender. Return None if empty."""
+        if self.control:
+            return self.control.popleft()
+        if not self.data:
+            return None
+        item = self.taker()()
+        if item is not None and (self.waiting or self.held):
+            self.taken(item)
+        return item
+
+    def taken(self, item: MessageEnvelope) -> None:
+        """Release what waited for the reader to pop `item` from the data queue: notices, and a blocked sender."""
+        if self.held is not None:
+            self.held.popped(item)
+        if self.waiting and self.charged:
+            self.admit()
+        elif self.waiting:
+            self._admit(self.slice.wakeups)
+
+    def put_first(self, item: MessageEnvelope) -> None:
+        """Requeue the message that was just dequeued, so that it is next."""
+        self._control_queue().appendleft(item)  # Read first, and needs no bookkeeping for the policy.
+
+    def put_back(self, items: list[MessageEnvelope]) -> None:
+        """Requeue messages at the front of their queues, in order. Ignores limits and resets `drop_stale` ages."""
+        self.open()
+        control: list[MessageEnvelope] = []
+        data: list[MessageEnvelope] = []
+        data_types = self.data_types
+        for item in items:
+            if type(item) is tuple and type(item[0]) in data_types:  # the common case, for a long stash
+                data.append(item)
+                continue
+            if isinstance(item, BudgetedEnvelope):
+                item.stashed = False
+            message, _, _ = item
+            (control if isinstance(item, SystemEnvelope) or self.is_control[type(message)] else data).append(item)
+        if control:
+            self._control_queue().extendleft(reversed(control))
+        self.data.extendleft(reversed(data))
+        if self.arrivals is not None:
+            self.arrivals.times.extendleft([trio.current_time()] * len(data))
+        self._reindex()
+        if data:  # The notices that are ready may be about the senders of these messages.
+            for notice in self.pop_notices():
+                self._put_notice(notice)
+        self.wake()
+
+    def has_notice(self, about: Cell) -> bool:
+        """Return whether a termination notice for `about` is queued or held."""
+        if self.held is not None and self.held.has(about):
+            return True
+        return bool(self.control) and self._indexed_control().has_notice(about)
+
+    def take_notices(self, about: Cell | None = None) -> None:
+        """Remove the queued and held termination notices for `about`, or all of them if it is None."""
+        self.pop_notices(about)
+        if about is None:
+            self.held = None
+        elif self.held is not None:
+            self.held.remove(about)
+
+    def _indexed_control(self) -> IndexedQueue:
+        if not isinstance(self.control, IndexedQueue):
+            self.control = IndexedQueue(self.control)
+        return self.control
+
+    def pop_notices(self, about: Cell | None = None) -> list[SystemEnvelope]:
+        """Remove and return the queued termination notices for `about`, or all of them if it is None."""
+        self.cell.note_lower_load()
+        if about is not None and self.control:
+            return self._indexed_control().pop_notices(about)
+        notices: list[SystemEnvelope] = []
+        for _ in range(len(self.control)):
+            item = self.control.popleft()
+            if isinstance(item, SystemEnvelope) and item.about is not None:
+                notices.append(item)
+            else:
+                self.control.append(item)
+        return notices
+
+    def remove_own_ticks(self) -> None:
+        """Remove the queued messages of this actor's own timers."""
+        self.remove_all(lambda item: timer_of(item) is not None and item[1] is self.cell, uncharge)
+
+    def remove_all(
+        self, matches: Callable[[MessageEnvelope], bool], release: Callable[[MessageEnvelope], None]
+    ) -> None:
+        """Remove these messages from both queues, and pass each to `release`."""
+        self._remove(matches, release)
+        for item in [self.control.popleft() for _ in range(len(self.control))]:
+            if matches(item):
+                release(item)
+            else:
+                self.control.append(item)
+        self.cell.note_lower_load()
+
+    def remove_periodic_ticks(self) -> None:
+        """Remove the messages of periodic timers from the data queue."""
+        self._remove(lambda item: (mark := timer_of(item)) is not None and mark.periodic is not None, uncharge)
+
+    # -- backpressure
+
+    def add_blocked_send(self, item: MessageEnvelope, on_admitted: Callable[[], None] | None = None) -> BlockedSend:
+        """Append a message to the FIFO queue of sends that wait for space."""
+        parked = BlockedSend(self, item)
+        parked.on_admitted = on_admitted
+        _, _, ask = item
+        if ask is not None:
+            ask.parked = True
+        if self.waiting is None:
+            self.waiting = deque()
+        self.waiting.append(parked)
+        return parked
+
+    def admit(self) -> None:
+        """Move blocked sends into the data queue, oldest first, while there is space."""
+        self._admit(None)
+
+    def _admit(self, wakeups: DelayedWakeups | None) -> None:
+        waiting = self.waiting
+        while waiting and len(self.data) < self.spec.limit:
+            parked = waiting.popleft()
+            if parked.is_cancelled:
+                parked.discard()
+                continue
+            _, _, ask = parked.item
+            if ask is not None:
+                ask.parked = False
+            self._enqueue(parked.item)
+            if wakeups is None:
+                parked.wake()
+            else:
+                parked.wake_soon(wakeups)
+
+    def _enqueue(self, item: MessageEnvelope) -> None:
+        """Append a message that has waited for space to the data queue."""
+        if self.keys is not None:
+            self.keys.append(self.keys.key_of(item), item)
+        elif self.arrivals is not None:
+            self.arrivals.append(item, trio.current_time())
+        else:
+            self.data.append(item)
+            self.wake()
+
+    def watch_space(self, notify: Callable[[], None]) -> None:
+        """Call `notify` once, when there may be space, the actor has restarted or the mailbox closes."""
+        # An already withdrawn send: it reserves nothing, and costs the message loop no additional check.
+        parked = MessageQueue.add_blocked_send(self, NO_ITEM, notify)
+        parked.cancelled = parked.notify_on_close = True
+
+    def on_sender_cancelled(self) -> None:
+        """Count a cancelled send, and purge `waiting` when more than half of it may be cancelled."""
+        self.cancelled_count += 1
+        if self.waiting and 2 * self.cancelled_count > len(self.waiting):
+            self.cancelled_count = 0
+            waiting: deque[BlockedSend] = deque()
+            for parked in self.waiting:
+                if parked.is_cancelled:
+                    parked.discard()
+                else:
+                    waiting.append(parked)
+            self.waiting = waiting
+        if self.held is not None:
+            self.held.recheck()
+
+    def forget(self, ask: Ask) -> None:
+        """Count an abandoned ask that is not being processed, so that its space can be reclaimed."""
+        if ask.parked:
+            self.on_sender_cancelled()
+        else:
+            self.abandoned_count += 1
+
+    def _reclaim(self) -> None:
+        """Remove abandoned asks."""
+        self.abandoned_count = 0
+        self._remove(is_abandoned, self.cell.skip)
+
+    def _remove(self, matches: Callable[[MessageEnvelope], bool], release: Callable[[MessageEnvelope], None]) -> None:
+        """Remove messages from the data queue and admit blocked sends. Works in place: the loop caches the deque."""
+        kept: list[MessageEnvelope] = []
+        removed: list[MessageEnvelope] = []
+        times: list[float] = []
+        since = iter(() if self.arrivals is None else self.arrivals.times)
+        for item in self.data:
+            time = next(since, 0.0)
+            if matches(item):
+                removed.append(item)
+            else:
+                kept.append(item)
+                times.append(time)
+        if not removed:
+            return
+        self.data.clear()
+        self.data.extend(kept)
+        if self.arrivals is not None:
+            self.arrivals.times.clear()
+            self.arrivals.times.extend(times)
+        self._reindex()
+        self.cell.note_lower_load()
+        for item in removed:  # Only now, because a released permit can admit a blocked send.
+            release(item)
+        self.admit()
+
+    # -- between two instances
+
+    def discard_old_results(self) -> None:
+        """Until `accept_results`, discard what `is_old_result` matches, including the sends that are blocked."""
+        children_of(self.cell).has_old_results = self.is_filtered = True
+        self.fast_path_limit = 0
+        for parked in list(self.waiting or ()):
+            if parked.task is not None and self._discards_as_old(parked.item, parked.task):
+                parked.wake()
+                parked.abort(None)
+
+    def accept_results(self) -> None:
+        """Undo `discard_old_results`."""
+        children_of(self.cell).has_old_results, self.is_filtered = False, self.is_gated
+        if not self.closed:
+            self.reopen()
+
+    def _discards_as_old(self, item: MessageEnvelope, task: trio.lowlevel.Task | None = None) -> bool:
+        cell = self.cell
+        if cell.children is None or not cell.children.has_old_results or not is_old_result(cell, item, task):
+            return False
+        cell.dead_letter(item[0], item[1], "crashed")
+        return True
+
+    # -- closing
+
+    def gate(self) -> None:
+        """Pass all further messages through the shutdown's `Intake`, and fail the blocked sends from outside."""
+        self.is_gated = self.is_filtered = True
+        self.fast_path_limit = 0
+        if self.inline is not NO_HANDLERS:
+            self.inline = NONE_INLINE
+        if not self.waiting:
+            return
+        waiting, self.waiting = self.waiting, deque()
+        for parked in waiting:
+            is_outside = self.cell.system.shutdown_.intake.is_outside(parked.item[1])
+            if is_outside and not (parked.is_accepted or parked.notify_on_close):
+                parked.refuse()
+            else:
+                self.waiting.append(parked)
+        if self.held is not None:
+            self.held.recheck()
+
+    def accepts_late(self, item: MessageEnvelope) -> bool:
+        """Return whether the closed mailbox takes `item` anyway, because it is from a child that needs this actor."""
+        return self.cell.delegates is not None and self.cell.delegates.accepts_from(item[1])
+
+    def check_late_request(self, item: MessageEnvelope) -> None:
+        """Raise `ActorStopped` unless the closed mailbox takes the `send` or `ask` of `item`."""
+        if not self.accepts_late(item):
+            raise self.cell.stopped_error("refused")
+
+    def _accepts_during_stop(self, item: MessageEnvelope) -> bool:
+        """Return whether a closed or filtered mailbox takes `item`. If not, refuse it."""
+        if self.is_filtered and self._discards_as_old(item):
+            return False
+        if not self.closed:
+            return not self.is_gated or self.cell.system.shutdown_.intake.accepts(self.cell, item)
+        if not (is_accepted := self.accepts_late(item)):
+            self._refuse_closed(item)
+        return is_accepted
+
+    def close(self) -> None:
+        """Stop accepting messages. Blocked sends fail immediately; queued and accepted messages stay."""
+        self.closed = True
+        self.slice.backlogs.pop(self, None)
+        self.fast_path_limit = 0
+        self.inline = NO_HANDLERS
+        waiting, self.waiting = self.waiting, None
+        for parked in waiting or ():
+            _, _, ask = parked.item
+            if self.accepts_late(parked.item):
+                self.waiting = self.waiting or deque()
+                self.waiting.append(parked)
+                continue
+            if parked.is_accepted:
+                if ask is not None:
+                    ask.parked = False
+                self._enqueue(parked.item)  # Without a budget permit: it is in memory already, and no more can follow.
+                parked.wake()
+            else:
+                parked.refuse()
+            if parked.notify_on_close:
+                parked.wake()
+        if self.waiting:
+            self.admit()
+        if self.held is not None:
+            self.held.recheck()
+
+    def reopen(self) -> None:
+        """Accept messages again."""
+        self.closed = False
+        if self.data is not _NO_ITEMS and self.keys is None and self.arrivals is None and not self.is_filtered:
+            self.fast_path_limit = self.spec.limit
+
+    def flush(self, reason: DeadReason) -> None:
+        """Discard all queued messages in order. Asks fail, and tells become dead letters."""
+        self.held = None
+        for queue in (self.control, self.data):
+            while queue:
+                self.cell.discard(queue.popleft(), reason)
+        if self.arrivals is not None:
+            self.arrivals.times.clear()
+        self.cell.note_lower_load()
+
+    def _refuse_closed(self, item: MessageEnvelope) -> None:
+        _, _, ask = item
+        if ask is not None:
+            raise self.cell.stopped_error("refused")
+        if self.forward is None or not self.forward(self, item):
+            self.cell.discard(item, "stopped", is_late=True)

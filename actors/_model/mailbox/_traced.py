@@ -1,0 +1,76 @@
+"""Mailboxes that report each `tell` and `send` to the system's tracer.
+
+`fast_path_limit` stays 0, so every message goes through `offer` and the fast path needs no tracing check.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, final
+
+from actors._model.telemetry._tracing import TracedMessage
+
+from ._envelopes import MarkedEnvelope, TracedEnvelope
+from ._queue import MessageQueue
+
+if TYPE_CHECKING:
+    from actors._model.core._cell import Cell
+
+    from ._envelopes import MessageEnvelope
+    from ._settings import Mailbox
+
+    _Base = MessageQueue
+else:
+    _Base = object
+
+
+class TracingMixin(_Base):
+    """A mixin that adds tracing to a message queue."""
+
+    __slots__ = ()
+
+    def offer(self, item: MessageEnvelope) -> bool:
+        return super().offer(with_trace(self.cell, item))
+
+    async def send(self, item: MessageEnvelope) -> None:
+        await super().send(with_trace(self.cell, item))  # capture the sender's context before it blocks
+
+    def open(self) -> None:
+        super().open()
+        self.fast_path_limit = 0
+
+    def reopen(self) -> None:
+        super().reopen()
+        self.fast_path_limit = 0
+
+
+def with_trace(cell: Cell, item: MessageEnvelope) -> MessageEnvelope:
+    """Return `item` with trace data attached, if the tracer wants it. Already wrapped envelopes are unchanged."""
+    message, sender, ask = item
+    tracer = cell.system.tracer
+    if tracer is None or ask is not None or item.__class__ not in (tuple, MarkedEnvelope):
+        return item
+    trace = TracedMessage(None if sender is None else sender.path, cell.path, message, is_told=True)
+    if not tracer.telling(trace):
+        return item
+    told = TracedEnvelope(item)
+    told.trace = trace
+    if isinstance(item, MarkedEnvelope):
+        told.mark = item.mark
+    return told
+
+
+@final
+class TracedMessageQueue(TracingMixin, MessageQueue):
+    """A traced message queue without a budget."""
+
+    __slots__ = ()
+
+
+def create_traced_mailbox(spec: Mailbox, cell: Cell) -> MessageQueue:
+    """Create the message queue of an actor in a system with a tracer."""
+    system = cell.system
+    if spec.budget is None:
+        return TracedMessageQueue(spec, cell, system.slice, system.control_types)
+    from ._budgeted import TracedBudgetedMessageQueue
+
+    return TracedBudgetedMessageQueue(spec, spec.budget, cell, system.slice, system.control_types)

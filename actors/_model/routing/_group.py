@@ -1,0 +1,493 @@
+"""Load balancing across a group of actors: `Group` and `Router`.
+
+A `Route` is a sans-I/O algorithm that picks a member. `Router` adds availability checks, and waits in
+`GroupBackpressure` when every member is full. A message goes to one member and is never moved to another afterward.
+`Group.members` is the same tuple until membership changes, which lets `HashBy` cache its digests by identity.
+"""
+
+# Routing reads the mailboxes of the members for each message; see `_internals`.
+# pyright: reportPrivateUsage=false
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from datetime import timedelta
+from math import inf
+from threading import get_ident
+from typing import TYPE_CHECKING, Any, ClassVar, Generic, Protocol, TypeAlias, TypeVar, final
+
+import trio
+
+from actors._errors import ActorCrashed, AskCycle, InvalidRoute, NoMembers
+from actors._model.core._current import current_cell
+from actors._model.core._deadlock import TrackedWait
+from actors._model.core._links import links_of
+from actors._model.core._methods._ref_errors import explain_calls_on, explains_calls
+from actors._model.core._ref import checked_cell_of
+from actors._model.core._reply import check_timeout, raise_timeout
+from actors._model.mailbox._envelopes import marked
+from lifecycle._util._callables import check_synchronous
+
+from ._departures import Departures
+from ._load_index import LoadIndex
+
+if TYPE_CHECKING:
+    import random
+
+    from actors._model.core._deadlock import Edge
+    from actors._model.core._message import Asked
+    from actors._model.core._ref import Ref
+    from actors._model.mailbox._envelopes import MessageEnvelope
+    from actors._model.mailbox._queue import MessageQueue
+
+M = TypeVar("M")
+R = TypeVar("R")
+T = TypeVar("T")
+M_contra = TypeVar("M_contra", contravariant=True)
+
+MAX_RETRIES = 3
+"""After losing a free slot to other senders this often, a sender joins that member's queue so that it cannot starve."""
+
+MAX_SCANNED = 24
+"""Up to this many members, reading every load costs less than a `LoadIndex`."""
+
+IDLE_SEARCH = 4
+"""A larger group uses its index once this many members in a row are busy. So a mostly idle one does not maintain it."""
+
+Key: TypeAlias = str | bytes | int
+
+
+class Group(Generic[M]):
+    """An ordered set of actors that accept messages of type `M`: `workers = Group[Job]("workers")`.
+
+    An actor can be in several groups, and can be remote. A member leaves automatically when it is asked to stop or
+    terminates, but not when it restarts. In a shutdown, it stays in the group until its turn to stop.
+
+    Example::
+
+        async def worker(inbox: Inbox[str]) -> None:
+            async for msg in inbox:
+                print(msg)
+
+        workers = Group[str]("workers")
+        for _ in range(3):
+            workers.join(await system.spawn(worker))
+        await workers.round_robin().send("to one member")
+        assert workers.broadcast("to all members") == 3
+    """
+
+    def __init__(self, name: str) -> None:
+        self.name = name
+        self._joined: dict[Ref[M], None] = {}
+        self._members: tuple[Ref[M], ...] | None = None
+        self._departures = Departures("group", name)
+        self._loads = LoadIndex()
+        self._has_had_keys = False
+        self.backpressure_: GroupBackpressure = GroupBackpressure(self)
+        self.may_be_held_up_: bool = False
+        """Whether an ask has ended without a reply, so that its member may still be busy or restarting. See `Batch`."""
+
+    def __repr__(self) -> str:
+        return f"<Group {self.name}, {len(self.members)} members>"
+
+    def join(self, ref: Ref[M], /) -> None:
+        """Add `ref` to the group. Does nothing if it is already a member or is stopping."""
+        if not checked_cell_of(ref, "join()").is_leaving and ref not in self._joined:
+            self._joined[ref] = None
+            self._has_had_keys |= ref._mailbox.cell.serves_key
+            self._members = None
+            self._loads.clear()
+            links_of(ref._mailbox.cell).groups.append(self.left_)
+            self.backpressure_.wake()
+
+    def leave(self, ref: Ref[M], /) -> bool:
+        """Remove `ref` from the group. Return False if it was not a member."""
+        if ref not in self._joined:
+            return False
+        links_of(ref._mailbox.cell).groups.remove(self.left_)
+        self.left_(ref)
+        return True
+
+    def left_(self, ref: Ref[Any]) -> None:
+        self._joined.pop(ref, None)
+        self._departures.add(ref)
+        self._members = None
+        self._loads.clear()
+        self.backpressure_.wake()
+
+    def no_members_(self) -> NoMembers:
+        """Return the error of a router that finds the group empty."""
+        error = NoMembers(self.name)
+        error.is_drained_ = self._departures.has_drained
+        return error
+
+    @property
+    def members(self) -> tuple[Ref[M], ...]:
+        """The members in join order. The same tuple is returned until membership changes."""
+        if self._members is None:
+            self._members = tuple(self._joined)
+        return self._members
+
+    def broadcast(self, msg: M, /) -> int:
+        """Send `msg` to every member, skipping full mailboxes. Return the number of members that accepted it.
+
+        A miss is a dead letter, which fails a batch under `actors.run`, unless the mailbox drops or rejects messages.
+        A full `actors.net.Connection` disconnects its client instead, so that the client misses no message unnoticed.
+        """
+        self._departures.note_missed()
+        members = self._members or self.members  # saves a call
+        thread = get_ident()
+        # An envelope for each member would keep the garbage collector busy.
+        item: MessageEnvelope = (msg, current_cell(), None)
+        if self._has_had_keys:  # The next actor of a key is no member.
+            item = marked(item, "pinned")
+        refused = 0
+        for ref in members:
+            box = ref._mailbox
+            # The fast path of `Ref.tell`, inlined because the calls would cost more than the rest. A member that
+            # is behind does not get it: more broadcasts would fit in a hub's time slice, and overflow that mailbox.
+            keeps_up = len(box.data) < box.fast_path_limit // 16
+            if keeps_up and type(msg) in box.data_types and box.slice.thread == thread:
+                box.data.append(item)
+                if box.waiter is not None or box.postponed is not None:
+                    box.wake()
+                else:
+                    box.slice.backlogs[box] = None
+            elif not _offer_broadcast(box, item):
+                refused += 1
+        return len(members) - refused
+
+    def recipients_(self) -> tuple[Ref[Any], ...]:
+        """Return the actors that a holder of this object can reach, for the order of a shutdown."""
+        return self.members
+
+    def round_robin(self) -> Router[M]:
+        """Return a router that cycles through the members."""
+        return Router(self, RoundRobin())
+
+    def least_loaded(self) -> Router[M]:
+        """Return a router that picks the member with the fewest queued and in-flight messages.
+
+        Ties rotate. Restarting or disconnected members are a last resort. The load of a remote member is its last
+        report, tens of milliseconds old, plus the messages sent to it since.
+        """
+        return Router(self, LeastLoaded(_load, self._find_least_loaded))
+
+    def _find_least_loaded(self, members: tuple[Ref[M], ...], start: int) -> int | None:
+        is_whole_group = members is self._members  # A router that skips members passes only the others.
+        return self._loads.find(members, start) if is_whole_group else None
+
+    def hash_by(self, key: Callable[[M], Key]) -> Router[M]:
+        """Return a router that shards messages by `key(message)`, which must be a `str`, `bytes` or `int`.
+
+        It uses rendezvous hashing, so when a member leaves, only its keys move. Processes that see the same members
+        pick the same one. A member that is full or restarting is not skipped, so the messages for one key stay in
+        order.
+        """
+        return Router(self, HashBy(key, _identity))
+
+    def at_random(self, rng: random.Random) -> Router[M]:
+        """Return a router that picks a member uniformly at random, using `rng`."""
+        return Router(self, RandomChoice(rng))
+
+
+@final
+class Router(Generic[M]):
+    """A ref-like object that sends each message to one member of a group. Raises `NoMembers` if it is empty.
+
+    All routers but `hash_by` skip members that are full or restarting. If every member is, `send` and `ask` wait for
+    the first one that becomes available. If none is running, the message is queued for a member that is restarting.
+    """
+
+    def __init__(self, group: Group[M], route: Route[Any, Ref[M]]) -> None:
+        self.group = group
+        self._route = route
+        if group.members and explains_calls(group.members[0]):
+            explain_calls_on(self)
+
+    def __repr__(self) -> str:
+        return f"<Router {type(self._route).__name__} over {self.group!r}>"
+
+    def _actor_class(self) -> type[object] | None:  # pyright: ignore[reportUnusedFunction]
+        """See `Ref._actor_class`."""
+        return self.group.members[0]._actor_class() if self.group.members else None
+
+    def recipients_(self) -> tuple[Ref[Any], ...]:
+        """Return the actors that a holder of this object can reach, for the order of a shutdown."""
+        return self.group.members
+
+    def pick(self, msg: object, /) -> Ref[M]:
+        """Return the member for `msg` without sending it. This advances the rotation."""
+        members = self.group.members
+        if not members:
+            raise self.group.no_members_()
+        ref = self._route.pick(msg, members)
+        return ref if ref._mailbox.is_available and not ref._mailbox.closed else self._pick_alternative(ref, msg)
+
+    def _pick_alternative(self, ref: Ref[M], msg: object) -> Ref[M]:
+        """Return the best replacement for the unavailable member `ref`, or `ref` if there is none."""
+        members = self.group.members
+        if self._route.may_skip_ and not ref._mailbox.is_available:
+            others = tuple(member for member in members if member._mailbox.is_available) or tuple(
+                member for member in members if member._mailbox.has_space
+            )
+            if others and isinstance(self._route, RoundRobin):
+                usable = set(others)
+                while ref not in usable:  # rotate over all members, or their shares would become uneven
+                    ref = self._route.pick(msg, members)
+            elif others:
+                ref = self._route.pick(msg, others)
+        if ref._mailbox.closed:  # it stopped itself and is about to restart
+            others = tuple(member for member in members if not member._mailbox.closed)
+            if others:
+                ref = self._route.pick(msg, others)
+        return ref
+
+    def tell(self, msg: M, /) -> None:
+        """See `Ref.tell`."""
+        self.pick(msg).tell(msg)
+
+    async def send(self, msg: M, /) -> None:
+        """See `Ref.send`."""
+        # This is `pick`, inlined so that the common case checks availability only once.
+        members = self.group.members
+        if not members:
+            raise self.group.no_members_()
+        ref = self._route.pick(msg, members)
+        if not ref._mailbox.is_available or ref._mailbox.closed:
+            ref = self._pick_alternative(ref, msg)
+            if not ref._mailbox.is_available and self._should_wait(ref, msg):
+                ref = await self.group.backpressure_.wait_for_member() or ref
+        await ref._mailbox.send((msg, current_cell(), None))  # `Ref.send`, inlined to save a coroutine
+
+    async def ask(self, msg: Asked[M, R], /, *, timeout: float | timedelta | None = None) -> R:  # noqa: ASYNC109
+        """See `Ref.ask`. `timeout` includes the wait for an available member."""
+        ref = self.pick(msg)
+        if not ref._mailbox.is_available and self._should_wait(ref, msg):
+            with trio.move_on_after(inf if timeout is None else check_timeout(timeout)) as scope:
+                ref = await self.group.backpressure_.wait_for_member() or ref
+            if scope.cancelled_caught:
+                await raise_timeout(f"group {self.group.name!r}", msg)
+            timeout = max(0.0, scope.deadline - trio.current_time())
+        try:
+            return await ref.ask(msg, timeout=timeout)
+        except (trio.Cancelled, trio.TooSlowError, ActorCrashed):
+            if isinstance(self._route, LeastLoaded):  # Other routes would pick that member all the same.
+                self.group.may_be_held_up_ = True
+            raise
+
+    def _should_wait(self, picked: Ref[M], msg: object) -> bool:
+        box = picked._mailbox
+        if not self._route.may_skip_ or box.spec.policy != "wait" or box.is_control[type(msg)]:
+            return False
+        box.cell.check_thread()
+        if box.has_space or box.closed:
+            return any(member._mailbox.is_running for member in self.group.members)
+        return True
+
+
+def _offer_broadcast(box: MessageQueue, item: MessageEnvelope) -> bool:
+    """Offer `item`, and record a miss."""
+    is_accepted = box.offer_quietly(item)
+    if not is_accepted:
+        box.note_miss(item[0], item[1])
+    return is_accepted
+
+
+def _load(ref: Ref[Any]) -> int:
+    return ref._mailbox.cell.load()
+
+
+def _identity(ref: Ref[Any]) -> str:
+    """Return the node-qualified path, which is the same in every process."""
+    cell = ref._mailbox.cell
+    path, node = cell.path, cell.system.node_id
+    return path if not node or path.startswith("//") else f"//{node}{path}"
+
+
+@final
+class GroupBackpressure:
+    """The senders that are blocked because every member of a group is full or restarting.
+
+    They are served in order. Only the first watches the mailboxes, so a free slot wakes one task.
+    """
+
+    def __init__(self, group: Group[Any]) -> None:
+        self._group = group
+        self._lock = trio.StrictFIFOLock()
+        self._changed = trio.Event()
+        self._watched: set[Ref[Any]] = set()
+        self._observers: list[Callable[[], None]] = []
+
+    def wake(self) -> None:
+        """Make the first blocked sender check the members again."""
+        self._changed.set()
+        while self._observers:
+            self._observers.pop()()
+
+    def watch(self, notify: Callable[[], None]) -> None:
+        """Call `notify` once, when a member may have become available. This is for a pool that is itself a member."""
+        self._observers.append(notify)
+        for ref in self._group.members:
+            if ref not in self._watched:
+                self._watch(ref)
+
+    async def wait_for_member(self) -> Ref[Any] | None:
+        """Wait for a member to send to. Return None if the group is empty or the wait would deadlock."""
+        try:
+            with TrackedWait(self._edges):
+                async with self._lock:
+                    return await self._watch_members()
+        except AskCycle:
+            return None  # sending to any one member raises the error that fits the call
+
+    async def _watch_members(self) -> Ref[Any] | None:
+        retries = 0
+        while members := self._group.members:
+            for ref in members:
+                if ref._mailbox.is_available:
+                    return ref
+            for ref in members:
+                if ref not in self._watched:
+                    if retries >= MAX_RETRIES and ref._mailbox.is_running:
+                        return ref
+                    self._watch(ref)
+            self._changed = trio.Event()
+            await self._changed.wait()
+            retries += 1
+        return None
+
+    def _watch(self, ref: Ref[Any]) -> None:
+        def notify() -> None:
+            self._watched.discard(ref)
+            self.wake()
+
+        self._watched.add(ref)
+        ref._mailbox.watch_space(notify)
+
+    def _edges(self) -> list[Edge]:
+        members = self._group.members
+        if not members or any(ref._mailbox.is_available for ref in members):
+            return []
+        return [tuple(ref._mailbox.cell for ref in members)]
+
+
+class Route(Protocol[M_contra, T]):
+    """An algorithm that picks a member for each message."""
+
+    may_skip_: ClassVar[bool]
+    """Whether the router may replace a picked member that is full or restarting.
+
+    There is no default, so that the type checker makes each new route decide.
+    """
+
+    def pick(self, message: M_contra, members: tuple[T, ...], /) -> T:
+        """Return one of `members`, which is not empty."""
+        ...
+
+
+class RoundRobin(Generic[T]):
+    """A route that cycles through the members. With stable membership, their counts differ by at most one."""
+
+    may_skip_: ClassVar[bool] = True
+
+    def __init__(self) -> None:
+        self._next = 0
+
+    def pick(self, _message: object, members: tuple[T, ...], /) -> T:
+        index = self._next % len(members)
+        self._next = index + 1
+        return members[index]
+
+
+class LeastLoaded(Generic[T]):
+    """A route to the member with the smallest depth. Ties rotate, and the scan stops at the first idle member.
+
+    `find(members, start)` replaces the scan of a large, busy group. It returns the position that a scan from `start`
+    would find, or None if it cannot tell.
+    """
+
+    may_skip_: ClassVar[bool] = True
+
+    def __init__(
+        self,
+        depth: Callable[[T], int],
+        find: Callable[[tuple[T, ...], int], int | None] = lambda _members, _start: None,
+    ) -> None:
+        self._depth = depth
+        self._find = find
+        self._next = 0
+
+    def pick(self, _message: object, members: tuple[T, ...], /) -> T:
+        count = len(members)
+        start = best = self._next % count
+        least = self._depth(members[best])
+        for step in range(1, count):
+            if least <= 0:
+                break
+            if step == IDLE_SEARCH and count > MAX_SCANNED and (found := self._find(members, start)) is not None:
+                best = found
+                break
+            index = (start + step) % count
+            depth = self._depth(members[index])
+            if depth < least:
+                best, least = index, depth
+        self._next = best + 1
+        return members[best]
+
+
+class RandomChoice(Generic[T]):
+    """A route that picks uniformly at random."""
+
+    may_skip_: ClassVar[bool] = True
+
+    def __init__(self, rng: random.Random) -> None:
+        self._rng = rng
+
+    def pick(self, _message: object, members: tuple[T, ...], /) -> T:
+        return self._rng.choice(members)
+
+
+class HashBy(Generic[M_contra, T]):
+    """A route that maps each key to one member, by rendezvous hashing with XXH3.
+
+    The keys of a departing member are spread over the others, and a new member takes a share from each. The result
+    depends only on the key and on `identity(member)`, not on member order or the process. Both must be `str`, `bytes`
+    or `int`, or `InvalidRoute` is raised. A pick costs one hash per member.
+    """
+
+    may_skip_: ClassVar[bool] = False  # Skipping would spread the messages of one key over several members.
+
+    def __init__(self, key: Callable[[M_contra], Key], identity: Callable[[T], Key]) -> None:
+        check_synchronous(key, "key")
+        self._key = key
+        self._identity = identity
+        self._members: tuple[T, ...] = ()
+        self._digests: list[bytes] = []
+        self._score: Callable[[bytes], int]
+
+    def pick(self, message: M_contra, members: tuple[T, ...], /) -> T:
+        if members is not self._members:
+            self._hash_members(members)
+        key = _as_bytes("The routing key", self._key(message))
+        # The digest breaks ties, so member order never matters.
+        _, _, index = max((self._score(digest + key), digest, index) for index, digest in enumerate(self._digests))
+        return members[index]
+
+    def _hash_members(self, members: tuple[T, ...]) -> None:
+        from xxhash import xxh3_64_digest, xxh3_64_intdigest  # imported lazily to keep startup fast
+
+        identities = [_as_bytes("The member identity", self._identity(member)) for member in members]
+        self._digests = [xxh3_64_digest(identity) for identity in identities]
+        self._members = members
+        self._score = xxh3_64_intdigest
+
+
+def _as_bytes(what: str, value: object) -> bytes:
+    if isinstance(value, bytes):
+        return value
+    if isinstance(value, str):
+        return value.encode("utf-8", "surrogatepass")
+    if isinstance(value, int):
+        return value.to_bytes(value.bit_length() // 8 + 1, "little", signed=True)
+    raise InvalidRoute(f"{what} must be str, bytes or int (got {type(value).__qualname__})")

@@ -1,0 +1,47 @@
+"""Classify the code that sends a message, because a shutdown waits for handlers and hooks, but not for tasks."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Literal, TypeAlias
+
+from trio.lowlevel import current_task, in_trio_task
+
+from actors._model.core._deadlock import must_await
+
+if TYPE_CHECKING:
+    from trio.lowlevel import Task
+
+    from actors._model.core._cell import Cell
+    from actors._model.core._system_core import SystemCore
+
+Origin: TypeAlias = Literal[
+    "handler",  # Also a job or a scheduled run.
+    "hook",  # Also a context manager's exit, and the code of a function actor before and after its inbox.
+    "task",  # A background task, or a function actor that is not handling a message.
+    "outside",  # No actor of this system.
+]
+
+
+def origin_of(sender: Cell | None, system: SystemCore, task: Task | None = None) -> Origin:
+    """Return what `sender` is doing in `task`, which defaults to the running one."""
+    sender = None if sender is None else sender.local_actor
+    if sender is None or sender.system is not system or sender.exit is not None:
+        return "outside"
+    if task is None and in_trio_task():
+        task = current_task()
+    is_own_task = task is not None and must_await(sender, task)
+    item = sender.current
+
+    # A synchronous handler may run inline in another task. Jobs run in tasks of their own, or in another process,
+    # so while an actor has any running job, each of its tasks counts as a handler.
+    is_in_handler = item is not None and (is_own_task or type(item[0]) in sender.sync_handlers)
+    if running_jobs(sender) or is_in_handler:
+        return "handler"
+
+    is_outside_message_loop = sender.state != "running" or sender.instance == "inbox_ended"
+    return "hook" if is_own_task and is_outside_message_loop else "task"
+
+
+def running_jobs(cell: Cell) -> int:
+    """Return the number of a worker's running jobs, a schedule's runs or a proxy's forwarded messages."""
+    return cell.in_flight + (0 if cell.target is None else cell.target.active_runs_() or 0)

@@ -1,0 +1,155 @@
+"""The actor behind `as_leader`: it supervises a child while it holds a lock."""
+
+from __future__ import annotations
+
+import logging
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, ClassVar, Final, Never, Protocol, final
+
+import attrs
+import trio
+
+from actors._errors import InvalidSetting
+from actors._model.core._actor import Actor
+from actors._model.core._namespace import children_of
+from lifecycle._util._environment import process_name
+from lifecycle._util._terms import Term
+
+from ._policy import UNDER_LOCK
+
+if TYPE_CHECKING:
+    from collections.abc import Generator
+    from contextlib import AbstractAsyncContextManager
+
+    from actors._model.core._context import ActorContext
+
+    from ._child import AnyChild
+    from ._handle import Supervision
+
+_IN_USE: Final[set[Lock]] = set()
+"""The claims for which a leader is running."""
+
+
+class HeldLock(Protocol):
+    """What a leader uses of a `leases.HeldClaim`."""
+
+    def check(self) -> None: ...
+
+
+class Holder(Protocol):
+    """The part that the dashboard uses of a `leases.ClaimHolder`."""
+
+    @property
+    def value(self) -> bytes: ...
+
+    @property
+    def lease_id(self) -> int: ...
+
+
+class Lock(Protocol):
+    """The part that a leader and the dashboard use of a `leases.Claim`."""
+
+    @property
+    def name(self) -> str: ...
+
+    @property
+    def value(self) -> bytes: ...
+
+    @value.setter
+    def value(self, value: bytes) -> None: ...
+
+    def hold(self) -> AbstractAsyncContextManager[HeldLock]: ...
+
+    async def holder(self) -> Holder | None: ...
+
+
+@attrs.define(eq=False)
+class Candidate:
+    """An actor that competes for a lock, as the dashboard lists it."""
+
+    lock: Lock
+    path: str
+    is_leader: bool = False
+
+
+@contextmanager
+def as_candidate(context: ActorContext[Never], lock: Lock) -> Generator[Candidate]:
+    """List an actor on the dashboard. A lock without a value gets the process's name, which others can then show."""
+    lock.value = lock.value or process_name().encode(errors="replace")
+    with context.cell_.system.showing_("leases", candidate := Candidate(lock, context.path)):
+        yield candidate
+
+
+@final
+class Leader(Actor[Never]):
+    """An actor that waits for a lock, and then supervises `child`. Each instance is one term.
+
+    `context.enter` orders the two: it releases the lock after the child has stopped, and kills the child if the lock is
+    lost. The actor then crashes, as it does if the child cannot run, and its restart joins the end of the lock's queue.
+    """
+
+    holds_lock_for_child_: ClassVar[bool] = True
+
+    def __init__(self, lock: Lock, child: AnyChild) -> None:
+        self._lock = lock
+        self._child = child
+
+    async def started(self) -> None:
+        await self.context.enter(_sole_user(self._lock))
+        self._candidate = await self.context.enter(as_candidate(self.context, self._lock))
+        standing_by = trio.CancelScope()
+        if self._child.restart != "permanent":
+            self.context.start_service(self._stay_busy, standing_by)
+        self.context.start_soon(self._lead, standing_by)  # in a task, because a standby can wait indefinitely
+
+    async def _stay_busy(self, standing_by: trio.CancelScope) -> None:
+        """Keep `System.wait_idle` waiting for a child that is meant to finish, until it has started."""
+        with standing_by:
+            await self.context.service.stopping.wait()
+
+    async def _lead(self, standing_by: trio.CancelScope) -> None:
+        held = await self.context.enter(self._lock.hold())
+        if self.context.system.stopping.is_set():  # A standby must leave the lock to another process.
+            self.context.cell_.drain_for_shutdown()
+            return
+        self._candidate.is_leader = True
+        self.context.cell_.system.log_(
+            self.context.cell_, logging.INFO, "is now the leader of lock %r", self._lock.name
+        )
+        supervision = await supervise_for_term(self.context, await self.context.enter(Term(held.check)), self._child)
+        standing_by.cancel()
+        await _wait_until_empty(supervision)
+        # If the child has exceeded the restart limit, its supervisor fails, which crashes this actor.
+        if not (await supervision.ref.drain()).failed:
+            self.context.stop()
+
+
+async def _wait_until_empty(supervision: Supervision) -> None:
+    """Wait until the only child has terminated. Unlike `wait_stopped`, this does not hide its failure from a test."""
+    if supervision.children():
+        gone = trio.Event()
+        supervision.on_child_gone_(lambda _: gone.set())
+        await gone.wait()
+
+
+async def supervise_for_term(
+    context: ActorContext[Never], term: Term, child: AnyChild, name: str | None = None
+) -> Supervision:
+    """Start `child` below the calling actor, which holds a lock. It begins no work once `term` has expired."""
+    term.make_current()
+    children_of(context.cell_).term = term
+    return await context.supervise(UNDER_LOCK, child, name=name)
+
+
+@contextmanager
+def _sole_user(lock: Lock) -> Generator[None]:
+    if lock in _IN_USE:
+        raise InvalidSetting(
+            f"Two as_leader() children have the same claim of lock {lock.name!r}, so one would wait for the other"
+            " forever. To run both under one lock, write as_leader(claim, Child(Supervisor, one_for_one(), a, b))."
+        )
+    _IN_USE.add(lock)
+    try:
+        yield
+    finally:
+        _IN_USE.remove(lock)
