@@ -46,49 +46,54 @@ def lint_imports(root: Path) -> subprocess.CompletedProcess[str]:
     return run(sys.executable, "-c", program, "--no-cache", cwd=root)
 
 
-@pytest.mark.parametrize(
-    ("importer", "imported"),
-    [
-        ("lifecycle._planted", "leases"),
-        ("lifecycle._planted", "actors"),
-        ("leases._planted", "transport"),
-        ("transport._planted", "leases"),
-        ("leases._planted", "actors"),
-        ("actors._planted", "actors.testing"),
-        ("actors._planted", "actors.mq._planted"),
-        ("actors._folder._planted", "actors.testing"),
-        ("actors", "actors.cli"),
-        ("actors._planted", "leases._planted"),
-        ("actors.mq._planted", "actors.tubes._planted"),
-        ("actors.entities._planted", "actors.app"),
-        ("actors._jobs.client", "actors.app._app"),
-    ],
+FORBIDDEN_IMPORTS = (
+    ("lifecycle._util", "leases"),
+    ("lifecycle._util", "actors"),
+    ("lifecycle._util", "lifecycle._tasks"),
+    ("leases._store", "transport"),
+    ("leases._store", "actors"),
+    ("leases._sql", "leases.sqlite"),
+    ("transport.wire", "leases"),
+    ("transport._websocket", "transport._http"),
+    ("actors._model.core", "actors.mq"),
+    ("actors._model.core", "actors._model.supervision"),
+    ("actors._model.routing", "actors._workers"),
+    ("actors._model.per_key", "leases"),
+    ("actors.net", "transport.link"),
+    ("actors.mq", "actors.tubes"),
+    ("actors.mq", "leases._keepalive"),
+    ("actors.cli", "actors.testing"),
+    ("actors.entities", "actors.app"),
+    ("actors.entities", "actors._jobs.client"),
+    ("actors._jobs.table", "actors._model.core"),
+    ("actors._jobs.attempt", "actors._jobs.worker"),
+    ("actors._jobs.worker", "actors.mq"),
+    ("actors._jobs.client", "actors.app"),
+    ("actors.app._entities", "actors.app._app"),
 )
-def test_forbidden_import_is_detected(tmp_path: Path, importer: str, imported: str) -> None:
-    copy(tmp_path, "pyproject.toml", "tools")
-    components = "django", "cli", "demo", "app", "aio", "page", "entities", "mq", "tubes", "net", "node", "_job_table"
-    parts = [f"actors.app.{path.stem}" for path in (ROOT / "actors" / "app").glob("_[a-z]*")]
-    for module in (*PACKAGES, *(f"actors.{name}" for name in components), *parts, importer, imported):
-        plant(tmp_path, module)
-    path = plant(tmp_path, importer)
-    path.write_text(f"import {imported}\n")
+
+
+def test_forbidden_imports_are_detected(tmp_path: Path) -> None:
+    copy(tmp_path, "pyproject.toml", "tools", *PACKAGES)
+    for number, (package, imported) in enumerate(FORBIDDEN_IMPORTS):
+        tmp_path.joinpath(*package.split("."), f"_planted{number}.py").write_text(f"import {imported}\n")
+    result = lint_imports(tmp_path)
+    output = " ".join(result.stdout.split())  # Long lines are wrapped.
+    planted = [f"{package}._planted{n} -> {imported}" for n, (package, imported) in enumerate(FORBIDDEN_IMPORTS)]
+    assert (result.returncode, [each for each in planted if each not in output]) == (1, [])
+
+
+def test_a_part_without_a_row_and_an_unused_exemption_are_detected(tmp_path: Path) -> None:
+    copy(tmp_path, "pyproject.toml", "tools", *PACKAGES)
+    packages = "lifecycle", "leases", "transport", "actors", "actors._model", "actors._jobs", "actors.app"
+    for package in packages:
+        tmp_path.joinpath(*package.split("."), "_planted.py").touch()
+    config = tmp_path / "pyproject.toml"
+    config.write_text(config.read_text().replace("\nshared = [", '\nshared = ["leases._planted",'))
     result = lint_imports(tmp_path)
     assert result.returncode == 1
-    assert f"{importer} -> {imported}" in result.stdout
-    assert "No other package imports leases.postgres." in result.stdout  # Nothing here needs an exemption.
-
-
-def plant(root: Path, module: str) -> Path:
-    """Create an empty module (if private) or package, with its parent packages."""
-    *parents, last = module.split(".")
-    place = root
-    for name in parents if last.startswith("_") else [*parents, last]:
-        place /= name
-        place.mkdir(exist_ok=True)
-        (place / "__init__.py").touch()
-    path = place / (f"{last}.py" if last.startswith("_") else "__init__.py")
-    path.touch()
-    return path
+    assert [package for package in packages if f"- {package}._planted" not in result.stdout] == []
+    assert "No other package imports leases._planted." in result.stdout
 
 
 @pytest.mark.consistency
