@@ -35,7 +35,7 @@ ENQUEUE_TIMEOUT: Final = 30.0
 ENQUEUE_BACKOFF: Final = Backoff(0.01, max=0.5, jitter=0.2)
 """The delays between the tries of an insert, after an error and while its queue is full."""
 HOLD_TIME: Final = COMMIT_WAIT
-"""The delay in seconds of a job that waits for a transaction; see `_client/_holds.py`.
+"""The delay in seconds of a job that waits for a transaction; see `client/_holds.py`.
 
 It is below `ENQUEUE_TIMEOUT`, so that a queue that is full of held jobs fails no enqueue.
 """

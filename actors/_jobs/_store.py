@@ -1,7 +1,7 @@
 """Open an app's store, and choose the engine of its jobs: the job table, or on etcd channels.
 
 An app on the job table imports nothing of `actors.mq`, unless its store also has channels in the app's cluster. Their
-jobs are from etcd or from an older release, and move into the table; see `_channels/_import`.
+jobs are from etcd or from an older release, and move into the table; see `etcd/_import`.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
 """A durable service on one store URL: background jobs, cron schedules, entities and supervised actors.
 
-Start with `App`, whose calls go through `_client`. A job is a row of the job table (`_table`), or on etcd a channel
-message (`_channels`). `_attempt` calls its function, and `_cron` enqueues ticks as jobs. `_entities` connects entities
-to jobs, subscribers and other processes. `_running` composes the tree.
+Start with `App`. `_running` composes its tree from the parts in `actors._jobs`. `_entities` connects entities to jobs,
+subscribers and other processes, and `_tester` runs the jobs in a test.
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
 The cell owns the ref, the mailbox, the position in the tree and the state machine of `_cell_state`. `_runner` runs its
 incarnations. Every other job has its own module and its own optional part of the cell: `children` (`_namespace`),
-`links` (`_links`), `needs` (`_stopping`), `deferred` (`_deferred`), `behaviors` (`_dispatch`), `recovery`
+`links` (`_links`), `needs` (`stopping`), `deferred` (`_deferred`), `behaviors` (`_dispatch`), `recovery`
 (`_recovery`), `resources` (`_resources`), `waits` and `blocking_asks` (`_deadlock`). The system's `Timers` tracks the
 actor's timers.
 
@@ -10,7 +10,7 @@ Invariants:
 
 - A cell changes only in its system's thread, so code without a checkpoint is atomic and needs no lock.
 - Other tasks do not stop or restart the actor themselves. They record a request and wake its task, which acts on it.
-- `current` is the only message being processed, and only `_core` writes it. Code that clears it must reply to that
+- `current` is the only message being processed, and only `core` writes it. Code that clears it must reply to that
   message, or requeue, stash, defer or dead-letter it, so that no caller waits forever.
 - Code that lowers `load` calls `note_lower_load`, or a router could pass over its least loaded member.
 - A stop request can only become stronger: drain, stop, kill. Only one that the actor made itself is undone, by a

@@ -26,7 +26,7 @@ INLINE: Any = "inline"
 """The placeholder sender of an inline ask. The real sender is looked up on demand."""
 
 DORMANT: Any = "dormant"
-"""The placeholder `MessageQueue.waiter` of an actor that has no task yet; see `_core._runner._dormant`."""
+"""The placeholder `MessageQueue.waiter` of an actor that has no task yet; see `core._runner._dormant`."""
 
 
 @final

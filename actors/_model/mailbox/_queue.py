@@ -126,7 +126,7 @@ class MessageQueue:
         self.fast_path_limit: int = 0
         self.waiter: trio.lowlevel.Task | None = None
         self.postponed: trio.lowlevel.Task | None = None
-        """The reader instead of `waiter`, while a hand-off may process its messages; see `_core._inline`."""
+        """The reader instead of `waiter`, while a hand-off may process its messages; see `core._inline`."""
         self.inline: dict[type[object], Any] = NO_HANDLERS
         self.waiting: deque[BlockedSend] | None = None
         self.admitted_streak: int = 0

@@ -16,7 +16,7 @@ Invariants:
 
 Design: The supervisor is an ordinary actor, so it nests under another supervisor, and escalation is just its own crash.
 Its mailbox serializes the decisions. The policy has no I/O and no clock, so it can be tested on its own; this module
-only waits and signals, through `_core._recovery`. `_stopping` has the order and timeouts of a shutdown.
+only waits and signals, through `core._recovery`. `stopping` has the order and timeouts of a shutdown.
 
 A supervisor that is stopping handles no messages, yet a child that crashes during a drain still has accepted messages
 to process. That child consults the policy from its own task (`while_draining`) and restarts without its siblings.

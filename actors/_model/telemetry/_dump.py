@@ -1,4 +1,4 @@
-"""Diagnostic snapshots of the actor tree, and their text format. `_core._inspection` takes them."""
+"""Diagnostic snapshots of the actor tree, and their text format. `core._inspection` takes them."""
 
 from __future__ import annotations
 
