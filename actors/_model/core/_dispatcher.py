@@ -87,8 +87,8 @@ class Dispatcher:
             if not box.data:
                 continue
             reader = box.cell.task
-            needs_no_round = reader is woken or box.postponed is not None or is_claimed_or_running(reader)
-            if not needs_no_round:
+            is_due = reader is woken or box.postponed is not None or is_claimed_or_running(reader)
+            if not is_due or box.slice is not self._slice:  # Another system's dispatcher needs a round too.
                 backlogs[box] = None
                 return True
         return False
@@ -115,8 +115,8 @@ class Dispatcher:
         # A caller that has run past its slice may have run past a deadline too. Trio then cancels the ask in its next
         # round, before the handler can start.
         is_late = slice_.clock() > end and caller is not None and deadline_of(caller) <= trio.current_time()
-        # A busy receiver may also be in the dispatcher's queue, which a nested step would overtake.
-        would_outrun = slice_.backlogs and (self._queue or self._has_backlog(task))
+        # A nested step would also overtake the receivers in the dispatcher's queue.
+        would_outrun = self._queue or (slice_.backlogs and self._has_backlog(task))
         if is_late or would_outrun or self._thread == _CLOSED or not (steps := self._steps).claim_for_nested_step(task):
             self.wake(task)
             return False

@@ -38,7 +38,7 @@ from time import perf_counter
 from typing import TYPE_CHECKING, Literal, final
 
 import trio
-from trio.lowlevel import checkpoint, current_task
+from trio.lowlevel import RunVar, checkpoint, current_task
 
 from actors._model.mailbox._envelopes import NO_ITEM
 from actors._model.mailbox._wakeups import DelayedWakeups
@@ -66,6 +66,8 @@ MAX_MESSAGES = 64
 
 MAX_SECONDS = 50e-6
 """The maximum duration of a slice, checked after each message."""
+
+_BACKLOGS: RunVar[dict[MessageQueue, None]] = RunVar("tenure_backlogs")
 
 
 def _stopped_clock() -> float:
@@ -111,9 +113,10 @@ class TimeSlice:
         self.is_postponing: bool = False
         """Whether a loop is running `def` handlers, whose tells add idle actors to `told` instead of waking them."""
         self.told: deque[MessageQueue] = deque()
-        self.backlogs: dict[MessageQueue, None] = {}
-        """The open mailboxes that have got a message while their actor was busy; see `Dispatcher`. `set.pop` would be
-        slow after a burst, because it scans the table."""
+        self.backlogs: dict[MessageQueue, None] = _BACKLOGS.get({})
+        """The open mailboxes of all systems in the run that have got a message while their actor was busy or dormant;
+        see `Dispatcher`. `set.pop` would be slow after a burst, because it scans the table."""
+        _BACKLOGS.set(self.backlogs)
         self.dispatcher: Dispatcher = Dispatcher(self)
         self.wakeups: DelayedWakeups | None = DelayedWakeups(self.clock) if by == "time" else None
 

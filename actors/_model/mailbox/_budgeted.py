@@ -17,7 +17,7 @@ from lifecycle import BudgetClosed, BudgetExhausted, Permit
 from lifecycle._util._error_observers import report_caught
 from lifecycle._util._rate_limited_log import INTERVAL
 
-from ._envelopes import BudgetedEnvelope, TimerEnvelope, TracedEnvelope, mark_of
+from ._envelopes import DORMANT, BudgetedEnvelope, TimerEnvelope, TracedEnvelope, mark_of
 from ._overflow import displace, displace_oldest
 from ._queue import MessageQueue
 from ._settings import CoalescePolicy, DropStalePolicy
@@ -75,7 +75,7 @@ class BudgetedMessageQueue(MessageQueue):
             raise WrongThread(self.cell.path)
         if (self.closed or self.is_filtered) and not self._accepts_during_stop(item):
             return True
-        if self.waiter is None and not self.closed:
+        if (self.waiter is None or self.waiter is DORMANT) and not self.closed:
             self.slice.backlogs[self] = None
         message, _, _ = item
         if self.is_control[type(message)]:

@@ -252,7 +252,7 @@ class MessageQueue:
             raise WrongThread(self.cell.path)
         if (self.closed or self.is_filtered) and not self._accepts_during_stop(item):
             return True
-        if self.waiter is None and not self.closed:
+        if (self.waiter is None or self.waiter is DORMANT) and not self.closed:
             self.slice.backlogs[self] = None
         message, _, _ = item
         if self.is_control[type(message)]:

@@ -258,6 +258,32 @@ async def test_a_loop_of_asks_does_not_outrun_a_receiver_whose_handler_suspends(
     assert len(seen) == 500
 
 
+@pytest.mark.parametrize("where", ["same system", "behind a relay", "another system"])
+async def test_a_loop_of_tells_and_asks_does_not_overflow_a_small_mailbox(where):
+    async def note():
+        await trio.lowlevel.checkpoint()
+        seen.append(None)
+
+    async def pass_on():
+        sink.tell(Doer.do(note))
+
+    async def nothing():
+        pass
+
+    seen = []
+    async with open_system() as system, open_system() as other:
+        service, relay = await started(system), await started(system)
+        sink = await (other if where == "another system" else system).spawn(Doer, mailbox=Mailbox(8))
+        for _ in range(500):
+            if where == "behind a relay":
+                relay.tell(Doer.do(pass_on))
+            else:
+                await pass_on()
+            await service.ask(Doer.do(nothing))
+        await system.wait_idle()
+    assert len(seen) == 500
+
+
 async def test_a_busy_receiver_is_released_when_it_stops():
     async with open_system() as system:
         ref = await started(system)
