@@ -9,10 +9,9 @@ from typing import TYPE_CHECKING, final
 import trio
 from trio.lowlevel import checkpoint_if_cancelled
 
-from lifecycle._errors import OperationalError
 from lifecycle._util._durations import to_optional_seconds
 
-from ._errors import BudgetClosed, invalid_amount, invalid_budget
+from ._errors import BudgetClosed, BudgetRefusal, invalid_amount, invalid_budget
 from ._key import BudgetKey
 from ._limits import BudgetLimits, Rate, Reserve, check_limits, check_name
 from ._node import (
@@ -125,7 +124,7 @@ class Budget:
     ) -> BudgetKey:
         """Register a removable child budget, for example for a tenant or connection.
 
-        Arguments and errors are those of `child`. Also raises `OperationalError` if the key exists or the tree has no
+        Arguments and errors are those of `child`. Also raises `BudgetRefusal` if the key exists or the tree has no
         room for more keys.
         """
         max_age = to_optional_seconds(max_age)
@@ -134,13 +133,15 @@ class Budget:
         node = self._new_node(name, limits, tree.generation + 1)
         other = self._node.children.get(node.name)
         if other is not None:
-            raise OperationalError(
-                f"Budget key {node.path!r} is already registered (generation {other.generation}). Retire it first."
+            raise BudgetRefusal(
+                node.path,
+                f"Budget key {node.path!r} is already registered (generation {other.generation}). Retire it first.",
             )
         if tree.keys >= tree.key_capacity:
-            raise OperationalError(
+            raise BudgetRefusal(
+                node.path,
                 f"Cannot register budget key {node.path!r}: the limit is {tree.key_capacity} keys. Retire idle keys "
-                "first."
+                "first.",
             )
         tree.generation += 1
         tree.keys += 1

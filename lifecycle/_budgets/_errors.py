@@ -68,6 +68,9 @@ class BudgetRefusal(OperationalError):
         super().__init__(path, *more)
         self.path = path
 
+    def __str__(self) -> str:
+        return str(self.args[-1])  # A cause without a class of its own passes its message last.
+
 
 class BudgetExhausted(BudgetRefusal):
     """A budget has reached a limit.

@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING, Generic, TypeVar, final
 
 import trio
 
-from lifecycle._errors import GroupClosed, GroupPoisoned, OperationalError
+from lifecycle._errors import GroupClosed, GroupPoisoned
 from lifecycle._tasks._task import WatchedTask
 from lifecycle._util._exceptions import with_ordinary_errors
 
-from ._errors import LaneClosed, loop_not_running
+from ._errors import LaneClosed, LaneRefusal, loop_not_running
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -136,9 +136,11 @@ class CrossThreadCall(Generic[T]):
     def _settled(self, task: TaskHandle[None], outcome: Outcome) -> Outcome:
         if self._done is None and self._error is None:
             if self._start is None:
-                self._error = OperationalError(
+                self._error = LaneRefusal(
+                    self._lane,
+                    self._call,
                     f"Call {self._call!r} in lane {self._lane!r} was in flight when task group {self._scope.path!r} "
-                    "was cancelled. Its outcome is unknown."
+                    "was cancelled. Its outcome is unknown.",
                 )
             else:
                 self._error = LaneClosed(self._lane, self._call, self._scope.path)

@@ -8,12 +8,11 @@ from typing import TYPE_CHECKING, TypeVar, TypeVarTuple, final
 
 import trio
 
-from lifecycle._errors import OperationalError
 from lifecycle._util._callables import name_of
 
 from ._call import CallOptions, make_call
 from ._cross_thread import CrossThreadCall
-from ._errors import LeaseExpired, lane_misused
+from ._errors import LaneRefusal, LeaseExpired, lane_misused
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -86,7 +85,7 @@ class DrainLease:
         """Run `fn(*args)` like `Lane.run`, even if the scope has stopped. It waits even if the queue is full.
 
         `deadline` cannot extend the lease's deadline. A call that never starts does not use the allowance. Raises
-        `LeaseExpired`, or `OperationalError` once the allowance is used up. This is a checkpoint.
+        `LeaseExpired`, or `LaneRefusal` once the allowance is used up. This is a checkpoint.
         """
         plan = CallOptions(self._counters, name or name_of(fn), kind, queue_timeout, task_timeout, deadline)
         pool = self._pool
@@ -112,9 +111,11 @@ class DrainLease:
         if call.called_at >= self.deadline:
             raise LeaseExpired(self._counters.name, call.name)
         if not self._left:
-            raise OperationalError(
+            raise LaneRefusal(
+                self._counters.name,
+                call.name,
                 f"Lane {self._counters.name!r} did not run {call.name!r}: the drain lease is used up "
-                f"(allowance={self._allowance}). Request a larger allowance."
+                f"(allowance={self._allowance}). Request a larger allowance.",
             )
         self._left -= 1
         try:

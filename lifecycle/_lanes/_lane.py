@@ -107,7 +107,7 @@ class Lane:
         Trio did not start the thread, so a function that calls `trio.from_thread.run` must pass it a `trio_token`.
 
         A call from another Trio run is forwarded to a task of this scope, with the deadline converted to time
-        remaining. It raises `OperationalError` if the runtime's event loop is not running.
+        remaining. It raises `LaneRefusal` if the runtime's event loop is not running.
         """
         plan = CallOptions(self._counters, name or name_of(fn), kind, queue_timeout, task_timeout, deadline)
         pool = self._pool
@@ -134,7 +134,7 @@ class Lane:
     ) -> T:
         """Run `fn(*args)` like `run`, blocking the calling non-Trio thread. `within` is the total timeout in seconds.
 
-        A task of this scope makes the call. In addition to the errors of `run`, raises `OperationalError` if the
+        A task of this scope makes the call. In addition to the errors of `run`, raises `LaneRefusal` if the
         runtime's event loop is not running, or if the scope is cancelled, which leaves the outcome unknown. Raises
         `ContractViolation` in a Trio thread, or for a nested lane call that would deadlock.
         """

@@ -109,7 +109,7 @@ class MetadataQueue:
             self._check(request)
             total = self.bytes - len(write.data) + size
             if total > self._max_bytes:
-                raise too_many_bytes(self.name, total, self._max_bytes)
+                raise too_many_bytes(self.name, size, total, self._max_bytes)
             if write.charge is not None:
                 write.charge.resize(size)
             self.bytes = total
@@ -195,7 +195,7 @@ class MetadataQueue:
             )
         total = self.bytes + len(data)
         if total > self._max_bytes:
-            raise too_many_bytes(self.name, total, self._max_bytes)
+            raise too_many_bytes(self.name, len(data), total, self._max_bytes)
         write = PendingWrite(entry.resource, generation, data, self.waiter_count)
         if self._budget is not None:
             write.charge = self._budget.reserve(len(data))

@@ -8,7 +8,7 @@ import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from lifecycle import Budget, BudgetClosed, BudgetedQueue, BudgetExhausted, OperationalError, Permit, Rejected
+from lifecycle import Budget, BudgetClosed, BudgetedQueue, BudgetExhausted, BudgetRefusal, Permit, Rejected
 from lifecycle._budgets._key import KeyRetirement
 from tests.lifecycle._budgets import held
 
@@ -88,7 +88,7 @@ async def test_retire_waits_for_held_permits_and_is_idempotent(autojump_clock: t
     assert await key.retire(trio.current_time() + 1) == KeyRetirement(False, 2, 3)
     assert trio.current_time() == pytest.approx(1)
     assert await key.retire(until=-inf) == KeyRetirement(False, 2, 3)
-    with pytest.raises(OperationalError, match="is already registered") as caught:
+    with pytest.raises(BudgetRefusal, match="is already registered") as caught:
         root.key("tenant")
     assert f"(generation {key.generation})" in str(caught.value)
     with trio.move_on_after(1):
@@ -124,7 +124,7 @@ async def test_a_stale_generation_neither_charges_nor_releases_a_newer_one() -> 
     assert held(new.budget) == (1, 0)
     with pytest.raises(BudgetClosed):
         escaped.reserve()
-    with pytest.raises(OperationalError, match="is already registered"):
+    with pytest.raises(BudgetRefusal, match="is already registered"):
         root.key("tenant")
     assert [budget.path for budget in root.walk()] == ["root", "root/tenant"]
     permit.release()
@@ -136,15 +136,15 @@ async def test_tree_is_limited_to_4096_keys_and_retiring_frees_one() -> None:
     root = Budget.root("root")
     deep = root.child("deep")
     keys = [(root if number % 2 else deep).key(f"k{number}") for number in range(4096)]
-    with pytest.raises(OperationalError, match="Cannot register budget key") as caught:
+    with pytest.raises(BudgetRefusal, match="Cannot register budget key") as caught:
         root.key("more")
     assert "'root/more': the limit is 4096 keys" in str(caught.value)
     keys[7].close()  # a closed key counts until it is retired
-    with pytest.raises(OperationalError, match="Cannot register budget key"):
+    with pytest.raises(BudgetRefusal, match="Cannot register budget key"):
         root.key("more")
     await keys[7].retire()
     root.key("more")
-    with pytest.raises(OperationalError, match="Cannot register budget key"):
+    with pytest.raises(BudgetRefusal, match="Cannot register budget key"):
         root.key("k7")
     Budget.root("other").key("more")
 
@@ -159,7 +159,7 @@ async def test_retiring_a_key_retires_its_descendants() -> None:
         assert await key.retire() == KeyRetirement(False, 0, 0)
     again = [root.key(f"k{number}") for number in range(3)]
     assert len({key.generation for key in (*again, outer, inner, innermost)}) == 6
-    with pytest.raises(OperationalError, match="Cannot register budget key"):
+    with pytest.raises(BudgetRefusal, match="Cannot register budget key"):
         root.key("one more")
 
 

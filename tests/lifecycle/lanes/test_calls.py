@@ -25,11 +25,11 @@ from lifecycle import (
     LaneClosed,
     LanePolicy,
     LaneQueueTimedOut,
+    LaneRefusal,
     Lanes,
     LaneSettings,
     LaneTaskTimedOut,
     LeaseExpired,
-    OperationalError,
     RuntimeConfig,
     ServiceContext,
     ShutdownReport,
@@ -405,7 +405,7 @@ async def test_drain_lease_allowance_is_shared_and_refunded_for_unstarted_calls(
         nursery.start_soon(gives_up)
         nursery.start_soon(lease.run, id, 1)
         await eventually(lambda: lease.left == 0, within=LONG)
-        with pytest.raises(OperationalError, match="the drain lease is used up"):
+        with pytest.raises(LaneRefusal, match="the drain lease is used up"):
             await lease.run(id, 2)
         scope.cancel()
         await eventually(lambda: lease.left == 1, within=LONG)
@@ -510,7 +510,7 @@ async def test_cross_thread_caller_sees_scope_close_or_cancellation(gate: Blocke
         assert running == []
         part.group.close("kill")
         await eventually(lambda: len(running) == 1, within=LONG)
-        assert isinstance(running[0], OperationalError)
+        assert isinstance(running[0], LaneRefusal)
         assert str(running[0]).endswith("was cancelled. Its outcome is unknown.")
         assert lane.snapshot().timed_out_still_running == 1
         late = in_thread(lambda: lane.call_from_thread(id, 1))
@@ -582,7 +582,7 @@ async def test_unused_lanes_have_no_owner() -> None:
         lane = Lanes(LaneSettings()).bind(context.group).cpu
         ends = in_thread(lambda: lane.call_from_thread(id, 1))
         await eventually(lambda: len(ends) == 1, within=LONG)
-        assert isinstance(ends[0], OperationalError)
+        assert isinstance(ends[0], LaneRefusal)
         assert "the Trio event loop that owns it is not running" in str(ends[0])
 
 

@@ -23,10 +23,10 @@ from lifecycle import (
     LaneFull,
     LanePolicy,
     LaneQueueTimedOut,
+    LaneRefusal,
     LaneSettings,
     LaneTaskTimedOut,
     LeaseExpired,
-    OperationalError,
     RuntimeConfig,
     ServiceContext,
     open_runtime,
@@ -443,7 +443,7 @@ async def test_drain_lease_allows_a_fixed_number_of_calls_after_close() -> None:
             await lease.run(lambda: 0, deadline=trio.current_time() - 1)
         assert lease.left == 1  # an expired call does not use the allowance
         assert await lease.run(lambda: 2) == 2
-        with pytest.raises(OperationalError, match="the drain lease is used up") as caught:
+        with pytest.raises(LaneRefusal, match="the drain lease is used up") as caught:
             await lease.run(lambda: 3)
         assert "(allowance=2)" in str(caught.value)
 
@@ -544,10 +544,10 @@ async def test_cross_thread_calls_are_rejected_after_the_owning_trio_run_ends() 
     await trio.to_thread.run_sync(trio.run, owner)
     lane, lease, isolated = left
     for each in (lane, lease, isolated):
-        with pytest.raises(OperationalError, match="event loop that owns it is not running"):  # from this Trio run
+        with pytest.raises(LaneRefusal, match="event loop that owns it is not running"):  # from this Trio run
             await each.run(ran.append, 1)
     for each in (lane, isolated):
-        with pytest.raises(OperationalError, match="event loop that owns it is not running"):
+        with pytest.raises(LaneRefusal, match="event loop that owns it is not running"):
             await trio.to_thread.run_sync(lambda each=each: each.call_from_thread(ran.append, 1))
     assert lane.snapshot().tasks == ()
     assert (lease.left, ran) == (1, [])
@@ -580,7 +580,7 @@ async def test_queued_call_never_runs_after_its_owner_exits(gate: BlockedCall) -
         leave.set()
         await eventually(lambda: len(ends) == 1, within=LONG)  # although the slot is still busy
         gate.go.set()
-    with pytest.raises(OperationalError, match="event loop that owns it is not running"):
+    with pytest.raises(LaneRefusal, match="event loop that owns it is not running"):
         await lanes[0].run(ran.append, 2)
     assert ran == []
 

@@ -24,8 +24,8 @@ from lifecycle import (
     LaneFull,
     LanePolicy,
     LaneQueueTimedOut,
+    LaneRefusal,
     LaneTaskTimedOut,
-    OperationalError,
     ProcessLane,
     RuntimeConfig,
     ServiceContext,
@@ -265,7 +265,7 @@ async def test_process_lane_enforces_its_limits(tmp_path: Path) -> None:
 
 async def test_a_result_that_is_too_large_is_refused() -> None:
     async with runtime() as (_, lane, _):
-        with pytest.raises(OperationalError, match="over the limit of") as caught:
+        with pytest.raises(LaneRefusal, match="over the limit of") as caught:
             await lane.run(work.make, 200_000)
         size, limit = map(int, re.findall(r"is (\d+) bytes, over the limit of (\d+)", str(caught.value))[0])
         assert size > limit == 100_000

@@ -22,6 +22,7 @@ from lifecycle import (
     MetadataReceipt,
     MetadataSettings,
     MetadataTargets,
+    OperationalError,
 )
 from lifecycle._metadata._queue import MetadataQueue, Work
 from lifecycle._metadata._resource import digest_of
@@ -98,6 +99,8 @@ class Model:
         if each.queued is None and len(self.pending) >= self.limits.max_operations:
             return pytest.raises(MetadataQueueFull, match="pending writes")
         total = sum(len(one.data) for one in self.pending) - replaced + len(data)
+        if len(data) > self.limits.max_bytes:
+            return pytest.raises(OperationalError, match="cannot write")
         if total > self.limits.max_bytes:
             return pytest.raises(MetadataQueueFull, match="bytes pending")
         operations = len(self.pending) + (each.queued is None)

@@ -24,6 +24,7 @@ from lifecycle import (
     MetadataWaitersFull,
     MetadataWrite,
     MetadataWriteFailed,
+    OperationalError,
     Reserve,
     read_envelope,
 )
@@ -150,8 +151,9 @@ async def test_operation_and_byte_limits_are_independent_and_allow_replacements(
         assert (snapshot.pending_operations, snapshot.pending_bytes, snapshot.resources[0].queued) == (2, 10, 3)
         store.let_go("a")
         assert await accepted(one.submit(write("a", 3, b"333333"))).durable() == 3
-        with pytest.raises(MetadataQueueFull, match="bytes pending"):
+        with pytest.raises(OperationalError, match="cannot write 11 bytes") as never_fits:
             one.submit(write("b", 1, b"x" * 11))
+        assert not isinstance(never_fits.value, MetadataQueueFull)  # Waiting would not help.
         assert one.snapshot().pending_bytes == 0
         assert [view.resource for view in one.snapshot().resources] == ["a"]
     assert store.content("a") == LoadedMetadata(3, b"333333")
