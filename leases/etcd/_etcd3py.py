@@ -110,7 +110,7 @@ class Etcd3Py(Gateway):
                 if endpoint.tls:
                     await self._secure(connection, endpoint)
             except BaseException:
-                await self._close(connection)
+                await self._close(connection)  # noqa: ASYNC102 (it closes forcefully)
                 raise
             return connection
         raise NotSent(f"connection timed out after {self._dialer.limit:g} s")

@@ -110,7 +110,7 @@ class Gateway:
                     if connection.reusable and generation == pool.generation and not self._closed:
                         pool.idle.append((connection, trio.current_time()))
                     else:
-                        await self._close(connection)
+                        await self._close(connection)  # noqa: ASYNC102 (it closes forcefully)
         raise _timeout_error(connection)
 
     @asynccontextmanager
@@ -126,7 +126,7 @@ class Gateway:
             try:
                 yield connection
             finally:
-                await self._close(connection)
+                await self._close(connection)  # noqa: ASYNC102 (it closes forcefully)
         finally:
             self._streams.release()
 
@@ -182,7 +182,7 @@ class Gateway:
                 await connection.open(path, body, token)
             except BaseException as error:
                 self._dialer.reload_after(error)
-                await self._close(connection)
+                await self._close(connection)  # noqa: ASYNC102 (it closes forcefully)
                 raise
             return connection
         raise _timeout_error(connection)
