@@ -374,7 +374,7 @@ class Ref(Generic[M_contra]):
 def checked_cell_of(ref: object, what: str) -> Cell:
     """Return the cell of `ref`, an argument of `what`. Raise `TypeError` if it is not a `Ref`."""
     if isinstance(ref, Ref):
-        return cell_of(ref)
+        return cell_of(cast("AnyRef", ref))
     hint = " Pass its `ref` attribute." if isinstance(getattr(ref, "ref", None), Ref) else ""
     raise TypeError(f"{what} requires the Ref of an actor or a pool (got {type(ref).__qualname__}).{hint}")
 
