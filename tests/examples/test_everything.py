@@ -13,6 +13,7 @@ import pytest
 import trio
 
 from actors import ActorStopped, StartFailed, open_system
+from actors.mq import ChannelClosed
 from actors.testing import eventually
 from actors.tubes import GetAddresses, TubeServer, TubeSettings
 from examples import everything
@@ -47,6 +48,7 @@ def test_no_order_is_lost_when_each_of_six_components_crashes() -> None:
     assert "shutdown of shop: healthy, completed in " in output
 
 
+@pytest.mark.actor_system(unread_failures=ChannelClosed)  # The failed check closes the producer under running jobs.
 @pytest.mark.system
 async def test_check_fails_if_the_tube_server_has_no_log(tmp_path, monkeypatch, capsys) -> None:
     crash_and_recover = everything.crash_and_recover

@@ -130,7 +130,7 @@ class SystemCore:
         """For a mistake that any number of actors can repeat."""
         self._tracebacks = RepeatedTracebacks(self.clock_)
         self._failures: list[Exception] = []
-        self.body_scope_ = trio.CancelScope()
+        self.body_scope_: trio.CancelScope = trio.CancelScope()
         root = service.runtime.block_
         self.block_: Block = root if self._owns_runtime else Block(root.group, self.body_scope_)
         self.block_.owner = self

@@ -58,7 +58,7 @@ class SessionManager:
         self._local = local
         self._patience = settings.patience
         self._close_timeout = settings.links.close
-        self.links = Links(
+        self.links: Links = Links(
             Identity(settings.name, settings.cluster, settings.fingerprint, token=settings.token),
             self._receive,
             settings=settings.links,
@@ -70,7 +70,7 @@ class SessionManager:
         )
         self.gate: Cluster | None = None
         """The cluster that decides which peers may connect. Links created by `Node.carry` bypass it."""
-        self.change = trio.Event()
+        self.change: trio.Event = trio.Event()
         """Set when a peer connects or is lost."""
         self._until = 0.0
         """The time after which the admission policy must be checked again before accepting input."""

@@ -55,7 +55,7 @@ class CommandRouter:
     __slots__ = ("holding", "is_single_owner", "last", "slot_of", "used", "watched")
 
     def __init__(self, slot_of: Callable[[bytes], int], *, is_single_owner: bool) -> None:
-        self.slot_of = slot_of
+        self.slot_of: Callable[[bytes], int] = slot_of
         """Maps a tube name to its slot."""
         self.is_single_owner: bool = is_single_owner
         """Whether a single in-process owner has all tubes."""
