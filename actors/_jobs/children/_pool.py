@@ -119,7 +119,7 @@ class ChildPool(WorkerPool[JobProcess]):
             store = f"sqlite:{url.path}?timeout={url.timeout}"
         self._setup = Setup(imports.key, imports.for_child(), imports.script, store)
         self._first: Contents | None = None
-        """What the first child has found. The worker's own options can depend on more than the code."""
+        """The contents that the first child has found. The worker's own options can depend on more than the code."""
         self._log_threads = trio.CapacityLimiter(MAX_LOG_THREADS)
 
     async def __call__(self, inbox: Inbox[Never], /) -> None:

@@ -1,4 +1,4 @@
-"""What every job store does. `tests/actors/jobs/table` checks each of them against these rules.
+"""The rules of every job store. `tests/actors/jobs/table` checks each store against them.
 
 Every call is one transaction, unless it says that it works in steps. Every call can be cancelled, raises the errors of
 a coordination store, and is safe to repeat after `OutcomeUnknown`. A store sees only the rows of one app.

@@ -1,4 +1,4 @@
-"""How the rest of Tenure reaches the objects behind a `Ref` or a `System`.
+"""Access to the objects behind a `Ref` or a `System`, for the rest of Tenure.
 
 They are private attributes, so that `help()` and an editor's completion show only the interface of those classes. Code
 that runs for each message reads `Ref._mailbox` itself, to save a call.

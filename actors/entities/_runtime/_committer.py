@@ -73,7 +73,7 @@ class Turn(Struct):
     """None for the dispatcher's changes to stored messages."""
     partition: Partition
     memory: Activation | Partition
-    """What the turn is based on."""
+    """The state in memory on which the turn is based."""
     on_end: Callable[[Turn, StoreError | str | None], None]
     """Called with None after the commit, with the store's permanent error, or with the reason to run it again."""
     result: Result = b""

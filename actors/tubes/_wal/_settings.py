@@ -15,7 +15,7 @@ MIN_FILE_SIZE: Final = 4096
 
 @attrs.frozen
 class LogSettings:
-    """How a log is written and fsynced.
+    """The settings for writing and fsyncing a log.
 
     Acknowledged changes survive a process crash under every policy. A power loss loses nothing with `"always"`, at most
     the last interval with a number of seconds, and at most the newest segment with `"never"`. Recovery always yields a

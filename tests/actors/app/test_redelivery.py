@@ -1,4 +1,4 @@
-"""What a worker does with a job that comes back to it, after a takeover, a shutdown or crashes."""
+"""Jobs that come back to a worker, after a takeover, a shutdown or crashes."""
 
 from __future__ import annotations
 
