@@ -153,7 +153,7 @@ async def test_a_deep_stack_says_that_it_lacks_its_outer_frames(actor_system):
     assert (stack[0], "descend" in stack[1]) == ("(outer frames omitted)", True)
 
 
-async def test_rates_count_new_and_ended_actors_since_a_mark():
+async def test_rates_count_new_and_ended_actors_since_a_mark(slow_clock):
     async def handle(ref, count):
         for number in range(count):
             ref.tell(Note(number))
@@ -164,6 +164,7 @@ async def test_rates_count_new_and_ended_actors_since_a_mark():
         await handle(old, 900), await handle(gone, 900)
         first = await page.json("/tree.json?sort=rate&since=")
         assert "rate" not in first
+        slow_clock.jump(1)  # A new actor's interval begins with the listing, shortly before the mark.
         await handle(old, 100), await handle(gone, 300)
         await handle(await page.system.spawn(Recorder, [], name="new"), 200)
         await gone.stop()
