@@ -9,7 +9,7 @@ import trio
 from leases import LeasesError
 from lifecycle._util._exceptions import mark_handled
 
-from ._model.supervision._backoff import Backoff
+from ._supervision._backoff import Backoff
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable

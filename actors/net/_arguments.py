@@ -20,7 +20,7 @@ from ._mailbox import check_mailbox
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from actors._model.mailbox._settings import Mailbox
+    from actors._mailbox._settings import Mailbox
 
     from ._admission import Handshake
     from ._limits import Limits

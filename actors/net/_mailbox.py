@@ -14,7 +14,7 @@ from ._input import ClientInput
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from actors._model.mailbox._settings import Mailbox
+    from actors._mailbox._settings import Mailbox
 
 
 def check_mailbox(declared: Mailbox) -> None:

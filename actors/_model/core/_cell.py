@@ -62,8 +62,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
 
     from actors._errors import Progress
+    from actors._mailbox._settings import Mailbox
     from actors._model.mailbox._envelopes import MessageEnvelope
-    from actors._model.mailbox._settings import Mailbox
     from actors._model.stopping._needs import Delegates, Needs
     from actors._model.supervision._supervisor import Supervisor
     from lifecycle import StopMode, TaskGroup, TaskKind

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Hashable, Iterable
     from typing import Concatenate
 
-    from actors._model.mailbox._settings import Mailbox
+    from actors._mailbox._settings import Mailbox
     from actors._model.per_key._handle import PerKey
     from actors._model.routing._pool import Pool
     from actors._model.supervision._child import AnyChild

@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
     from contextvars import Context
 
-    from actors._model.mailbox._settings import Mailbox
+    from actors._mailbox._settings import Mailbox
 
     from ._child_supervisor import ChildSupervisor
     from ._namespace import ChildNamespace

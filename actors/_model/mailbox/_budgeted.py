@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, assert_never, final
 import trio
 
 from actors._errors import MailboxFull, WrongThread
+from actors._mailbox._settings import CoalescePolicy, DropStalePolicy
 from lifecycle import BudgetClosed, BudgetExhausted, Permit
 from lifecycle._util._error_observers import report_caught
 from lifecycle._util._rate_limited_log import INTERVAL
@@ -20,13 +21,13 @@ from lifecycle._util._rate_limited_log import INTERVAL
 from ._envelopes import DORMANT, BudgetedEnvelope, TimerEnvelope, TracedEnvelope, mark_of
 from ._overflow import displace, displace_oldest
 from ._queue import MessageQueue
-from ._settings import CoalescePolicy, DropStalePolicy
 from ._traced import TracingMixin
 
 if TYPE_CHECKING:
     from collections.abc import Callable
     from typing import Protocol
 
+    from actors._mailbox._settings import Mailbox, Policy
     from actors._model.core._cell import Cell
     from actors._model.core._loop import TimeSlice
     from actors._model.core._message import ControlTypes
@@ -35,7 +36,6 @@ if TYPE_CHECKING:
     from ._blocked_sends import BlockedSend
     from ._envelopes import MessageEnvelope
     from ._overflow import ArrivalTimes, CoalescingKeys
-    from ._settings import Mailbox, Policy
 
     class BudgetWait(Protocol):
         """A pending request for a budget permit."""

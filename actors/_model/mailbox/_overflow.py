@@ -18,11 +18,11 @@ from ._envelopes import timer_of, uncharge
 if TYPE_CHECKING:
     from collections.abc import Hashable
 
+    from actors._mailbox._settings import CoalescePolicy, DropStalePolicy
     from actors._model.core._message import DeadReason
 
     from ._envelopes import MessageEnvelope
     from ._queue import MessageQueue
-    from ._settings import CoalescePolicy, DropStalePolicy
 
 
 @final

@@ -43,6 +43,7 @@ import trio
 from trio.lowlevel import Abort, current_task, wait_task_rescheduled
 
 from actors._errors import MailboxFull, WrongThread
+from actors._mailbox._settings import CoalescePolicy, DropStalePolicy
 from actors._model.core._deadlock import must_await
 from actors._model.core._namespace import children_of
 from actors._model.core._open_scopes import is_cancelled
@@ -53,18 +54,17 @@ from ._envelopes import DORMANT, NO_ITEM, BudgetedEnvelope, SystemEnvelope, is_a
 from ._notices import HeldNotices, IndexedQueue
 from ._old_results import is_old_result
 from ._overflow import ArrivalTimes, CoalescingKeys, displace, displace_oldest
-from ._settings import CoalescePolicy, DropStalePolicy
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from actors._mailbox._settings import Mailbox, Policy
     from actors._model.core._cell import Cell
     from actors._model.core._loop import TimeSlice
     from actors._model.core._message import ControlTypes, DeadReason
     from actors._model.core._reply import Ask
 
     from ._envelopes import MessageEnvelope
-    from ._settings import Mailbox, Policy
     from ._wakeups import DelayedWakeups
 
 NO_HANDLERS: dict[type[object], Any] = {}

@@ -13,10 +13,10 @@ from ._envelopes import MarkedEnvelope, TracedEnvelope
 from ._queue import MessageQueue
 
 if TYPE_CHECKING:
+    from actors._mailbox._settings import Mailbox
     from actors._model.core._cell import Cell
 
     from ._envelopes import MessageEnvelope
-    from ._settings import Mailbox
 
     _Base = MessageQueue
 else:

@@ -19,9 +19,9 @@ from ._policy import Strategy, keep_restarting, one_for_all, one_for_one, rest_f
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
+    from actors._mailbox._settings import Mailbox
     from actors._model.core._actor import Actor
     from actors._model.core._inbox import Inbox
-    from actors._model.mailbox._settings import Mailbox
 
     from ._policy import RestartKind
 

@@ -16,10 +16,9 @@ from typing import TYPE_CHECKING, Final, Literal, TypeAlias, cast, final, get_ar
 import attrs
 
 from actors._errors import ChildEnded, InvalidIntensity, InvalidSetting
+from actors._supervision._backoff import Backoff, OutageBackoff
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._validation import is_integer, is_number
-
-from ._backoff import Backoff, OutageBackoff
 
 if TYPE_CHECKING:
     import random
