@@ -148,7 +148,9 @@ class Nesting:
         is_part_of_shutdown = self.is_ended_from_outside if self.host is None else self.host.is_shutting_down_
         if report is None or report.is_healthy() or not is_part_of_shutdown or self.context is not None:
             return
-        if self.host is not None and self.host.resources_.is_interrupted and self.stops_intake_with is None:
+        is_host_interrupted = self.host is not None and self.host.resources_.is_interrupted
+        # The deadline interrupts a host too, and its report must then name the work that was late.
+        if is_host_interrupted and self.stops_intake_with is None and not report.totals().timed_out:
             # The interrupted batch has ended this system with an exception, and its own status already says so.
             return
         if outer is not None:
