@@ -371,6 +371,22 @@ def test_the_reloader_ignores_a_repeated_sigterm_and_forwards_a_second_ctrl_c(pr
     assert number == signal.SIGINT or (status == 0 and "second signal" not in errors), errors
 
 
+@on_sqlite
+@pytest.mark.system
+def test_the_reloader_forwards_a_ctrl_c_that_follows_the_first_signal_at_once(project):
+    project.manage("migrate")
+    with project.start("tenure_worker", "--reload") as worker:
+        try:
+            project.shell("tasks.say.enqueue('first', until='done')")
+            assert worker.read_line().startswith("said first")
+        finally:
+            worker.signal(signal.SIGHUP)  # Two pending signals of one number would count as one.
+        worker.signal(signal.SIGINT)
+        wait_for_error(worker, "second signal")
+        (project.folder / "done").touch()
+        worker.finish()
+
+
 @pytest.mark.parametrize("host", ["db.example.com", "/run/postgresql", "::1", "a,b"])
 def test_the_store_has_the_parameters_of_the_database(host):
     text, options = "a@b:c/d?e&f %20+é", {"sslmode": "require", "pool": True, "options": "-c search_path=a,b"}
