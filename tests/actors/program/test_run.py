@@ -173,6 +173,19 @@ def test_a_signal_interrupts_a_batch_and_ends_a_service_however_main_ends(ending
         assert (status_of(main), status_of(main, service=True)) == (expected, 0)
 
 
+@pytest.mark.parametrize("is_caught", [False, True])
+def test_a_service_names_the_recipient_of_a_last_message_whose_refusal_main_does_not_catch(caplog, is_caught):
+    async def main(system):
+        worker = await system.spawn(Worker, name="worker")
+        await interrupt(system, signal.SIGTERM)
+        with suppress(ActorStopped if is_caught else ()):
+            await worker.send(Worker.work(0))
+
+    assert status_of(main, service=True) == 0
+    warnings = [record.getMessage() for record in caplog.records if record.levelname == "WARNING"]
+    assert ["actor /worker did not take its message" in each for each in warnings] == ([] if is_caught else [True])
+
+
 def test_a_signal_while_main_blocks_the_loop_counts():
     async def main(system):
         signal.raise_signal(signal.SIGTERM)
