@@ -5,6 +5,9 @@ A `web` producer runs the app without serving jobs, and a `script` makes blockin
 submits one piece of each kind of work for every second number, until SIGTERM. With the argument `read`, the script
 prints the states of the entities instead, and with `cards` it prints those of the cards whose numbers follow.
 
+The `web` producer also puts its numbers into a channel. With the argument `archive`, the script adds them to a state
+file.
+
 Processes print the ledger as JSON. A turn can be rolled back, so entities keep their part of it in their state.
 """
 
@@ -24,8 +27,11 @@ import trio
 from actors import Request, handles
 from actors.app import App, JobEnded, Retry, current_job
 from actors.entities import Entity
+from actors.metadata_io import open_state_file
+from actors.mq import open_channels
 
 ACCOUNTS = 7
+STORE = os.environ.get("TENURE_STORE")
 STEPS = ("placed", "reminded", "charged")
 
 app = App("bank")
@@ -152,8 +158,10 @@ def requests(number):
 
 
 async def web(numbers):
-    async with app.open(jobs="none"):
+    async with app.open(jobs="none"), open_channels(STORE) as client, client.producer("receipts") as receipts:
         for number in numbers:
+            await receipts.put(number)
+            report(put=number)
             for kind, call in calls(number).items():
                 report(accepted=await call.enqueue(number), kind=kind)
             for each, account in requests(number):
@@ -176,6 +184,28 @@ def script(numbers):
         time.sleep(0.2)
 
 
+@dataclass
+class Archive:
+    numbers: list[int] = field(default_factory=list)
+
+
+async def archive(rounds):
+    async with (
+        open_state_file("archive", Archive) as state,
+        open_channels(STORE) as client,
+        client.consumer("receipts") as receipts,
+    ):
+        report(restored=state.value.numbers)
+        for _ in rounds:
+            with trio.move_on_after(0.2) as idle:
+                message = await receipts.get()
+            if not idle.cancelled_caught:
+                state.value.numbers.append(message.payload)
+                await state.save()
+                await message.ack()
+                report(archived=message.payload)
+
+
 def until_sigterm(first):
     """Return an iterator of every second number, which ends at SIGTERM."""
     signals = []
@@ -188,6 +218,8 @@ if __name__ == "__main__":
         trio.run(web, until_sigterm(int(sys.argv[2])))
     elif sys.argv[1] == "script":
         script(until_sigterm(int(sys.argv[2])))
+    elif sys.argv[1] == "archive":
+        trio.run(archive, until_sigterm(0))
     elif sys.argv[1] == "cards":
         report(cards={key: app.ref(Card, key).ask_sync(Use(0)) for key in sys.argv[2:]})
     else:

@@ -14,7 +14,7 @@ import trio
 
 from actors.mq import open_channels
 from actors.testing import eventually
-from tests._releases import RELEASES, extract_release
+from tests._releases import extract_release
 from tests._subprocess import ROOT
 
 from . import _default_member
@@ -23,9 +23,10 @@ from ._default_member import LIMITS, TTL, message
 pytestmark = pytest.mark.system
 
 TIMEOUT = 60
+LAST_WITH_EXPIRING_DEFAULT = "0676909d"
 
 
-@pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.parametrize("release", [LAST_WITH_EXPIRING_DEFAULT])
 @pytest.mark.parametrize("store", ["sqlite", "postgres", "etcd", "etcd-redis"])
 async def test_default_channel_keeps_its_messages(request, tmp_path, store, release):
     """The scenarios run concurrently, because they mostly wait for leases to expire."""
