@@ -8,16 +8,15 @@ virtual clock from advancing while any task is runnable.
 from __future__ import annotations
 
 import random
-from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, final
 
 from actors._model.core._current import CURRENT
 from actors._model.core._runner._task import run as run_actor
 from actors.testing._locations import task_location
-from lifecycle._util._trio_internals import find_internal, require_internals
+from lifecycle._util._trio_internals import require_internals
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Generator, MutableSequence
+    from collections.abc import Collection, MutableSequence
 
     from trio.lowlevel import Task
 
@@ -40,6 +39,7 @@ class ReadyList(random.Random):
     """A replacement for Trio's random generator. It also records each task's location at the `wanted` steps."""
 
     def __init__(self, order: RunQueue, wanted: Collection[tuple[str, int]] = ()) -> None:
+        require_internals("Schedule exploration", *_INTERNALS)
         super().__init__(0)
         self.places: dict[tuple[str, int], str] = {}
         self._order = order
@@ -106,18 +106,3 @@ def _where(task: Task) -> str:
         return ""
     message, _, _ = item
     return f"about to receive {type(message).__qualname__}"
-
-
-@contextmanager
-def ready_list(tasks: random.Random) -> Generator[None]:
-    """Install `tasks` as the scheduler of the next `trio.run` in the block. Use in one thread at a time.
-
-    Raise `RuntimeError` if the installed Trio version is unsupported.
-    """
-    require_internals("Schedule exploration", *_INTERNALS)
-    run = find_internal("trio._core._run")
-    generator, run._r = run._r, tasks
-    try:
-        yield
-    finally:
-        run._r = generator

@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn, final
 import trio
 
 from actors import InvalidSetting
-from actors.testing._explore._ready_list import ready_list
 from actors.testing._locations import failure_sites, task_location
 from actors.testing._observation import TEST, RunObservation
 from actors.testing._open import unshield
@@ -206,7 +205,7 @@ def _run_once(
             nursery.cancel_scope.cancel()
         return _Result(trace, world.error, world.escapes)
 
-    with seeded_scheduler(seed), ready_list(scheduler), without_automatic_collection(), ExitStack() as stack:
+    with seeded_scheduler(seed, scheduler), without_automatic_collection(), ExitStack() as stack:
         stack.callback(random.setstate, random.getstate())
         random.seed(seed)
         stack.callback(setattr, logger, "propagate", logger.propagate)

@@ -120,7 +120,7 @@ class VirtualClock(trio.abc.Clock):
 
 @final
 class Scheduler(random.Random):
-    """A replacement for the generator with which Trio shuffles each batch of runnable tasks. See `ready_list`."""
+    """A replacement for the generator with which Trio shuffles each batch of tasks. See `seeded_scheduler`."""
 
     def __init__(self, seed: int) -> None:
         require_internals("Simulation", *_INTERNALS)
