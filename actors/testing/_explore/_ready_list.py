@@ -48,12 +48,10 @@ class ReadyList(random.Random):
         self._names: dict[int, str] = {}  # keyed by Trio's task counter, to avoid keeping tasks alive
         self._known: dict[str, int] = {}
         self._ready: dict[str, Task] = {}
-        self._last: str | None = None
 
     def shuffle(self, x: MutableSequence[Any]) -> None:
         """Reduce the batch `x` to one task. Trio passes the runnable tasks in creation order."""
         if not x:
-            self._last = None
             return
         runner = x[0]._runner
         if self._runner is None:
@@ -65,11 +63,10 @@ class ReadyList(random.Random):
             name = self._names.get(task._counter) or self._name(task)
             if name not in self._ready:
                 self._ready[name] = task
-                step = self._order.wake(name, self._last)
+                step = self._order.wake(name)
                 if self._wanted and (name, step) in self._wanted:
                     self.places[name, step] = _where(task)
-        self._last = self._order.next()
-        chosen = self._ready.pop(self._last)
+        chosen = self._ready.pop(self._order.next())
         if len(x) > 1:
             runner.runq.extend(task for task in x if task is not chosen)
             x[:] = [chosen]

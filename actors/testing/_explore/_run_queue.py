@@ -56,8 +56,6 @@ class Step(NamedTuple):
     """The position among the steps of this task, counted from 1."""
     ready: int
     """The number of steps executed before the task became runnable."""
-    by: str | None
-    """The task that woke it, or None for the clock."""
 
 
 class _Ready(NamedTuple):
@@ -92,8 +90,8 @@ class RunQueue:
         self._runs: dict[str, deque[int]] = {}
         self._woken = 0
 
-    def wake(self, task: str, by: str | None) -> int:
-        """Record that `by` made `task` runnable, and return the task's step number."""
+    def wake(self, task: str) -> int:
+        """Record that `task` is runnable, and return its step number."""
         step = self._step_counts[task] = self._step_counts.get(task, 0) + 1
         rank = known = self._ranks.get(task, 0)
         if self.is_open:
@@ -102,7 +100,7 @@ class RunQueue:
                 self._ranks[task] = rank = wanted
                 self.moves.append((task, step, rank))
         self._woken += 1
-        self._ready[task] = _Ready(-rank, self._woken, Step(task, step, len(self.steps), by))
+        self._ready[task] = _Ready(-rank, self._woken, Step(task, step, len(self.steps)))
         return step
 
     def next(self) -> str:

@@ -19,7 +19,7 @@ def opened(*moves: tuple[str, int, int], patience: int = 50) -> RunQueue:
 def run(order: RunQueue, *tasks: str) -> str:
     """Wake the tasks, and let all run that are ready."""
     for task in tasks:
-        order.wake(task, None)
+        order.wake(task)
     done = len(order.steps)
     while len(order.steps) < done + len(tasks):
         order.next()
@@ -44,9 +44,9 @@ def test_the_lower_rank_waits_longer() -> None:
 
 def test_patience_prevents_starvation() -> None:
     order = opened(("slow", 1, -1), patience=3)
-    order.wake("slow", None)
+    order.wake("slow")
     for _ in range(6):
-        order.wake("busy", "busy")
+        order.wake("busy")
         order.next()
     assert [step.task for step in order.steps] == ["busy", "busy", "busy", "slow", "busy", "busy"]
 
@@ -78,7 +78,7 @@ def test_recorded_moves_reproduce_any_schedule(seed: int, number: int, patience:
             for task in sorted(asleep):
                 if story.random() < 0.4 or len(asleep) == 6:
                     asleep.remove(task)
-                    order.wake(task, None)
+                    order.wake(task)
             asleep.add(order.next())
         return list(order.steps)
 
