@@ -227,6 +227,7 @@ class Injector:
         return cast("Inbox[Any]", _FaultyInbox(self, inbox))
 
     def _wrap_sync(self, handler: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
+        @trio.lowlevel.disable_ki_protection  # as `@handles` does for handlers
         @functools.wraps(handler)
         def faulty(actor: Actor[Any], message: object) -> Any:
             cell = actor.context.cell_
@@ -237,9 +238,10 @@ class Injector:
             crash_after(fault)
             return answer
 
-        return _unprotected(faulty)
+        return faulty
 
     def _wrap_async(self, handler: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
+        @trio.lowlevel.disable_ki_protection
         @functools.wraps(handler)
         async def faulty(actor: Actor[Any], message: object) -> Any:
             cell = actor.context.cell_
@@ -253,7 +255,7 @@ class Injector:
             crash_after(fault)
             return answer
 
-        return _unprotected(faulty)
+        return faulty
 
     def apply_before_handler(self, cell: Cell, fault: Fault) -> bool:
         """Apply the part of `fault` that precedes the handler. Return True if the handler must be skipped."""
@@ -274,12 +276,6 @@ class Injector:
         sender = sender_of(item) if item is not None else None
         if cell.mailbox.offer_quietly((message, sender, None)):
             self._copies.setdefault(id(message), []).append(message)
-
-
-def _unprotected(handler: Any) -> Callable[[Any, Any], Any]:
-    """Allow `KeyboardInterrupt` inside the wrapper, as `@handles` does for handlers."""
-    trio.lowlevel.disable_ki_protection(handler)
-    return cast("Callable[[Any, Any], Any]", handler)
 
 
 def crash_after(fault: Fault | None) -> None:
