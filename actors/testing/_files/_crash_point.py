@@ -161,12 +161,9 @@ def _walk(disk: Disk, entries: Entries) -> tuple[list[tuple[Path, int]], list[Pa
 
 
 def _choose(options: FileVersions, fixed: dict[int, bytes]) -> Iterator[_FileVersion]:
-    free = [number for number in options.blocks if number not in fixed]
-    for size, mode, *versions in product(options.sizes, options.modes, *(options.blocks[number] for number in free)):
-        assert isinstance(size, int)
-        assert isinstance(mode, int)
-        chosen = {number: version for number, version in zip(free, versions, strict=True) if isinstance(version, bytes)}
-        yield _file_version(options, size, mode, {**chosen, **fixed})
+    free = {number: versions for number, versions in options.blocks.items() if number not in fixed}
+    for size, mode, chosen in product(options.sizes, options.modes, product(*free.values())):
+        yield _file_version(options, size, mode, dict(zip(free, chosen, strict=True)) | fixed)
 
 
 def _edge(options: FileVersions, oldest: bool) -> _FileVersion:

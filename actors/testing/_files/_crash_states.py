@@ -9,16 +9,14 @@ from typing import TYPE_CHECKING, TypeAlias, final
 import attrs
 
 from ._crash_point import CrashPoint
-from ._disk import Disk
 from ._memory_files import MemoryFiles, Synced
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Callable, Iterable, Iterator, Mapping
 
     from lifecycle import FileLayer
 
-    from ._crash_point import DiskImage
-    from ._disk import Entries
+    from ._disk import Disk
     from ._memory_files import Change
 
 
@@ -85,35 +83,16 @@ class CutState:
         """Return a new in-memory copy of the files, which recovery may modify."""
         return MemoryFiles(self._files, self._directories)
 
-    def write_to(self, directory: Path) -> None:
-        """Write the files under the real `directory`, which acts as the root, for recovery by an external program."""
-        for path in self._directories:
-            (directory / path.relative_to("/")).mkdir(parents=True, exist_ok=True)
-        for path, content, mode in self._files:
-            place = directory / path.relative_to("/")
-            place.write_bytes(content)
-            place.chmod(mode)
-
-
-@attrs.define
-class Recording:
-    """The initial durable files and all later events."""
-
-    files: Mapping[int, tuple[bytes, int]]
-    directories: Entries
-    block: int
-    events: list[Event] = attrs.field(factory=list)
-
 
 @final
 class CutStates:
     """A reusable iterable of the crash states that a power loss could leave."""
 
-    def __init__(self, recording: Recording, seed: int, limit: int) -> None:
+    def __init__(self, new_disk: Callable[[], Disk], events: Iterable[Event], seed: int, limit: int) -> None:
         self.seed = seed
         self.limit = limit
-        self._recording = recording
-        self._events = tuple(recording.events)
+        self._new_disk = new_disk
+        self._events = tuple(events)
         self._counts = [moment.count() for moment, _ in self._crash_points()]
 
     def __repr__(self) -> str:
@@ -142,54 +121,29 @@ class CutStates:
                 if key not in seen:
                     seen.add(key)
                     number += 1
-                    yield history.state(number, image)
+                    yield attrs.evolve(
+                        history, number=number, lost=image.lost, files=image.files, directories=image.directories
+                    )
 
-    def _crash_points(self) -> Iterator[tuple[CrashPoint, _History]]:
-        """Yield each point at which a power loss can leave a state that no later one can.
+    def _crash_points(self) -> Iterator[tuple[CrashPoint, CutState]]:
+        """Yield each point at which a power loss can leave a state that no later one can, and the history up to it.
 
         Writes only add possible states, so it is enough to stop before each sync, `begin` and `acknowledge`.
         """
-        disk = Disk(self._recording.files, self._recording.directories, self._recording.block)
-        history = _History()
+        disk = self._new_disk()
+        history = CutState(0, after=0, call="", begun=(), acknowledged=(), lost=(), files=(), directories=())
         for event in self._events:
             if not isinstance(event, Called) or isinstance(event.change, Synced):
                 yield CrashPoint(disk), history
-            history.take(event)
-            if isinstance(event, Called):
-                disk.apply(event.change, event.call)
+            match event:
+                case Called(change, call):
+                    disk.apply(change, call)
+                    history = attrs.evolve(history, after=history.after + 1, call=call)
+                case Begun(value):
+                    history = attrs.evolve(history, begun=(*history.begun, value))
+                case Acknowledged(value):
+                    history = attrs.evolve(history, acknowledged=(*history.acknowledged, value))
         yield CrashPoint(disk), history
-
-
-@attrs.define
-class _History:
-    """The calls and values recorded up to a crash point."""
-
-    calls: int = 0
-    call: str = ""
-    begun: tuple[object, ...] = ()
-    acknowledged: tuple[object, ...] = ()
-
-    def take(self, event: Event) -> None:
-        match event:
-            case Called(call=call):
-                self.calls += 1
-                self.call = call
-            case Begun(value=value):
-                self.begun += (value,)
-            case Acknowledged(value=value):
-                self.acknowledged += (value,)
-
-    def state(self, number: int, image: DiskImage) -> CutState:
-        return CutState(
-            number,
-            after=self.calls,
-            call=self.call,
-            begun=self.begun,
-            acknowledged=self.acknowledged,
-            lost=image.lost,
-            files=image.files,
-            directories=image.directories,
-        )
 
 
 def _shares(counts: list[int], limit: int, rng: random.Random) -> list[int]:

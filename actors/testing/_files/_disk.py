@@ -69,12 +69,11 @@ class _FileOnDisk:
     def sync(self, data_only: bool) -> None:
         options = self.options()
         self.content = options.content
-        kept: list[Wrote | ModeSet] = []
         if data_only:
-            kept += [change for change in self.pending if isinstance(change, ModeSet)]
+            self.pending = [change for change in self.pending if isinstance(change, ModeSet)]
         else:
             self.mode = options.modes[-1]
-        self.pending = kept
+            self.pending = []
         self._options = None
 
     def options(self) -> FileVersions:

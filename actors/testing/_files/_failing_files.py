@@ -91,83 +91,72 @@ class FailingFiles:
             raise InvalidSetting(f"`when` must be 'before', 'torn' or 'after' (got {when!r})")
         self._layer: FileLayer = LocalFiles() if layer is None else layer
         check_synchronous(action, "action")
-        self._counter = _Counter(at, errno, times, when, only, action)
+        self._at = at
+        self._errno = errno
+        self._times = times
+        self._when = when
+        self._only = only
+        self._action = action
+        self._calls: list[FileCall] = []
 
     def __repr__(self) -> str:
-        return f"<FailingFiles at={self._counter.at}, {len(self._counter.calls)} calls>"
+        return f"<FailingFiles at={self._at}, {len(self._calls)} calls>"
 
     @property
     def calls(self) -> tuple[FileCall, ...]:
         """All counted calls in order, including those that failed."""
-        return tuple(self._counter.calls)
+        return tuple(self._calls)
 
     def create(self, path: Path, mode: int = 0o666) -> OpenFile:
         """See `FileLayer`."""
-        return self._call("create", path, lambda: self._wrap(self._layer.create(path, mode)))
+        return self.call_("create", path, lambda: _FailingFile(self, self._layer.create(path, mode)))
 
     def open(self, path: Path, *, write: bool = False) -> OpenFile:
         """See `FileLayer`."""
-        return self._call("open", path, lambda: self._wrap(self._layer.open(path, write=write)))
+        return self.call_("open", path, lambda: _FailingFile(self, self._layer.open(path, write=write)))
 
     def status(self, path: Path) -> FileStatus | None:
         """See `FileLayer`."""
-        return self._call("status", path, lambda: self._layer.status(path))
+        return self.call_("status", path, lambda: self._layer.status(path))
 
     def names(self, directory: Path) -> tuple[str, ...]:
         """See `FileLayer`."""
-        return self._call("names", directory, lambda: self._layer.names(directory))
+        return self.call_("names", directory, lambda: self._layer.names(directory))
 
     def resolve(self, path: Path) -> Path:
         """See `FileLayer`."""
-        return self._call("resolve", path, lambda: self._layer.resolve(path))
+        return self.call_("resolve", path, lambda: self._layer.resolve(path))
 
     def rename(self, source: Path, target: Path) -> None:
         """See `FileLayer`."""
-        self._call("rename", target, lambda: self._layer.rename(source, target))
+        self.call_("rename", target, lambda: self._layer.rename(source, target))
 
     def remove(self, path: Path) -> None:
         """See `FileLayer`."""
-        self._call("remove", path, lambda: self._layer.remove(path))
+        self.call_("remove", path, lambda: self._layer.remove(path))
 
     def make_directory(self, path: Path) -> None:
         """See `FileLayer`."""
-        self._call("make_directory", path, lambda: self._layer.make_directory(path))
+        self.call_("make_directory", path, lambda: self._layer.make_directory(path))
 
     def remove_directory(self, path: Path) -> None:
         """See `FileLayer`."""
-        self._call("remove_directory", path, lambda: self._layer.remove_directory(path))
+        self.call_("remove_directory", path, lambda: self._layer.remove_directory(path))
 
     def sync_directory(self, path: Path) -> None:
         """See `FileLayer`."""
-        self._call("sync_directory", path, lambda: self._layer.sync_directory(path))
+        self.call_("sync_directory", path, lambda: self._layer.sync_directory(path))
 
-    def _wrap(self, file: OpenFile) -> OpenFile:
-        return _FailingFile(self._counter, file)
-
-    def _call(self, operation: FileOperation, path: Path, perform: Callable[[], T]) -> T:
-        return self._counter.call(operation, path, perform, None)
-
-
-@attrs.define(eq=False)
-class _Counter:
-    at: int | None
-    errno: int
-    times: int | None
-    when: Literal["before", "torn", "after"]
-    only: Collection[FileOperation] | None
-    action: Callable[[FileCall], object] | None
-    calls: list[FileCall] = attrs.field(factory=list)
-
-    def call(
-        self, operation: FileOperation, path: Path, perform: Callable[[], T], tear: Callable[[], object] | None
+    def call_(
+        self, operation: FileOperation, path: Path, perform: Callable[[], T], tear: Callable[[], object] | None = None
     ) -> T:
-        if operation in _READS if self.only is None else operation not in self.only:
+        if operation in _READS if self._only is None else operation not in self._only:
             return perform()
-        call = FileCall(len(self.calls) + 1, operation, path)
-        self.calls.append(call)
+        call = FileCall(len(self._calls) + 1, operation, path)
+        self._calls.append(call)
         if not self._fails(call.number):
             return perform()
-        if self.when == "after":
+        if self._when == "after":
             result = perform()
             try:
                 self._fail(call)
@@ -176,30 +165,27 @@ class _Counter:
                     result.close()
                 raise
             return result
-        if self.when == "torn" and tear is not None:
+        if self._when == "torn" and tear is not None:
             tear()
         self._fail(call)
         return perform()
 
     def _fails(self, number: int) -> bool:
-        return self.at is not None and self.at <= number and (self.times is None or number < self.at + self.times)
+        return self._at is not None and self._at <= number and (self._times is None or number < self._at + self._times)
 
     def _fail(self, call: FileCall) -> None:
-        if self.action is None:
-            error = OSError(self.errno, os.strerror(self.errno), str(call.path))
+        if self._action is None:
+            error = OSError(self._errno, os.strerror(self._errno), str(call.path))
             report_outage(type(error))
             raise error
-        self.action(call)
+        self._action(call)
 
 
 class _FailingFile:
-    def __init__(self, counter: _Counter, file: OpenFile) -> None:
-        self._counter = counter
+    def __init__(self, layer: FailingFiles, file: OpenFile) -> None:
+        self.path = file.path
+        self._layer = layer
         self._file = file
-
-    @property
-    def path(self) -> Path:
-        return self._file.path
 
     def read(self, size: int, offset: int) -> bytes:
         return self._call("read", lambda: self._file.read(size, offset))
@@ -246,4 +232,4 @@ class _FailingFile:
         self.close()
 
     def _call(self, operation: FileOperation, perform: Callable[[], T], tear: Callable[[], object] | None = None) -> T:
-        return self._counter.call(operation, self._file.path, perform, tear)
+        return self._layer.call_(operation, self.path, perform, tear)

@@ -259,14 +259,10 @@ class MemoryFiles:
 class _MemoryFile:
     def __init__(self, tree: MemoryFiles, path: Path, file: _File, generation: int, writable: bool) -> None:
         self._tree = tree
-        self._path = path
+        self.path = path
         self._file = file
         self._generation: int | None = generation
         self._writable = writable
-
-    @property
-    def path(self) -> Path:
-        return self._path
 
     def read(self, size: int, offset: int) -> bytes:
         with self._tree.lock:
@@ -290,7 +286,7 @@ class _MemoryFile:
         with self._tree.lock:
             file = self._check_open(write=True)
             if size < 0:
-                raise _error(errno.EINVAL, self._path)
+                raise _error(errno.EINVAL, self.path)
             change = Wrote(file.node, size, None)
             change.apply_to(file.content)
             self._record(change, f"set size {size} of")
@@ -346,11 +342,11 @@ class _MemoryFile:
 
     def _check_open(self, *, write: bool = False) -> _File:
         if not self.alive() or (write and not self._writable):
-            raise _error(errno.EBADF, self._path)
+            raise _error(errno.EBADF, self.path)
         return self._file
 
     def _record(self, change: Change, call: str) -> None:
-        self._tree.on_change(change, f"{call} {self._path}")
+        self._tree.on_change(change, f"{call} {self.path}")
 
 
 def _status(node: _Node) -> FileStatus:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, Literal, TypeAlias, TypeVar, cast, final
 
@@ -11,7 +12,8 @@ from actors import InvalidSetting
 from actors.testing._errors import PowerCutFailed
 from lifecycle._util._callables import check_synchronous
 
-from ._crash_states import Acknowledged, Begun, Called, CutState, CutStates, Recording
+from ._crash_states import Acknowledged, Begun, Called, CutState, CutStates
+from ._disk import Disk
 from ._memory_files import MemoryFiles
 
 if TYPE_CHECKING:
@@ -19,6 +21,7 @@ if TYPE_CHECKING:
 
     from lifecycle import FileLayer
 
+    from ._crash_states import Event
     from ._memory_files import Change
 
 T = TypeVar("T")
@@ -94,28 +97,29 @@ class PowerCut:
         tree = MemoryFiles((), (directory,)) if start is None else start.layer()
         assert isinstance(tree, MemoryFiles)
         self._tree = tree
-        self._recording = Recording(*tree.nodes(), block)
+        self._new_disk = partial(Disk, *tree.nodes(), block)
+        self._events: list[Event] = []
         tree.on_change = self._record
 
     def __repr__(self) -> str:
-        return f"<PowerCut, {len(self._recording.events)} events>"
+        return f"<PowerCut, {len(self._events)} events>"
 
     def layer(self) -> FileLayer:
         """Return the in-memory layer that records operations. Every call returns the same object."""
         return self._tree
 
     def _record(self, change: Change, call: str) -> None:
-        self._recording.events.append(Called(change, call))
+        self._events.append(Called(change, call))
 
     def begin(self, value: object) -> None:
         """Record that a write of `value` is starting, so recovery may return it. `acknowledge` implies this call."""
-        self._recording.events.append(Begun(value))
+        self._events.append(Begun(value))
 
     def acknowledge(self, value: object) -> None:
         """Record that `value` is durable, so recovery must return it or a value that replaced it."""
-        if not any(isinstance(event, Begun) and event.value == value for event in self._recording.events):
+        if not any(isinstance(event, Begun) and event.value == value for event in self._events):
             self.begin(value)
-        self._recording.events.append(Acknowledged(value))
+        self._events.append(Acknowledged(value))
 
     def kill(self) -> None:
         """Simulate process death without power loss: close open files and release locks.
@@ -128,7 +132,7 @@ class PowerCut:
         """Return the possible crash states so far. If there are more than `limit`, sample them with `seed`."""
         if limit < 1:
             raise InvalidSetting(f"limit must be at least 1 (got {limit})")
-        return CutStates(self._recording, seed, limit)
+        return CutStates(self._new_disk, self._events, seed, limit)
 
     def check(
         self,

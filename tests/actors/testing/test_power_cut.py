@@ -425,16 +425,14 @@ def test_recovery_must_be_idempotent() -> None:
 # -- other operations
 
 
-def test_a_state_is_written_to_a_real_directory(tmp_path: Path) -> None:
+def test_a_state_has_the_directories_and_modes_that_were_set() -> None:
     cut = PowerCut()
     cut.layer().make_directory(DATA / "d")
     with cut.layer().create(DATA / "d" / "a", 0o640) as file:
         file.write(b"content", 0)
     *_, last = (state for state in cut.states() if not state.lost)
-    last.write_to(tmp_path)
-    place = tmp_path / "data" / "d" / "a"
-    assert place.read_bytes() == b"content"
-    assert place.stat().st_mode & 0o777 == 0o640
+    with last.layer().open(DATA / "d" / "a") as file:
+        assert (file.read(9, 0), file.status().mode) == (b"content", 0o640)
 
 
 def test_kill_closes_open_files_and_keeps_written_data() -> None:
