@@ -73,6 +73,8 @@ class Entity(Generic[M_contra, S]):
 
     A generated default, such as a random UUID or today's date, counts as a change, so even a turn that only reads will
     store it. So does any default that Tenure cannot prove to be constant.
+
+    A turn whose serialized state exceeds 1 MB fails with `InvalidState`.
     """
 
     entities: Entities

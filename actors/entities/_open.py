@@ -119,7 +119,7 @@ async def host_entities(
 ) -> AsyncGenerator[Entities, None]:
     """Do what `open_entities` does, possibly for an `App`."""
     settings = settings or EntitySettings()
-    registered = [EntityType(factory, settings.max_state_bytes) for factory in types]
+    registered = [EntityType(factory) for factory in types]
     _check(registered, channels, cluster)
     async with open_entity_store(store, settings.partitions) as opened:
         context = EntityContext(system, opened, registered, channels, settings, app)

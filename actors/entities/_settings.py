@@ -8,7 +8,7 @@ from actors._errors import InvalidSetting
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._validation import describe_number, is_integer, is_number
 
-from ._partition_map import DEFAULT_PARTITIONS, MAX_PARTITIONS, MAX_VALUE_BYTES
+from ._partition_map import DEFAULT_PARTITIONS, MAX_PARTITIONS
 
 
 @attrs.frozen(kw_only=True)
@@ -44,16 +44,9 @@ class EntitySettings:
     The first retry comes after one second, and the delay grows to one hour.
     A message whose process dies or loses its partition during the handler gets at least three."""
 
-    max_state_bytes: int = MAX_VALUE_BYTES
-    """The maximum size of one entity's serialized state. The default is the highest value.
-
-    That default is 1 MB. A turn whose state exceeds the limit fails with `InvalidState`.
-    """
-
     def __attrs_post_init__(self) -> None:
-        maxima = {"partitions": MAX_PARTITIONS, "max_state_bytes": MAX_VALUE_BYTES}
-        for name in ("partitions", "max_active", "max_queued", "max_attempts", "max_state_bytes"):
-            value, maximum = getattr(self, name), maxima.get(name, 10**9)
+        for name in ("partitions", "max_active", "max_queued", "max_attempts"):
+            value, maximum = getattr(self, name), MAX_PARTITIONS if name == "partitions" else 10**9
             if not is_integer(value, 1, maximum):
                 raise InvalidSetting(f"{name} must be an integer from 1 to {maximum} (got {describe_number(value)})")
         for name in ("idle_timeout", "timeout", "request_window"):

@@ -201,7 +201,7 @@ async def entity_deploy(driver):
     await driver.start("host")
     async with driver.traffic(driver.ordinary_message):
         await driver.script(driver.message("transfer", ACCOUNTS[0], request_id=True))
-        await driver.deploy(entity_settings={"max_state_bytes": 500_000, "idle_timeout": 1})
+        await driver.deploy(entity_settings={"max_active": 5_000, "idle_timeout": 1})
 
 
 @scenario("postgresql", processes=2)

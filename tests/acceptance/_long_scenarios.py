@@ -40,7 +40,7 @@ def _victim(driver, roles):
 
 async def _deploy_and_rollback(driver, roles):
     settings = {"channel_settings": {"max_deliveries": 5}} if "worker" in roles else {}
-    await driver.deploy(release=2, entity_settings={"max_state_bytes": 500_000, "idle_timeout": 1}, **settings)
+    await driver.deploy(release=2, entity_settings={"max_active": 5_000, "idle_timeout": 1}, **settings)
     await trio.sleep(5)
     await driver.deploy(release=1, entity_settings={}, channel_settings={})
 

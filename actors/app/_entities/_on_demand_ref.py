@@ -27,7 +27,6 @@ from actors.entities import EntityRef
 from actors.entities._for_app import (
     GENERATED_ID_PREFIX,
     MAX_KEY_BYTES,
-    MAX_VALUE_BYTES,
     EntityType,
     RequestExpired,
     Response,
@@ -80,7 +79,7 @@ _STORE_ERRORS: Final = (LeasesError, CallTimedOut)
 @lru_cache(maxsize=256)
 def describe(factory: Callable[[], Any]) -> tuple[EntityType, JobDefinition]:
     """Return an entity type and the job of its requests. Raises like `EntityType`."""
-    entity_type = EntityType(factory, MAX_VALUE_BYTES)
+    entity_type = EntityType(factory)
     return entity_type, request_job(entity_type.name, None)
 
 

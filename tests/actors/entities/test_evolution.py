@@ -86,10 +86,10 @@ async def test_unreadable_state_fails_only_its_key_and_is_not_overwritten(
         assert await read(entities, "a") == ["x", "r"]
 
 
-@pytest.mark.parametrize("limit", [100, 1_000_000])
-async def test_oversized_state_is_rolled_back(autojump_clock, serve, limit):
+async def test_oversized_state_is_rolled_back(autojump_clock, serve):
+    limit = 1_000_000
     line = "x" * (limit // 2)
-    async with serve(max_state_bytes=limit) as entities:
+    async with serve() as entities:
         await entities.ref(Journal, "a").ask(Write(line))
         with pytest.raises(InvalidState, match=str(limit)):
             await entities.ref(Journal, "a").ask(Write(line))
