@@ -21,7 +21,7 @@ def stored_rows(url):
 
 
 def _export(url):
-    export_store(url, output := io.BytesIO())
+    export_store(url, output := io.BytesIO(), print)
     return output.getvalue()
 
 
@@ -32,7 +32,7 @@ def assert_backup_restores(url, target=None):
         rows, backup = stored_rows(url), _export(url)
     with tempfile.TemporaryDirectory() as folder:
         target = target or f"sqlite:{folder}/restored.db?timeout=60"
-        import_store(target, io.BufferedReader(io.BytesIO(backup)), None, replace=False)
+        import_store(target, io.BufferedReader(io.BytesIO(backup)), None, replace=False, warn=print)
         for table, restored in stored_rows(target).items():
             assert restored == rows[table], f"the restored {table} differ: {[*{*restored} ^ {*rows[table]}][:2]}"
         # The restored store has no jobs for its header to describe.
