@@ -150,6 +150,7 @@ class FailingFiles:
     def call_(
         self, operation: FileOperation, path: Path, perform: Callable[[], T], tear: Callable[[], object] | None = None
     ) -> T:
+        """Count a call, and perform or fail it. `tear` performs half of a write."""
         if operation in _READS if self._only is None else operation not in self._only:
             return perform()
         call = FileCall(len(self._calls) + 1, operation, path)
