@@ -64,6 +64,8 @@ class CutState:
     """Descriptions of the changes that were lost."""
     _files: tuple[tuple[Path, bytes, int], ...] = attrs.field(alias="files", repr=False)
     _directories: tuple[Path, ...] = attrs.field(alias="directories", repr=False)
+    _durable: int = attrs.field(alias="durable", default=0, repr=False)
+    """The index in `begun` of the write that was acknowledged last. A later write may have an equal value."""
 
     @property
     def files(self) -> Mapping[Path, bytes]:
@@ -73,11 +75,7 @@ class CutState:
     @property
     def possible(self) -> tuple[object, ...]:
         """The valid results for a single replaced value: the last acknowledged one (or None), and any begun later."""
-        if not self.acknowledged:
-            return (None, *self.begun)
-        last = self.acknowledged[-1]
-        place = max(place for place, value in enumerate(self.begun) if value == last)
-        return self.begun[place:]
+        return self.begun[self._durable :] if self.acknowledged else (None, *self.begun)
 
     def layer(self) -> FileLayer:
         """Return a new in-memory copy of the files, which recovery may modify."""
@@ -142,7 +140,8 @@ class CutStates:
                 case Begun(value):
                     history = attrs.evolve(history, begun=(*history.begun, value))
                 case Acknowledged(value):
-                    history = attrs.evolve(history, acknowledged=(*history.acknowledged, value))
+                    durable = max(place for place, begun in enumerate(history.begun) if begun == value)
+                    history = attrs.evolve(history, acknowledged=(*history.acknowledged, value), durable=durable)
         yield CrashPoint(disk), history
 
 

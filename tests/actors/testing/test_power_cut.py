@@ -365,6 +365,16 @@ def test_crash_state_records_started_and_acknowledged_writes() -> None:
     assert [state.possible for state in states] == [(None,), (None, 1), (None, 1, 2), (2,), (2, 3), (3,)]
 
 
+def test_beginning_the_acknowledged_value_again_keeps_the_writes_between_possible() -> None:
+    cut = PowerCut()
+    cut.acknowledge("on")
+    cut.begin("off")
+    cut.begin("on")
+    cut.acknowledge("on")
+    *_, unacknowledged, last = cut.states()
+    assert (unacknowledged.possible, last.possible) == (("on", "off", "on"), ("on",))
+
+
 def test_crash_state_describes_the_lost_writes_and_the_crash_point() -> None:
     cut = PowerCut()
     file = durable(cut.layer(), A, b"old")
