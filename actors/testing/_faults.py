@@ -227,8 +227,8 @@ class Injector:
         return cast("Inbox[Any]", _FaultyInbox(self, inbox))
 
     def _wrap_sync(self, handler: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
-        @trio.lowlevel.disable_ki_protection  # as `@handles` does for handlers
         @functools.wraps(handler)
+        @trio.lowlevel.disable_ki_protection  # as `@handles` does for handlers
         def faulty(actor: Actor[Any], message: object) -> Any:
             cell = actor.context.cell_
             fault = self.decide(cell, message)
@@ -241,8 +241,8 @@ class Injector:
         return faulty
 
     def _wrap_async(self, handler: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
-        @trio.lowlevel.disable_ki_protection
         @functools.wraps(handler)
+        @trio.lowlevel.disable_ki_protection
         async def faulty(actor: Actor[Any], message: object) -> Any:
             cell = actor.context.cell_
             fault = self.decide(cell, message)
