@@ -13,7 +13,7 @@ from lifecycle._util._text import printable
 from ._text import MAX_NAME, MAX_TEXT, REDACTED, PublicText, public
 
 if TYPE_CHECKING:
-    from ._job_source import Call, JobView
+    from actors._jobs.monitor import Call, JobView
 
 
 def _short_repr() -> reprlib.Repr:

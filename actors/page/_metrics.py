@@ -22,11 +22,10 @@ if TYPE_CHECKING:
     from prometheus_client.metrics_core import Metric
 
     from actors import System
+    from actors._jobs.monitor import JobMetrics
     from lifecycle import DiagnosticsSnapshot, MetadataWriter, Schedule, ScheduleSnapshot, ServiceLifecycle
     from lifecycle._metrics._discovery import ComponentKind
     from transport import HttpPage
-
-    from ._job_source import JobMetrics
 
 SAMPLE_INTERVAL = 5.0
 """Seconds between runtime snapshots. Taking them in the background keeps scrapes fast."""

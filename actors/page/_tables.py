@@ -5,7 +5,7 @@ Each table describes its own columns, so the front end needs no component-specif
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, Literal, Protocol, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias
 
 from lifecycle._util._struct import Struct, replace
 from lifecycle._util._text import counted
@@ -13,12 +13,13 @@ from lifecycle._util._text import counted
 from ._text import public
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence, Sized
+    from collections.abc import Iterable, Mapping, Sequence
 
     from actors._model.supervision._leader import Candidate, Holder
     from actors.entities import EntitiesSnapshot
     from actors.mq import ChannelSnapshot
     from actors.node import NodeSnapshot
+    from actors.tubes._job_store._tube import Tube
     from leases import LeaseManagerSnapshot
     from lifecycle import Schedule
 
@@ -85,30 +86,13 @@ def _cell(column: Column, value: object) -> object:
     return public(value) if isinstance(value, str) and column.title in PUBLIC_COLUMNS else value
 
 
-class TubeCounters(Protocol):
-    """The attributes of a tube that the dashboard reads."""
-
-    name: bytes
-    number: int
-    urgent: int
-    reserved: int
-    delays: int
-    buried: Sized
-    waiting: Sized
-    total: int
-    deletes: int
-
-    @property
-    def ready_jobs(self) -> int: ...
-
-
 TUBE_COLUMNS: Final[tuple[tuple[str, ColumnFormat], ...]] = (
     ("Tube", "text"), ("Ready", "count"), ("Urgent", "count"), ("Reserved", "count"), ("Delayed", "count"),
     ("Buried", "count"), ("Workers waiting", "count"), ("Put", "count"), ("Deleted", "count"),
 )  # fmt: skip
 
 
-def tubes_table(tubes: Iterable[TubeCounters]) -> Table:
+def tubes_table(tubes: Iterable[Tube]) -> Table:
     """List tubes in creation order."""
     rows: list[tuple[object, ...]] = [
         (

@@ -55,8 +55,6 @@ class JobBrowser:
 
     states_for = STATES_FOR
     """The states in which each action applies."""
-    not_changed_error = NotChanged
-    """For the dashboard, which is a lower layer."""
 
     def __init__(self, monitor: JobMonitor) -> None:
         self.monitor = monitor
