@@ -1,4 +1,4 @@
-"""The responses and body decoding that the routes share, and the timeout of those that use a store."""
+"""The responses and request decoding that the routes share, and the timeout of those that use a store."""
 
 from __future__ import annotations
 
@@ -65,6 +65,13 @@ async def store_answer(call: Callable[[], Awaitable[object]], presenter: Present
         _log.debug("%s", failure, exc_info=error)
         return text_answer(503, f"{failure}: {presenter.present(describe_error(error))}")
     return text_answer(503, f"{failure}: the store did not finish within {STORE_TIMEOUT:g} s.")
+
+
+def parse_limit(text: str, maximum: int) -> int:
+    """Return the `limit` parameter of a query. Raises `Refused`."""
+    if not (text.isascii() and text.isdecimal() and len(text) <= len(str(maximum)) and 1 <= int(text) <= maximum):
+        raise Refused(400, f"limit must be an integer from 1 to {maximum}")
+    return int(text)
 
 
 def decode_body(body: bytes, kind: type[T], expected: str) -> T:

@@ -82,9 +82,6 @@ class ActorHistory:
         self._positions: list[int] = []
         """Tree position by slot. Free slots point one past the last actor, where a zero is appended."""
 
-    def __repr__(self) -> str:
-        return f"<ActorHistory of {len(self._slots)} actors, {self._count} snapshots>"
-
     def is_due(self, now: float) -> bool:
         """Return whether the next snapshot is due."""
         return not self._snapshots or now >= self._snapshots[-1].at + SNAPSHOT_INTERVAL

@@ -10,12 +10,12 @@ import attrs
 
 from actors._model.core._inspection import restarts_of
 
-from ._answers import Refused
+from ._answers import Refused, parse_limit
 from ._rows import row_of
 from ._tree_index import YieldTimer
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Callable
 
     from actors._model.core._cell import Cell
 
@@ -60,14 +60,12 @@ class TreeQuery:
             raise Refused(400, f"sort must be one of {', '.join(get_args(SortKey))}")
         if sort == "rate" and "since" not in given:
             raise Refused(400, "sort=rate needs since, which is empty in the first request")
-        limit = given.get("limit", "1000")
-        if not (limit.isascii() and limit.isdecimal() and len(limit) <= 5 and 1 <= int(limit) <= MAX_LIMIT):
-            raise Refused(400, f"limit must be an integer from 1 to {MAX_LIMIT}")
+        limit = parse_limit(given.get("limit", "1000"), MAX_LIMIT)
         under = given.get("under", "/")
         if not under.startswith("/"):
             raise Refused(400, "under must be the path of an actor, such as /bank")
         wanted, since = given.get("filter", ""), given.get("since")
-        return cls(under.rstrip("/") or "/", cast("SortKey", sort), int(limit), wanted, since)
+        return cls(under.rstrip("/") or "/", cast("SortKey", sort), limit, wanted, since)
 
 
 async def select(tree: FlatTree, query: TreeQuery, presenter: Presenter, rates: Rates | None) -> dict[str, Any]:
@@ -78,11 +76,7 @@ async def select(tree: FlatTree, query: TreeQuery, presenter: Presenter, rates: 
     tree = await presenter.tree(tree)
     cells = tree.cells
     positions = await find_matching(tree, query.under, query.filter)
-    if query.sort == "rate":
-        positions = await sort_descending(positions, lambda position: _activity(cells[position], position, rates))
-    elif query.sort != "path":
-        key = SORT_KEYS[query.sort]
-        positions = await sort_descending(positions, lambda position: key(cells[position]))
+    positions = await sort_actors(tree, positions, query.sort, lambda each: _activity(cells[each], each, rates))
     timer = YieldTimer()
     rows: list[Any] = []
     for position in positions[: query.limit]:
@@ -139,8 +133,10 @@ async def find_expanded(tree: FlatTree, is_open: Callable[[int], bool]) -> list[
     return positions
 
 
-async def sort_descending(positions: Iterable[int], size_of: Callable[[int], float]) -> list[int]:
-    """Sort positions by `size_of` in descending order. The sort is stable."""
+async def sort_actors(tree: FlatTree, positions: list[int], key: SortKey, rate_of: Callable[[int], float]) -> list[int]:
+    """Sort positions that are in tree order by `key`. The sort is stable."""
+    if key == "path":
+        return positions
     timer = YieldTimer()
     sizes: dict[int, float] = {}
     zeros: list[int] = []
@@ -148,7 +144,7 @@ async def sort_descending(positions: Iterable[int], size_of: Callable[[int], flo
     for position in positions:
         if timer.expired:
             await timer.yield_now()
-        size = size_of(position)
+        size = rate_of(position) if key == "rate" else SORT_KEYS[key](tree.cells[position])
         if size:
             sizes[position] = size
         else:

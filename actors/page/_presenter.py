@@ -101,13 +101,8 @@ class Presenter:
 
 def _entity_of(cell: Cell) -> Cell | None:
     """Return the outermost entity actor among `cell` and its ancestors, or None."""
-    found = None
-    ancestor: Cell | None = cell
-    while ancestor is not None:
-        if _is_entity(ancestor):
-            found = ancestor
-        ancestor = ancestor.namespace.cell
-    return found
+    entities = [each for each in cell.lineage() if _is_entity(each)]
+    return entities[-1] if entities else None
 
 
 def _is_entity(cell: Cell) -> bool:

@@ -100,9 +100,6 @@ class TreeIndex:
         self._next_rebuild_at = 0.0
         self._lock = trio.Lock()
 
-    def __repr__(self) -> str:
-        return f"<TreeIndex of {self._system.name}, {len(self.tree)} actors>"
-
     @property
     def is_current(self) -> bool:
         """Whether no actor has started or stopped since the last rebuild began."""
