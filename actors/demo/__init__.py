@@ -13,15 +13,7 @@ complete files. An interrupted run loses at most the work since the last checkpo
 from __future__ import annotations
 
 from ._errors import DemoError
-from ._result import Repairs, Result
 from ._run import run, run_full_ as run_full_
 from ._settings import Settings, standard_library
 
-__all__ = [
-    "DemoError",
-    "Repairs",
-    "Result",
-    "Settings",
-    "run",
-    "standard_library",
-]
+__all__ = ["DemoError", "Settings", "run", "standard_library"]

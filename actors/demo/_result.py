@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping
 from typing import Any
 
@@ -18,25 +19,18 @@ from ._settings import Settings
 SHOWN_TOKENS = 10
 SHOWN_FAILURES = 10
 
+COLUMN_WIDTHS = {"files": 10, "bytes": 16, "lines": 12, "words": 14, "functions": 12}
+
 
 @attrs.frozen
 class Repairs:
     """Crash and restart statistics for one run."""
 
-    crashes: int = 0
+    crashes: int
     """Number of unhandled exceptions in handlers."""
-    restarts: Mapping[str, int] = attrs.field(factory=dict[str, int])
+    restarts: Mapping[str, int]
     """Restart count by worker path."""
-    dead_letters: int = 0
-
-
-@attrs.frozen
-class CategoryTotals:
-    """Totals for one file category."""
-
-    files: int
-    bytes: int
-    sum: Sum
+    dead_letters: int
 
 
 @attrs.frozen
@@ -53,29 +47,21 @@ class Result:
     repairs: Repairs
     report: ShutdownReport
 
-    @property
-    def finished(self) -> bool:
-        """Whether every file was either counted or reported as failed."""
-        return self.checkpoint.finished
+    def exit_status(self) -> int:
+        """Return 0 for success, 130 if a signal stopped the run before the work in flight finished, or 1."""
+        if self.report.is_healthy():
+            return 1 if self.checkpoint.failed else 0
+        return 130 if self.report.reason == "signal" else 1
 
-    @property
-    def cut_short(self) -> bool:
-        """Whether a signal stopped the run before the work in flight finished."""
-        return self.report.reason == "signal" and not self.report.is_healthy()
-
-    @property
-    def is_good(self) -> bool:
-        """Whether shutdown was clean and no file failed."""
-        return self.report.is_healthy() and not self.checkpoint.failed
-
-    def kinds(self) -> dict[str, CategoryTotals]:
+    def kinds(self) -> dict[str, Counter[str]]:
         """Return totals by file category, in descending order of line count."""
-        kinds: dict[str, CategoryTotals] = {}
+        kinds = defaultdict[str, Counter[str]](Counter)
         for each in self.checkpoint.counted.values():
-            kind = kinds.get(each.kind, CategoryTotals(0, 0, Sum()))
-            kind.sum.add(each.counts)
-            kinds[each.kind] = CategoryTotals(kind.files + 1, kind.bytes + each.file.size, kind.sum)
-        return dict(sorted(kinds.items(), key=lambda item: (-item[1].sum.lines, item[0])))
+            counts = each.counts
+            kinds[each.kind].update(
+                files=1, bytes=each.file.size, lines=counts.lines, words=counts.words, functions=counts.functions
+            )
+        return dict(sorted(kinds.items(), key=lambda item: (-item[1]["lines"], item[0])))
 
     def tokens(self) -> list[tuple[str, int]]:
         """Return the most frequent tokens, approximated from each file's most frequent tokens."""
@@ -89,23 +75,14 @@ class Result:
         data: dict[str, Any] = {
             "path": str(self.settings.path),
             "checkpoint": str(self.settings.checkpoint_path()),
-            "finished": self.finished,
+            "finished": self.checkpoint.finished,
             "files": {
                 "expected": self.expected,
                 "counted": len(self.checkpoint.counted),
                 "resumed": self.resumed,
                 "failed": self.checkpoint.failed,
             },
-            "kinds": {
-                name: {
-                    "files": kind.files,
-                    "bytes": kind.bytes,
-                    "lines": kind.sum.lines,
-                    "words": kind.sum.words,
-                    "functions": kind.sum.functions,
-                }
-                for name, kind in self.kinds().items()
-            },
+            "kinds": self.kinds(),
             "tokens": dict(self.tokens()),
             "repairs": attrs.asdict(self.repairs),
             "seconds": self.seconds,
@@ -150,20 +127,15 @@ class Result:
 
     def _checkpoint_status(self) -> str:
         file = printable(str(self.settings.checkpoint_path()))
-        if self.finished:
+        if self.checkpoint.finished:
             return f"checkpoint: finished, so the next run starts over ({file})"
         left = self.expected - len(self.checkpoint.counted)
         open_ = f"{left:,} files are left" if self.expected else "the files were not yet listed"
         return f"checkpoint: {open_}, the next run resumes ({file})"
 
 
-def table(kinds: Mapping[str, CategoryTotals]) -> Iterator[str]:
+def table(kinds: Mapping[str, Counter[str]]) -> Iterator[str]:
     """Yield a table of totals by file category."""
-    rows: list[tuple[str, tuple[int, ...]]] = [
-        (name, (kind.files, kind.bytes, kind.sum.lines, kind.sum.words, kind.sum.functions))
-        for name, kind in kinds.items()
-    ]
-    rows.append(("all", tuple(sum(column) for column in zip(*(numbers for _, numbers in rows), strict=True))))
-    yield f"{'kind':<8}{'files':>10}{'bytes':>16}{'lines':>12}{'words':>14}{'functions':>12}"
-    for name, (files, size, lines, words, functions) in rows:
-        yield f"{name:<8}{files:>10,}{size:>16,}{lines:>12,}{words:>14,}{functions:>12,}"
+    yield f"{'kind':<8}" + "".join(f"{column:>{width}}" for column, width in COLUMN_WIDTHS.items())
+    for kind, totals in [*kinds.items(), ("all", sum(kinds.values(), Counter[str]()))]:
+        yield f"{kind:<8}" + "".join(f"{totals[column]:>{width},}" for column, width in COLUMN_WIDTHS.items())

@@ -11,8 +11,6 @@ from typing import TextIO
 
 import attrs
 
-from lifecycle._util._durations import to_seconds
-
 
 def standard_library() -> Path:
     """Return the source directory of Python's standard library."""
@@ -21,29 +19,29 @@ def standard_library() -> Path:
 
 @attrs.frozen
 class Settings:
-    """Settings for `run`."""
+    """Settings for `run`. The options of `tenure demo` have the defaults."""
 
-    path: Path = attrs.field(factory=standard_library)
+    path: Path
     """The input directory."""
-    checkpoint: Path | None = None
+    checkpoint: Path | None
     """The checkpoint file. None selects a file in the user's cache, specific to the input directory."""
-    workers: int = 4
-    fault_rate: float = 0.02
+    workers: int
+    fault_rate: float
     """Fraction of attempts that crash a worker, from 0 to 1."""
-    seed: int = 1
+    seed: int
     """Random seed for the injected crashes."""
-    within: float = attrs.field(default=10.0, converter=to_seconds)
+    within: float
     """Graceful shutdown timeout in seconds."""
-    limit: int | None = None
+    limit: int | None
     """Maximum number of files to count."""
-    every: float = attrs.field(default=1.0, converter=to_seconds)
+    every: float
     """Checkpoint interval in seconds."""
-    pace: float = attrs.field(default=0.0, converter=to_seconds)
+    pace: float
     """Seconds to spread the work over, to make it watchable. 0 runs at full speed."""
-    fresh: bool = False
+    fresh: bool
     """Whether to start over instead of resuming from the checkpoint."""
-    terminal: TextIO | None = None
-    """The stream for the progress bar and status messages, or None for no output."""
+    terminal: TextIO
+    """The stream for the progress bar and status messages."""
 
     def checkpoint_path(self) -> Path:
         """Return the absolute path of the checkpoint file."""

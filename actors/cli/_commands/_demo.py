@@ -69,9 +69,7 @@ def run(arguments: list[str]) -> int:
     except DemoError as error:
         return fail("demo", str(error), 2)
     print(result.to_json() if options.json else result.render())
-    if result.cut_short:
-        return 130
-    return 0 if result.is_good else 1
+    return result.exit_status()
 
 
 def parser() -> Parser:
