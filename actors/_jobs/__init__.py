@@ -2,7 +2,7 @@
 
 - `registry`: the jobs and hooks that an application has registered.
 - `client`: how a call such as `enqueue` reaches the store, from any code.
-- `table`: the SQL of the job table. Entities, channels and the dashboard import no other part.
+- `table`: the SQL of the job table. Entities and channels import no other part.
 - `worker`: claims the rows of the table, and writes their results.
 - `attempt`: calls the function of a job. `children` does so in a child process.
 - `cron`: enqueues the ticks of schedules.

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import fcntl
 import select
 import socket
 import sys
+import termios
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Any, Final, TypeAlias, cast, final
 
@@ -14,25 +16,6 @@ from lifecycle._util._direct_socket import is_system_socket
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator
-
-if sys.platform == "linux":
-    import fcntl
-    import termios
-
-    def _send_queue_size(descriptor: int) -> int:
-        return int.from_bytes(fcntl.ioctl(descriptor, termios.TIOCOUTQ, bytes(4)), sys.byteorder)
-
-    def _receive_queue_size(descriptor: int) -> int:
-        return int.from_bytes(fcntl.ioctl(descriptor, termios.FIONREAD, bytes(4)), sys.byteorder)
-
-else:
-
-    def _send_queue_size(descriptor: int) -> int:
-        del descriptor
-        return 0
-
-    _receive_queue_size = _send_queue_size
-
 
 TlsStream: TypeAlias = "trio.SSLStream[trio.abc.Stream]"
 
@@ -115,10 +98,8 @@ def has_undelivered_output(stream: trio.abc.Stream) -> bool:
 def undelivered_bytes(stream: trio.abc.Stream) -> int:
     """Return the size of the kernel's TCP send queue. It is 0 for other streams, and on systems other than Linux."""
     transport = transport_of(stream)
-    if isinstance(transport, trio.SocketStream):
-        with suppress(OSError, ValueError):  # The socket is closed.
-            if transport.socket.family in (socket.AF_INET, socket.AF_INET6):
-                return _send_queue_size(transport.socket.fileno())
+    if isinstance(transport, trio.SocketStream) and transport.socket.family in (socket.AF_INET, socket.AF_INET6):
+        return _queue_size(transport, termios.TIOCOUTQ)
     return 0
 
 
@@ -126,8 +107,14 @@ def unread_bytes(stream: trio.abc.Stream) -> int:
     """Return the size of the kernel's receive queue. It is 0 without a socket, and on systems other than Linux."""
     transport = transport_of(stream)
     if isinstance(transport, trio.SocketStream) and is_system_socket(transport.socket):
+        return _queue_size(transport, termios.FIONREAD)
+    return 0
+
+
+def _queue_size(stream: trio.SocketStream, request: int) -> int:
+    if sys.platform == "linux":
         with suppress(OSError, ValueError):  # The socket is closed.
-            return _receive_queue_size(transport.socket.fileno())
+            return int.from_bytes(fcntl.ioctl(stream.socket.fileno(), request, bytes(4)), sys.byteorder)
     return 0
 
 

@@ -48,14 +48,12 @@ HELP: Final = "sort by: p path  w waiting  h handled  s rate  r restarts  i busy
 class TopView:
     """The table of `tenure top`."""
 
-    def __init__(
-        self, client: DashboardClient, sort: str, *, under: str, filter: str, has_stacks: bool = False
-    ) -> None:
+    def __init__(self, client: DashboardClient, sort: str, *, under: str, filter: str, has_stacks: bool) -> None:
         self.sort = sort
         self.has_stacks = has_stacks
         self.stacks: list[str] = []
         self.tree: ActorTree | None = None
-        self._client = client
+        self.client = client
         self._under = under
         self._filter = filter
         self._polled_at = -inf
@@ -64,14 +62,9 @@ class TopView:
         """Poll the dashboard. Raises the errors of `DashboardClient.tree`, keeping the previous data."""
         await trio.sleep_until(self._polled_at + MIN_RATE_INTERVAL)
         since, sort = (self.tree and self.tree.mark) or "", API_SORT_KEYS[self.sort]
-        self.tree = await self._client.tree(sort=sort, under=self._under, filter=self._filter, since=since)
+        self.tree = await self.client.tree(sort=sort, under=self._under, filter=self._filter, since=since)
         self._polled_at = trio.current_time()
-        self.stacks = [*stack_lines(await self._client.busy(self._under, self._filter))] if self.has_stacks else []
-
-    @property
-    def redacted(self) -> bool:
-        """Whether the dashboard redacts application data."""
-        return self._client.redacted
+        self.stacks = [*stack_lines(await self.client.busy(self._under, self._filter))] if self.has_stacks else []
 
     def render(self, limit: int | None = None) -> tuple[str, Table]:
         """Return the headline, and the table with at most `limit` rows."""
@@ -84,7 +77,7 @@ class TopView:
 async def print_once(view: TopView, every: float, as_json: bool) -> None:
     """Print the table or the JSON after two polls, because rates need both."""
     await view.poll()
-    if view.redacted:
+    if view.client.redacted:
         print(f"tenure top: {REDACTED_NOTE}", file=sys.stderr)
     await trio.sleep(every)
     await view.poll()
@@ -105,7 +98,7 @@ async def watch(view: TopView, every: float) -> None:
     with _cbreak_stdin() as keys, _screen(target) as live:
         problem = ""
         while True:
-            notes = [Text(REDACTED_NOTE, "yellow")] if view.redacted else []
+            notes = [Text(REDACTED_NOTE, "yellow")] if view.client.redacted else []
             notes += [Text("Showing the last data received.", "red")] if problem else []
             stacks = [Text(line) for line in _first_lines(view.stacks, target.height * 2 // 3)]
             summary, rows = view.render(max(1, target.height - 4 - len(notes) - len(stacks)))

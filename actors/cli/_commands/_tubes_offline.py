@@ -6,7 +6,6 @@ from pathlib import Path
 from typing import Any
 
 from actors.cli._parser import Parser, integer
-from actors.tubes import run_command_
 
 SHOW = "Show the hash, the partition and the owner slot of tubes. Creates no tube and contacts no server."
 
@@ -24,13 +23,6 @@ their ids. The source is not modified."""
 
 EPILOG = """\
 Exit status: 0 success; 1 corruption (listed) or I/O error; 2 invalid arguments or paths."""
-
-
-def run(arguments: list[str]) -> int:
-    """Run the subcommand named by the first argument and return its exit status."""
-    name, *rest = arguments
-    options = parser(name).parse(rest)
-    return run_command_(name, options)
 
 
 def parser(name: str) -> Parser:
