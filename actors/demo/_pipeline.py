@@ -99,7 +99,7 @@ class Pipeline:
             )
             for number in range(1, READERS + 1)
         ]
-        if settings.terminal.isatty():
+        if settings.terminal is not None and settings.terminal.isatty():
             await system.spawn(Display, tally, settings.terminal, name="display", needs=[tally])
         began = trio.current_time()
         step = settings.pace / self.expected
@@ -119,7 +119,7 @@ class Pipeline:
 
     async def _announce_interrupt(self, context: ServiceContext) -> None:
         await context.stopping.wait()
-        if context.deadline.reason == "signal":
+        if context.deadline.reason == "signal" and self.settings.terminal is not None:
             limit = f"within {self.settings.within:g} s (Ctrl-C again to abort)"
             write_status(self.settings.terminal, f"interrupted: finishing files in flight, {limit}\n")
 

@@ -40,8 +40,8 @@ class Settings:
     """Seconds to spread the work over, to make it watchable. 0 runs at full speed."""
     fresh: bool
     """Whether to start over instead of resuming from the checkpoint."""
-    terminal: TextIO
-    """The stream for the progress bar and status messages."""
+    terminal: TextIO | None
+    """The stream for the progress bar and status messages, or None for no output."""
 
     def checkpoint_path(self) -> Path:
         """Return the absolute path of the checkpoint file."""

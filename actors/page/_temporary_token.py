@@ -41,10 +41,10 @@ class TemporaryToken_:
                 os.unlink(self.file)
         self.file = None
 
-    def link(self, url: str, output: TextIO) -> str:
+    def link(self, url: str, output: TextIO | None) -> str:
         """Return the link to print for the dashboard at `url`. It signs a browser in if `output` is a terminal."""
         # Other output ends up in logs, which more people can read.
-        can_show_token = self.file is not None and output.isatty()
+        can_show_token = self.file is not None and output is not None and output.isatty()
         return f"{url}/#token={self._token}" if can_show_token else url
 
     @property
