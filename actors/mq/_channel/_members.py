@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import attrs
 
@@ -11,7 +11,7 @@ from leases import Changed, LeasesError
 from ._records import MemberRecord, SubChannelRecord, read
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Callable
 
     from leases import Change, KeyValue, PrefixView
 
@@ -56,7 +56,7 @@ class ChannelMembers:
         self.idle: dict[str, str] = {}  # sub-channels whose owner asks for backlog, and that member
         self.producers: dict[str, ChannelMember] = {}
         self.consumers: dict[str, ChannelMember] = {}
-        self._ready: set[str] = set()  # the consumers that have a ready key
+        self._ready: dict[str, None] = {}  # the consumers that have a ready key
         self.damaged: dict[str, LeasesError] = {}
         self.settings: KeyValue | None = None  # the key that announces changed settings
         self.was_reset: bool = False
@@ -65,8 +65,17 @@ class ChannelMembers:
         self._prefix = prefix
         self._view = view
         self.on_change: Callable[[], None] = lambda: None
-        self._take_all(view.items.values())
-        self._leave = view.on_change(self._changed)
+        self._tables: dict[str, dict[str, Any]] = {
+            "subs": self.subs,
+            "owners": self.owners,
+            "idle": self.idle,
+            "producers": self.producers,
+            "consumers": self.consumers,
+            "ready": self._ready,
+        }
+        for item in view.items.values():
+            self._take(item)
+        view.on_change(self._changed)
 
     @property
     def damaged_subs(self) -> list[str]:
@@ -93,16 +102,13 @@ class ChannelMembers:
         ]
         return min(others)[2] if others else None
 
-    def close(self) -> None:
-        """Stop following the view."""
-        self._leave()
-
     def _changed(self, changes: tuple[Change, ...], resynced: bool | None) -> None:
         if resynced is not None:
             self.was_reset = self.was_reset or resynced
-            for table in (self.subs, self.owners, self.idle, self.producers, self.consumers, self._ready, self.damaged):
+            for table in (*self._tables.values(), self.damaged):
                 table.clear()
-            self._take_all(self._view.items.values())
+            for item in self._view.items.values():
+                self._take(item)
         else:
             for change in changes:
                 if isinstance(change, Changed):
@@ -111,10 +117,6 @@ class ChannelMembers:
                     self._drop(change.key)
         self.on_change()
 
-    def _take_all(self, items: Iterable[KeyValue]) -> None:
-        for item in items:
-            self._take(item)
-
     def _take(self, item: KeyValue) -> None:
         kind, _, name = item.key.removeprefix(self._prefix).partition("/")
         if kind == "owners":
@@ -122,7 +124,7 @@ class ChannelMembers:
         elif kind == "idle":
             self.idle[name] = item.value.decode(errors="replace")
         elif kind == "ready":
-            self._ready.add(name)
+            self._ready[name] = None
         elif kind == "settings":
             self.settings = item
         elif kind == "subs" and (sub := self._read(SubChannelRecord, item)) is not None:
@@ -144,16 +146,6 @@ class ChannelMembers:
 
     def _drop(self, key: str) -> None:
         kind, _, name = key.removeprefix(self._prefix).partition("/")
-        if kind == "owners":
-            self.owners.pop(name, None)
-        elif kind == "idle":
-            self.idle.pop(name, None)
-        elif kind == "ready":
-            self._ready.discard(name)
-        elif kind == "subs":
-            self.subs.pop(name, None)
-        elif kind == "producers":
-            self.producers.pop(name, None)
-        elif kind == "consumers":
-            self.consumers.pop(name, None)
+        if kind in self._tables:
+            self._tables[kind].pop(name, None)
         self.damaged.pop(key, None)

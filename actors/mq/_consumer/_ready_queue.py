@@ -9,7 +9,7 @@ from bisect import bisect_left
 from collections import deque
 from heapq import heappop, heappush
 from math import inf
-from typing import TYPE_CHECKING, Generic, Protocol, TypeVar
+from typing import TYPE_CHECKING
 
 from ._progress import BacklogPage
 
@@ -17,19 +17,7 @@ if TYPE_CHECKING:
     from ._progress import ProducerProgress, UnackedMessage
 
 
-class Schedulable(Protocol):
-    """A source of items for a `StrideScheduler`."""
-
-    @property
-    def weight(self) -> int:
-        """The scheduling weight, relative to the other sources. It may change at any time."""
-        ...
-
-
-T = TypeVar("T", bound=Schedulable)
-
-
-class StrideScheduler(Generic[T]):
+class StrideScheduler:
     """Self-clocked fair queuing (Golestani, 1994): evenly spread choices in proportion to weight.
 
     A source leaves the scheduler when it is taken, and accumulates no credit until it is put back. Its position is
@@ -39,14 +27,14 @@ class StrideScheduler(Generic[T]):
     __slots__ = ("_added", "_heap", "_now")
 
     def __init__(self) -> None:
-        self._heap: list[tuple[float, int, T]] = []
+        self._heap: list[tuple[float, int, ProducerQueue]] = []
         self._now = 0.0
         self._added = 0
 
     def __bool__(self) -> bool:
         return bool(self._heap)
 
-    def put(self, source: T, *, is_owed: bool = False) -> None:
+    def put(self, source: ProducerQueue, *, is_owed: bool = False) -> None:
         """Add a source that is not in the scheduler. One that `is_owed` a delivery goes next."""
         self._added += 1
         if is_owed:
@@ -54,7 +42,7 @@ class StrideScheduler(Generic[T]):
         else:
             heappush(self._heap, (self._now + 1.0 / source.weight, self._added, source))
 
-    def take(self) -> T | None:
+    def take(self) -> ProducerQueue | None:
         """Remove and return the next source, or return None if there is none."""
         if not self._heap:
             return None
@@ -69,7 +57,7 @@ class ReadyQueue:
 
     def __init__(self) -> None:
         # By priority, highest first.
-        self._schedulers: dict[int, StrideScheduler[ProducerQueue]] = {0: StrideScheduler()}
+        self._schedulers: dict[int, StrideScheduler] = {0: StrideScheduler()}
         self._last: ProducerQueue | None = None  # the last one served
         self._later: list[tuple[float, int, UnackedMessage | BacklogPage]] = []  # a heap by due time
         self._order: int = 0
@@ -180,7 +168,7 @@ class ReadyQueue:
         if queue is None:
             if priority not in self._schedulers:
                 self._schedulers = dict(
-                    sorted([*self._schedulers.items(), (priority, StrideScheduler[ProducerQueue]())], reverse=True)
+                    sorted([*self._schedulers.items(), (priority, StrideScheduler())], reverse=True)
                 )
             queue = progress.queues[priority] = ProducerQueue(progress, self._schedulers[priority])
         return queue
@@ -191,9 +179,9 @@ class ProducerQueue:
 
     __slots__ = ("is_owed", "is_scheduled", "progress", "ready", "scheduler", "waits")
 
-    def __init__(self, progress: ProducerProgress, scheduler: StrideScheduler[ProducerQueue]) -> None:
+    def __init__(self, progress: ProducerProgress, scheduler: StrideScheduler) -> None:
         self.progress: ProducerProgress = progress
-        self.scheduler: StrideScheduler[ProducerQueue] = scheduler
+        self.scheduler: StrideScheduler = scheduler
         self.is_owed: bool = False  # whether the last item taken from it was not delivered
         self.ready: deque[UnackedMessage | BacklogPage] = deque()
         self.is_scheduled: bool = False  # whether it is in the scheduler

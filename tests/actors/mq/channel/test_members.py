@@ -95,11 +95,3 @@ async def test_member_list_resyncs_after_a_watch_gap() -> None:
         assert set(roster.subs) == {"2"}
         assert not roster.consumers
         assert not roster.damaged
-
-
-async def test_closed_member_list_stops_updating() -> None:
-    async with followed() as (process, roster):
-        roster.close()
-        await process.put(KEYS.sub("2"), OPEN)
-        await trio.sleep(1)
-        assert set(roster.subs) == {"1"}

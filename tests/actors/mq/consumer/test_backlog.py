@@ -103,12 +103,12 @@ def test_ack_timeout_requeues_the_message() -> None:
     assert one is not None
     assert other is not None
     backlog.extend(one, 20.0)
-    hand = other.attempt
+    attempts = one.attempt, other.attempt + 1
     assert backlog.next_time() == 30.0
     assert backlog.advance(30.0)
     assert sub_store.take(backlog, 30.0) is other
-    assert not backlog.is_in_flight(other, hand)
-    assert backlog.is_in_flight(one, one.attempt)
+    assert (one.attempt, other.attempt) == attempts
+    assert list(backlog.in_flight) == [one, other]
     assert backlog.next_time() == 50.0
 
 

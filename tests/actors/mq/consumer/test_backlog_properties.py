@@ -108,7 +108,7 @@ class Machine(RuleBasedStateMachine):
             if item.is_suspect:
                 self.backlog.start(item)
             self.in_flight[name_of(item)] = item
-            assert self.backlog.is_in_flight(item, item.attempt)
+            assert item in self.backlog.in_flight
         assert len(self.in_flight) <= WINDOW
 
     def check_taken(self, item: UnackedMessage) -> None:

@@ -16,7 +16,7 @@ class Source:
     weight: int
 
 
-def run_turns(scheduler: StrideScheduler[Source], turns: int) -> list[str]:
+def run_turns(scheduler: StrideScheduler, turns: int) -> list[str]:
     """Run a number of turns with all sources always ready, and return who took them."""
     names: list[str] = []
     for _ in range(turns):
@@ -27,15 +27,15 @@ def run_turns(scheduler: StrideScheduler[Source], turns: int) -> list[str]:
     return names
 
 
-def scheduler_of(*players: Source) -> StrideScheduler[Source]:
-    scheduler = StrideScheduler[Source]()
+def scheduler_of(*players: Source) -> StrideScheduler:
+    scheduler = StrideScheduler()
     for player in players:
         scheduler.put(player)
     return scheduler
 
 
 def test_empty_scheduler_returns_none() -> None:
-    assert StrideScheduler[Source]().take() is None
+    assert StrideScheduler().take() is None
 
 
 def test_equal_weights_alternate_in_arrival_order() -> None:

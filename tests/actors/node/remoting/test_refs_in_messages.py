@@ -342,16 +342,17 @@ async def test_short_lived_actors_leave_nothing_behind(autojump_clock):
         (peer,) = (await pair.there.find("/net/node", NodeActor).ask(GetNode())).peers
         assert peer.refs <= 1  # The last sender, at most.
         local = pair.a.home_
-        assert (len(local.export_table), local.sessions["b"].granted, local.sessions["b"].announced) == (0, {}, set())
+        assert not local.export_table._entries
+        assert (local.sessions["b"].granted, local.sessions["b"].announced) == ({}, set())
 
 
 async def test_a_lost_session_releases_the_refs_that_it_was_sent(autojump_clock):
     async with open_room() as (pair, room):
         await room.ask(Join(await pair.here.spawn(Room)))
-        assert len(pair.a.home_.export_table) == 1
+        assert len(pair.a.home_.export_table._entries) == 1
         pair.cable.cut()
         await room.wait_stopped()
-        assert len(pair.a.home_.export_table) == 0
+        assert len(pair.a.home_.export_table._entries) == 0
 
 
 @pytest.mark.system
