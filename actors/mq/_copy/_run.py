@@ -15,13 +15,14 @@ from actors.mq._channel._keys import ids_name
 from actors.mq._channel._limits import PrefixScan
 from actors.mq._job_queues._conversion import CRON_PREFIX
 from actors.mq._job_queues._directory import ChannelDirectory
+from actors.mq._stats._inspector import list_channels
 from leases import NO_LEASE, Compare, LeasesError, Put, open_payloads, open_store
 from leases._ids._counter import CounterLocation, IdCounter, counter_key
 from lifecycle._util._background import running
 from lifecycle._util._wall_clock import WallClock
 
 from ._queues import QueueCopy, SourceQueue, list_queues, plan_queues, read_queues
-from ._source import CopyFailed, Stores, check_stopped, check_unchanged, list_channels, read_channel
+from ._source import CopyFailed, Stores, check_stopped, check_unchanged, read_channel
 from ._target import ChannelCopy, find_markers
 
 if TYPE_CHECKING:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from typing import TYPE_CHECKING, Final
 
 import attrs
@@ -13,7 +12,6 @@ from actors.mq._channel._records import MemberRecord, Meta, read
 from actors.mq._channel._retention import has_lease
 from actors.mq._errors import ChannelError
 from actors.mq._stats._inspector import ChannelInspector
-from actors.mq._stats._revision_reader import LAST
 from leases import LeaseNotFound
 from lifecycle._util._wall_clock import WallClock
 
@@ -23,7 +21,6 @@ if TYPE_CHECKING:
     from actors.mq._stats._snapshots import ChannelSnapshot
     from leases import CoordinationStore, KeyValue, PayloadStore
 
-_CHANNEL_KEY: Final = re.compile(r"(?s)channels/(.*?)/([0-9]{1,19})/((meta|copy|dropped)$|(log|offsets|room|roster)/)")
 _MEMBER_KEYS: Final = tuple(
     f"roster/{kind}/" for kind in ("producers", "consumers", "readers", "ready", "owners", "idle")
 )
@@ -64,18 +61,6 @@ class SourceChannel:
         """The channel's name or id, and its cluster, for messages."""
         name = self.snapshot.id if self.meta.name is None else repr(self.meta.name)
         return f"channel {name}" + ("" if self.cluster == "default" else f" of cluster {self.cluster!r}")
-
-
-async def list_channels(store: CoordinationStore, cluster: str | None) -> list[tuple[str, int]]:
-    """Return the cluster and id of each channel that has keys, in one cluster or in all."""
-    prefix, found = "channels/" if cluster is None else f"channels/{cluster}/", list[tuple[str, int]]()
-    after = ""
-    while items := (await store.range(prefix, limit=1, keys_only=True, after=after)).items:
-        after = items[0].key
-        if match := _CHANNEL_KEY.match(after):
-            found.append((match[1], int(match[2])))
-            after = f"channels/{match[1]}/{match[2]}/{LAST}"
-    return sorted(one for one in found if cluster in (None, one[0]))
 
 
 async def read_channel(source: Stores, cluster: str, channel: int) -> SourceChannel | None:

@@ -28,6 +28,7 @@ from actors.mq._channel._limits import PrefixScan, TransactionLimits, oldest_key
 from actors.mq._channel._records import Batch, Meta, PayloadRef, encode_json, read
 from actors.mq._channel._retention import ensure_lease, revoke_lease
 from actors.mq._channel._settings import FOREVER, backlog_lease, needs_long_leases
+from actors.mq._stats._inspector import list_channels
 from leases import (
     NO_LEASE,
     Compare,
@@ -43,7 +44,7 @@ from leases import (
 from lifecycle._util._environment import id_random
 from lifecycle._util._struct import Struct, replace
 
-from ._source import CopyFailed, is_durable, list_channels
+from ._source import CopyFailed, is_durable
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence

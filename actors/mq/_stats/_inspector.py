@@ -5,12 +5,14 @@ A sub-channel's backlog is measured from each producer's first and last batch, s
 
 from __future__ import annotations
 
+import re
 from math import inf
 from typing import TYPE_CHECKING, Final
 
 import attrs
 
 from actors.mq._channel._keys import BITMAP_SEPARATOR, DEAD, ChannelKeys, name_key, producer_of
+from actors.mq._channel._members import sub_order
 from actors.mq._channel._records import AckBitmap, Batch, MemberRecord, Meta, Offsets, SubChannelRecord, Total, size_of
 from actors.mq._channel._retention import has_lease
 from actors.mq._channel._settings import ChannelSettings, settings_of
@@ -27,6 +29,8 @@ if TYPE_CHECKING:
 
     from leases import CoordinationStore, KeyValue, PayloadStore, PayloadUsage
 
+_CHANNEL_KEY: Final = re.compile(r"(?s)channels/(.*?)/([0-9]{1,19})/((meta|copy|dropped)$|(log|offsets|room|roster)/)")
+
 _MAX_ATTEMPTS: Final = 3  # a compaction during a read restarts it
 
 _DELAYED_PAGE: Final = 16
@@ -34,6 +38,18 @@ _MAX_DELAYED_PAGES: Final = 8
 
 MAX_NUMBER: Final = 2**60 - 1
 """The highest batch number that the search considers."""
+
+
+async def list_channels(store: CoordinationStore, cluster: str | None) -> list[tuple[str, int]]:
+    """Return the cluster and id of each channel that has keys, in one cluster or in all."""
+    prefix, found = "channels/" if cluster is None else f"channels/{cluster}/", list[tuple[str, int]]()
+    after = ""
+    while items := (await store.range(prefix, limit=1, keys_only=True, after=after)).items:
+        after = items[0].key
+        if match := _CHANNEL_KEY.match(after):
+            found.append((match[1], int(match[2])))
+            after = f"channels/{match[1]}/{match[2]}/{LAST}"
+    return sorted(one for one in found if cluster in (None, one[0]))
 
 
 class ChannelInspector:
@@ -49,7 +65,7 @@ class ChannelInspector:
 
     async def channels(self) -> list[ChannelSnapshot]:
         """Return all channels, ordered by id."""
-        snapshots = [await self.find(channel) for channel in sorted(await self._ids())]
+        snapshots = [await self.find(channel) for _, channel in await list_channels(self._store, self._cluster)]
         return [snapshot for snapshot in snapshots if snapshot is not None]
 
     async def channel(self, target: str | int) -> ChannelSnapshot:
@@ -59,19 +75,6 @@ class ChannelInspector:
         if snapshot is None:
             raise ChannelNotFound(str(target) if isinstance(target, int) else repr(target))
         return snapshot
-
-    # -- lookup
-
-    async def _ids(self) -> list[int]:
-        """List the channel ids, skipping over each channel's keys in one call."""
-        prefix, found = f"channels/{self._cluster}/", list[int]()
-        page = await self._store.range(prefix, limit=1, keys_only=True)
-        while page.items:
-            channel = page.items[0].key.removeprefix(prefix).partition("/")[0]
-            if channel.isdecimal():
-                found.append(int(channel))
-            page = await self._store.range(prefix, limit=1, keys_only=True, after=f"{prefix}{channel}/{LAST}")
-        return found
 
     async def named(self, name: str) -> int | None:
         """Return the id that a name refers to, or None."""
@@ -182,7 +185,7 @@ async def _subs(
 ) -> tuple[SubChannelSnapshot, ...]:
     """Return snapshots of the sub-channels, in order."""
     offsets, found = await _offsets(reader, f"{keys.root}/offsets/"), list[SubChannelSnapshot]()
-    for name, is_open in sorted(roster.subs.items(), key=lambda sub: (len(sub[0]), sub[0])):
+    for name, is_open in sorted(roster.subs.items(), key=lambda sub: sub_order(sub[0])):
         log, owner = await read_log(reader, keys.log(name)), roster.owners.get(name)
         progress = offsets.get(name, {})
         rows = _by_producer(_rows(log, {producer: each.offsets for producer, each in progress.items()}))
