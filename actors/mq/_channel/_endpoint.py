@@ -7,7 +7,7 @@ close before itself, including those that are still opening.
 from __future__ import annotations
 
 import weakref
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Any, Generic, Literal, Self, TypeVar, final
 
 import trio
@@ -117,10 +117,8 @@ class ChannelEndpoint(Generic[E]):
 
 def _abandon(engine: EndpointEngine, token: trio.lowlevel.TrioToken) -> None:
     """Schedule `engine.abandon`. The garbage collector may call this in any thread."""
-    try:
+    with suppress(trio.RunFinishedError):
         token.run_sync_soon(engine.abandon)
-    except trio.RunFinishedError:
-        pass
 
 
 @final

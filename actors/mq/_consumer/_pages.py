@@ -11,6 +11,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+import attrs
+
 from actors.mq._channel._records import size_of
 
 from ._progress import BacklogPage, page_category
@@ -30,6 +32,7 @@ MIN_SPAN: Final = 16
 """A page takes further batches until it spans this many message numbers."""
 
 
+@attrs.define(eq=False, repr=False)
 class Pager:
     """Takes messages from a ready queue in which pages stand for those that are not in memory.
 
@@ -37,27 +40,18 @@ class Pager:
     called when a page is next in order, because loading it can postpone messages or change offsets.
     """
 
-    def __init__(
-        self,
-        resident: int,
-        queue: ReadyQueue,
-        batches: BatchIndex,
-        settlements: SettlementLog,
-        left: Total,
-        on_page_reached: Callable[[], None],
-    ) -> None:
-        self.on_page_wanted: Callable[[BacklogPage], None] = lambda _: None
-        """Called once for each page to be read. The answer is a call of `loaded`, immediately or later."""
-        self.pages: dict[BacklogPage, None] = {}  # not loaded yet
-        self.paged_out: int = 0
-        """The number of messages that do not count as resident."""
-        self._resident: int = resident
-        self._queue: ReadyQueue = queue
-        self._batches: BatchIndex = batches
-        self._settlements: SettlementLog = settlements
-        self._left: Total = left
-        self._on_page_reached: Callable[[], None] = on_page_reached
-        self._awaited: BacklogPage | None = None
+    _resident: int
+    _queue: ReadyQueue
+    _batches: BatchIndex
+    _settlements: SettlementLog
+    _left: Total
+    _on_page_reached: Callable[[], None]
+    on_page_wanted: Callable[[BacklogPage], None] = lambda _: None
+    """Called once for each page to be read. The answer is a call of `loaded`, immediately or later."""
+    pages: dict[BacklogPage, None] = attrs.field(factory=dict[BacklogPage, None])  # not loaded yet
+    paged_out: int = 0
+    """The number of messages that do not count as resident."""
+    _awaited: BacklogPage | None = None
 
     def page_out(
         self, progress: ProducerProgress, record: BatchRecord, now: float, *, inherited: bool, cache: bool

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+import attrs
 import trio
 
 from actors.mq._channel._limits import split_by_size
@@ -55,6 +56,7 @@ class PrefetchEntry:
             self.feed.extend(self.item)
 
 
+@attrs.define(eq=False, repr=False)
 class Prefetcher:
     """Takes up to `ahead` messages in advance and fetches their payloads.
 
@@ -63,19 +65,12 @@ class Prefetcher:
     may be deliverable.
     """
 
-    def __init__(
-        self,
-        ahead: int,
-        ack_within: float,
-        next_item: Callable[[], Taken | None],
-        on_ready: Callable[[], None],
-    ) -> None:
-        self._ahead: int = ahead
-        self._ack_within: float = ack_within
-        self._next_item: Callable[[], Taken | None] = next_item
-        self._on_ready: Callable[[], None] = on_ready
-        self.slots: list[PrefetchEntry] = []
-        self._nursery: trio.Nursery | None = None
+    _ahead: int
+    _ack_within: float
+    _next_item: Callable[[], Taken | None]
+    _on_ready: Callable[[], None]
+    slots: list[PrefetchEntry] = attrs.field(factory=list[PrefetchEntry])
+    _nursery: trio.Nursery | None = None
 
     async def run(self) -> None:
         """Run the fetch tasks until cancelled."""

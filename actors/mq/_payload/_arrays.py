@@ -23,11 +23,7 @@ SUBSTITUTES = {"e": ("H", ()), "F": ("f", (2,)), "D": ("d", (2,))}
 
 
 class UnsupportedValue(Exception):
-    """A value cannot be serialized; `problem` explains why."""
-
-    def __init__(self, problem: str) -> None:
-        super().__init__(problem)
-        self.problem = problem
+    """A value cannot be serialized. The message explains why."""
 
 
 class CorruptPayload(Exception):

@@ -217,7 +217,7 @@ def _write_bytes(payload: object, buffers: Buffers) -> bytes | int:
     try:
         layout, data = flatten(payload)
     except UnsupportedValue as error:
-        raise PayloadRefused(None, error.problem) from error
+        raise PayloadRefused(None, str(error)) from error
     if layout.element != "B" or len(layout.shape) != 1:
         raise PayloadRefused(None, 'an array must be in a mapping, such as {"array": ...}')
     return put_aside(data, buffers)
@@ -234,7 +234,7 @@ def _write_all(
             if place == "headers" and isinstance(entry, ArrayEntry):
                 raise UnsupportedValue("headers cannot contain an array; put it in the payload")
         except UnsupportedValue as error:
-            raise PayloadRefused(key, error.problem, place) from error
+            raise PayloadRefused(key, str(error), place) from error
     return entries
 
 

@@ -172,7 +172,7 @@ def write_nested(value: Any, buffers: Buffers, path: _Path = ()) -> NestedEntry:
     try:
         return None if value is None else write(value, buffers)
     except UnsupportedValue as error:
-        raise PayloadRefused(_format_path(path) if path else None, error.problem) from error
+        raise PayloadRefused(_format_path(path) if path else None, str(error)) from error
 
 
 def write_mapping(values: Mapping[str, object], buffers: Buffers, path: _Path = ()) -> DictEntry:
@@ -183,7 +183,7 @@ def write_mapping(values: Mapping[str, object], buffers: Buffers, path: _Path = 
         try:
             check_key(key)
         except UnsupportedValue as error:
-            raise PayloadRefused(f"{_format_path(path)}[{key!r}]" if path else key, error.problem) from error
+            raise PayloadRefused(f"{_format_path(path)}[{key!r}]" if path else key, str(error)) from error
     items: dict[str, Any] = dict(values)
     _replace_with_entries(items, items.items(), buffers, path)
     return DictEntry(items)

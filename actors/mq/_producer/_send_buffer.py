@@ -251,9 +251,7 @@ class SendBuffer:
             weight=self.weight,
             bodies=bodies,
             traits=options or None,
-            dead_letter=None,
             before=before,
-            bundle="",
             stream=self.stream,
         )
         write_batch.counts[name] = len(pending)

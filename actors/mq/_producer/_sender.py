@@ -189,7 +189,7 @@ class MessageSender:
                     capacity.replace_all(view.items.values(), view.revision)
                 self._work.unpark_all()
 
-            leave = view.on_change(learn)
+            view.on_change(learn)
             if not self._committer.followers:
                 capacity.forget()  # after a restore, counters from the lost revisions would hide the listed ones
             self._committer.followers += 1
@@ -203,7 +203,6 @@ class MessageSender:
                         await self._wait_for_work(until)
             finally:
                 self._committer.followers -= 1
-                leave()
 
     async def _wait_for_work(self, until: float) -> None:
         """Wait for a wake-up, until the deadline, or until a warning is due."""

@@ -55,12 +55,12 @@ def plainly_encoded(value, buffers, path=()):
             try:
                 check_key(key)
             except UnsupportedValue as error:
-                raise PayloadRefused(f"{place(path)}[{key!r}]", error.problem) from None
+                raise PayloadRefused(f"{place(path)}[{key!r}]", str(error)) from None
         return [4, {key: plainly_encoded(item, buffers, (*path, key)) for key, item in value.items()}]
     try:
         return None if value is None else write(value, buffers)
     except UnsupportedValue as error:
-        raise PayloadRefused(place(path), error.problem) from None
+        raise PayloadRefused(place(path), str(error)) from None
 
 
 def assert_same_as_plainly_encoded(payload):
