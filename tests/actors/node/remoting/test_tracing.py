@@ -107,7 +107,7 @@ async def test_trace_propagates_in_tell_to_sender(autojump_clock: MockClock, spa
         far = await pair.find("far", Recorder)
         log: list[Any] = []
         near = await pair.here.spawn(Teller, log, name="near")
-        pair.a.let_in(near, [Note])
+        pair.a.export(near, "near", takes=[Note])
         await near.ask(Ask(3))
         await trio.sleep(1)
         assert log == [3]
