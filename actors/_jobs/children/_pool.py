@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any, Final, Never, final
 import trio
 
 from actors._errors import InvalidSetting
-from actors._model.core._inbox import Inbox
+from actors._model.core._inbox import Inbox, refuse_until_stopped
 from leases._sql.sqlite._url import SqliteUrl
 from lifecycle._process._connections import Connections
 from lifecycle._process._pool import NoWorker, WorkerPool
@@ -123,10 +123,8 @@ class ChildPool(WorkerPool[JobProcess]):
         self._log_threads = trio.CapacityLimiter(MAX_LOG_THREADS)
 
     async def __call__(self, inbox: Inbox[Never], /) -> None:
-        message: object
         async with running(self._close_at_shutdown), self.open():
-            async for message in inbox:
-                inbox.refuse(message)
+            await refuse_until_stopped(inbox)
 
     async def _close_at_shutdown(self) -> None:
         await self.system.stopping.wait()

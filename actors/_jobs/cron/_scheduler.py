@@ -9,7 +9,7 @@ import msgspec
 import trio
 
 from actors._jobs._queues import EnqueueFailed, JobRequest
-from actors._model.core._inbox import Inbox
+from actors._model.core._inbox import Inbox, refuse_until_stopped
 from actors._store_retry import CallRetry
 from leases import NO_LEASE, InstantStore, LeasesError, Put
 from lifecycle._util._environment import VIRTUAL_PROCESS
@@ -58,12 +58,10 @@ class Scheduler:
             with scope:
                 await self._run(stopping)
 
-        message: object
         async with trio.open_nursery() as nursery:
             nursery.start_soon(run)
             try:
-                async for message in inbox:
-                    inbox.refuse(message)
+                await refuse_until_stopped(inbox)
             finally:
                 stopping.set()
                 limit = trio.current_time() + (0 if self._is_failing else STOP_TIMEOUT)

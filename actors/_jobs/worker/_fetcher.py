@@ -26,7 +26,7 @@ import trio
 
 from actors._jobs.attempt._attempts import flag_cancelled
 from actors._jobs.table._values import PACE_SLACK, Settlement
-from actors._model.core._inbox import Inbox
+from actors._model.core._inbox import Inbox, refuse_until_stopped
 from actors._store_retry import CallRetry
 from actors._workers._process import Attempt, process_jobs
 from leases import LeasesError
@@ -292,12 +292,10 @@ class Fetcher:
     async def __call__(self, inbox: Inbox[Never], /) -> None:
         self._is_closing = False
         self._must_join = True
-        message: object
         async with running(self._listen, self._survey, self._watch_requests), trio.open_nursery() as nursery:
             retry = CallRetry(self._stores, "claim jobs and write their results")
             nursery.start_soon(self._run, retry)
-            async for message in inbox:
-                inbox.refuse(message)
+            await refuse_until_stopped(inbox)
             # Cancelling a call would cost its connection and leave its outcome unknown.
             self._is_closing = True
             self.wake()

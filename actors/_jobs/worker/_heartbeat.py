@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final, Never, final
 
 import trio
 
-from actors._model.core._inbox import Inbox
+from actors._model.core._inbox import Inbox, refuse_until_stopped
 from actors._store_retry import CallRetry
 from leases import LeasesError
 from lifecycle._util._background import running
@@ -47,10 +47,8 @@ class Heartbeat:
         self._has_finished = trio.Event()
 
     async def __call__(self, inbox: Inbox[Never], /) -> None:
-        message: object
         async with running(self._beat, self._clean_up, self._read_backlogs):
-            async for message in inbox:
-                inbox.refuse(message)
+            await refuse_until_stopped(inbox)
 
     async def _beat(self) -> None:
         fetcher, retry = self._fetcher, CallRetry(self._stores, "renew its claims of jobs")

@@ -24,7 +24,7 @@ from actors._jobs.attempt._outcome import MAX_TRACEBACK, failure_of, settlement_
 from actors._jobs.attempt._worker import AttemptWorker, worker_died
 from actors._jobs.registry._origin import Origins, OtherFunction
 from actors._jobs.table._values import ISOLATE_AFTER, Failure, Settlement
-from actors._model.core._inbox import Inbox
+from actors._model.core._inbox import Inbox, refuse_until_stopped
 from actors._workers._process import RUNS_ISOLATED, Attempt
 from lifecycle._util._fresh_context import template_context
 from lifecycle._util._text import printable, printable_lines
@@ -78,7 +78,6 @@ class JobWorker(AttemptWorker[Claim]):
 
     async def __call__(self, inbox: Inbox[Never], /) -> None:
         """Handle jobs until the actor is asked to stop, then wait for the running attempts."""
-        message: object
         try:
             async with self._new_run(inbox.context, self._job.start_gap) as run, trio.open_nursery() as nursery:
                 self._run = run
@@ -86,8 +85,7 @@ class JobWorker(AttemptWorker[Claim]):
                 self._slots.start = partial(template_context().run, lambda: nursery.start_soon(self._serve, run))
                 self._fetcher.wake()
                 try:
-                    async for message in inbox:
-                        inbox.refuse(message)
+                    await refuse_until_stopped(inbox)
                 finally:
                     self._slots.start = None
                     self._fetcher.return_waiting(self._slots)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Generic, Self, TypeVar, final
+from typing import TYPE_CHECKING, Generic, Never, Self, TypeVar, final
 
 import trio
 from trio.lowlevel import checkpoint
@@ -214,3 +214,10 @@ class Inbox(Generic[M_co]):
         if cell.state == "starting":
             cell.ready()
         await serve(cell)
+
+
+async def refuse_until_stopped(inbox: Inbox[Never]) -> None:
+    """For an actor that takes no messages, report its start, and wait until it is asked to stop."""
+    message: object
+    async for message in inbox:
+        inbox.refuse(message)

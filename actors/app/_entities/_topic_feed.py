@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, Never, final
 import trio
 
 from actors._errors import SystemStopped
-from actors._model.core._inbox import Inbox
+from actors._model.core._inbox import Inbox, refuse_until_stopped
 from actors._store_retry import CallRetry
 from actors.entities._for_app import decode_text
 from leases import Changed, LeasesError
@@ -95,10 +95,8 @@ class TopicFeed:
         self._context.warnings.warning(f"unreadable {self._name}", text, self._name, error)
 
     async def __call__(self, inbox: Inbox[Never], /) -> None:
-        message: object
         async with running(self._serve_until_shutdown):
-            async for message in inbox:
-                inbox.refuse(message)
+            await refuse_until_stopped(inbox)
 
     async def _serve_until_shutdown(self) -> None:
         """Actors and jobs that subscribe stop before this actor does, so their iterations must end first."""

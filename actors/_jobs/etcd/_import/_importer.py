@@ -21,7 +21,7 @@ import trio
 from actors._errors import ActorError
 from actors._jobs.etcd._names import channel_ids
 from actors._jobs.table._transfers import sources
-from actors._model.core._inbox import Inbox
+from actors._model.core._inbox import Inbox, refuse_until_stopped
 from actors._store_retry import CallRetry
 from leases import InstantStore, LeasesError
 from lifecycle._util._background import running
@@ -50,12 +50,10 @@ class Importer:
         self._has_made_pass = trio.Event()
 
     async def __call__(self, inbox: Inbox[Never], /) -> None:
-        message: object
         async with running(self._repeat):
             with trio.move_on_after(MAX_HEAD_START):
                 await self._has_made_pass.wait()
-            async for message in inbox:
-                inbox.refuse(message)
+            await refuse_until_stopped(inbox)
 
     async def _repeat(self) -> None:
         retry = CallRetry(self._stores, "move jobs from channels into the job table")
