@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import threading
-from contextlib import nullcontext
 from math import inf
 from typing import TYPE_CHECKING, Final, TypeVar, TypeVarTuple, final
 
@@ -13,12 +12,11 @@ from ._memory import MemoryTables
 from ._sqlite import _admin, _claims, _insert, _workers
 from ._sqlite._schema import READY, SCHEDULED
 from ._sqlite._store import SqliteJobStore
-from ._sqlite._transaction import BEAT_INTERVAL, JobTransaction
+from ._sqlite._transaction import BEAT_INTERVAL, Executor, JobTransaction
 from ._values import State, WorkerDeclaration
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
-    from contextlib import AbstractContextManager
 
     from ._control import JobControl
     from ._protocol import JobStore
@@ -40,7 +38,7 @@ _LAST_DUE: Final = f"""
 
 
 @final
-class ManualStore:
+class ManualStore(Executor):
     """A `BlockingStore`, and the `Executor` of `jobs`. Its only worker is the caller of `claim` and `settle`."""
 
     uid: str = "embedded:"
@@ -121,12 +119,6 @@ class ManualStore:
         size: int = 0,
     ) -> T:
         return self.run_now(operation, function, *args)
-
-    async def insert_alone(self, job: NewJob) -> bool:
-        return False
-
-    def hold_presence(self) -> AbstractContextManager[None]:
-        return nullcontext()
 
     async def listen(self, on_hint: Callable[[str | None], None], on_signal: Callable[[], Awaitable[None]]) -> None:
         raise AssertionError("an app under test serves no jobs")

@@ -19,7 +19,7 @@ from lifecycle._util._wall_clock import WallClock
 
 from ._sqlite._schema import create_tables
 from ._sqlite._store import SqliteJobStore
-from ._sqlite._transaction import JobTransaction
+from ._sqlite._transaction import Executor, JobTransaction
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Generator, Iterable
@@ -31,7 +31,6 @@ if TYPE_CHECKING:
     from ._ends import EndMessage
     from ._protocol import JobStore
     from ._sqlite._transaction import Presence
-    from ._values import NewJob
 
 T = TypeVar("T")
 Ts = TypeVarTuple("Ts")
@@ -115,7 +114,7 @@ class _MemoryPresence:
 
 
 @final
-class _MemoryExecutor:
+class _MemoryExecutor(Executor):
     """An `Executor` whose calls meet the faults and partitions of a client.
 
     `embedded:` loses no hint and sees each worker end. It therefore needs no polling and hardly any heartbeats, and a
@@ -159,9 +158,6 @@ class _MemoryExecutor:
             return self._tables.run(operation, transaction, function)
 
         return effect
-
-    async def insert_alone(self, job: NewJob) -> bool:
-        return False
 
     def hold_presence(self) -> AbstractContextManager[Presence | None]:
         return self._embedded_presence() if self._connection is None else nullcontext()

@@ -18,7 +18,7 @@ from lifecycle._util._logs import get_logger
 from ._insert import hint_for, insert_statement
 from ._schema import BEFORE_REPAIR, SCHEMA, check_format, create_tables, has_tables
 from ._store import SqliteJobStore
-from ._transaction import BEAT_INTERVAL, JobTransaction
+from ._transaction import BEAT_INTERVAL, Executor, JobTransaction
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Collection, Iterable
@@ -51,8 +51,7 @@ async def open_file_jobs(file: SqliteStore, path: Path, app: str, *, create: boo
             return None
         await file.run_sql_("open", create_tables, file.uid, write=True)
     await file.repair_(SCHEMA, BEFORE_REPAIR)
-    executor = _FileExecutor(file, path, app)
-    return SqliteJobStore(executor, send=executor.send)
+    return SqliteJobStore(_FileExecutor(file, path, app))
 
 
 def begin(connection: Connection, uid: str, app: str) -> JobTransaction:
@@ -62,7 +61,7 @@ def begin(connection: Connection, uid: str, app: str) -> JobTransaction:
 
 
 @final
-class _FileExecutor:
+class _FileExecutor(Executor):
     """An `Executor` on the thread of a `SqliteStore`, whose group commit it shares."""
 
     def __init__(self, file: SqliteStore, path: Path, app: str) -> None:
@@ -97,9 +96,6 @@ class _FileExecutor:
     ) -> tuple[T, Collection[str | None]]:
         transaction = begin(connection, self._file.uid, self._app)
         return function(transaction, *args), transaction.hints
-
-    def run_now(self, operation: str, function: Callable[[JobTransaction, *Ts], T], /, *args: *Ts) -> T:
-        raise AssertionError("only the store's thread uses the file")
 
     async def insert_alone(self, job: NewJob) -> bool:
         if len(job.arguments) <= MAX_STATEMENT_BYTES:

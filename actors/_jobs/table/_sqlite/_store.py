@@ -50,18 +50,12 @@ _MAX_HINT_PAUSE: Final = 0.05
 
 @final
 class SqliteJobStore:
-    """A `JobStore`, whose docstrings apply. It has either `tables` in memory, or `send` for the hints of a file."""
+    """A `JobStore`, whose docstrings apply. `tables` is None for a file."""
 
-    def __init__(
-        self,
-        executor: Executor,
-        tables: MemoryTables | None = None,
-        send: Callable[[Collection[str | None]], None] | None = None,
-    ) -> None:
+    def __init__(self, executor: Executor, tables: MemoryTables | None = None) -> None:
         self.control: SqliteControl = SqliteControl(executor)
         self._executor = executor
         self._tables = tables
-        self._send = send
 
     def report_ends_to(self, add: Callable[[EndMessage], None]) -> None:
         if self._tables is not None:
@@ -71,8 +65,7 @@ class SqliteJobStore:
         self._executor.run_now("enqueue", admit, jobs)
 
     async def announce_admitted(self, hints: Collection[str | None]) -> None:
-        if self._send is not None:
-            self._send(hints)
+        self._executor.send(hints)
 
     async def declare(self, queues: Sequence[QueueDeclaration]) -> None:
         if differing := await self._executor.read("declare", _insert.differing, [*queues]):

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
 from typing import TYPE_CHECKING, Final, Protocol, TypeVar, TypeVarTuple, final
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
+    from collections.abc import Awaitable, Callable, Iterable
     from contextlib import AbstractContextManager
     from sqlite3 import Connection
 
@@ -98,22 +99,26 @@ class Runner(Protocol):
 
 
 class Executor(Runner, Protocol):
-    """A `Runner` for a whole `JobStore`."""
+    """A `Runner` for a whole `JobStore`. The methods that have a body are optional."""
 
     poll_interval: float
     """The most seconds between surveys."""
 
     def run_now(self, operation: str, function: Callable[[JobTransaction, *Ts], T], /, *args: *Ts) -> T:
         """Like `write`, but at once and in this thread. Only a table in memory can do that."""
-        ...
+        raise AssertionError("only the store's thread uses the file")
 
     async def insert_alone(self, job: NewJob) -> bool:
         """Try to store a job with a single statement, which is faster than `write`. Return whether that stored it."""
-        ...
+        return False
 
     def hold_presence(self) -> AbstractContextManager[Presence | None]:
         """Hold a presence during a block. It yields None if the store cannot see the death of a worker."""
-        ...
+        return nullcontext()
+
+    def send(self, hints: Iterable[str | None]) -> None:
+        """Send the hints for a commit of the entities. A table in memory has sent them in `run_now`."""
+        return
 
     async def listen(self, on_hint: Callable[[str | None], None], on_signal: Callable[[], Awaitable[None]]) -> None:
         """Do what `WorkerSession.listen` does. For a signal, which names no queue, await `on_signal`."""
