@@ -203,7 +203,10 @@ class JobControl(Protocol):
         ...
 
     async def retry(self, queue: str, id: str) -> bool:
-        """Retry one failed job as `JobStore.retry` does, whatever the capacity. Return whether there was one."""
+        """Like `JobStore.retry`, for the one job that `JobStore.get` finds, whatever the capacity.
+
+        Returns whether there was such a failed job.
+        """
         ...
 
     async def has_room(self, queue: str) -> bool:

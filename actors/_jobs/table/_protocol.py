@@ -150,8 +150,8 @@ class JobStore(Protocol):
         """
         ...
 
-    async def retry(self, queue: str, id: str | None = None) -> int:
-        """Make one failed job ready, as `get` finds it, or in steps all that fit the capacity. Return their number.
+    async def retry(self, queue: str) -> int:
+        """Make all failed jobs ready that fit the capacity, in steps. Return their number.
 
         Each gets priority 0 and no failures or crashes, and keeps its `attempts`. A job that fails during the call is
         not retried again. Workers get a hint.

@@ -120,14 +120,14 @@ class NewJob(NamedTuple):
     """Instead of a `delay`, the time at which it is due. If that has passed, the job is due at the insert."""
 
     @property
-    def may_be_delayed(self) -> bool:
-        """Whether workers need a survey to find it."""
-        return self.delay > 0 or self.due is not None
+    def due_hint(self) -> str | None:
+        """Its queue if it is certainly due at its insert. None asks for a survey, which finds the next due time."""
+        return None if self.delay > 0 or self.due is not None else self.queue
 
     @property
     def hint(self) -> str | None:
-        """Its queue if it is certainly ready after its insert, and otherwise None, which asks for a survey."""
-        return None if self.may_be_delayed or self.lock_key else self.queue
+        """Like `due_hint`, for a store in which only a survey gives a job its lock key."""
+        return None if self.lock_key else self.due_hint
 
 
 class Inserted(NamedTuple):

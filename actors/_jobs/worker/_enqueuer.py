@@ -179,7 +179,7 @@ class Enqueuer(JobQueues):
     def _report(self, stored: Iterable[NewJob]) -> None:
         for row in stored:
             self.count(row)
-            self.on_stored(None if row.may_be_delayed else row.queue)
+            self.on_stored(row.due_hint)
 
     def count(self, stored: NewJob) -> None:
         """Add a job to the metrics."""

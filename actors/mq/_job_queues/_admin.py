@@ -102,7 +102,8 @@ async def purge(context: ClientContext, queue: Queue, *, dead_letters: bool, let
 async def redrive(context: ClientContext, queue: Queue, letter_id: str | None) -> int:
     """Retry one failed job or all that fit, and return their number."""
     if letter_id is not None and (job := await queue.failed_job(letter_id)) is not None:
-        return await queue.table.retry(queue.name, job.id) if await queue.table.control.has_room(queue.name) else 0
+        control = queue.table.control
+        return int(await control.has_room(queue.name) and await control.retry(queue.name, job.id))
     count = await redrive_channel(context, queue.channel, letter_id)
     if letter_id is None:
         await finish_import(context.control, queue.table, context.cluster, queue.name)

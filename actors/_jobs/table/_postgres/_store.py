@@ -281,9 +281,7 @@ class PostgresJobs:
         arguments = text(queue), bigint(state), bigint(limit), bigint(rank), double(at), text(job_id)
         return (await self.read("page", _admin_routines.PAGE, *arguments)).rest(Reader.job)
 
-    async def retry(self, queue: str, id: str | None = None) -> int:
-        if id is not None:
-            return int(await self.control.retry(queue, id))
+    async def retry(self, queue: str) -> int:
         total = 0
         progress: tuple[bytes | None, ...] = None, None
         while True:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 from leases._sql.sqlite._connection import execute_rows
 
-from ._insert import HAS_ROOM, INSERTS, ensure_queue, hint_for, insert_statement
+from ._insert import HAS_ROOM, INSERTS, ensure_queue, insert_statement
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -34,7 +34,7 @@ def admit(tx: JobTransaction, jobs: Sequence[NewJob]) -> None:
     for job in jobs:
         statement, parameters = insert_statement(tx.app, job, tx.now, tx.take_at())
         rows.append((INSERTS.index(statement), *parameters.values()))
-        tx.hint(hint_for(job))
+        tx.hint(job.due_hint)
     # A rollback can have removed it again.
     if not tx.connection.execute("SELECT 1 FROM sqlite_temp_master WHERE name = ?", (_VIEW,)).fetchall():
         _create_view(tx, parameters.keys())

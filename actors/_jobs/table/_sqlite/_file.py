@@ -15,7 +15,7 @@ from leases._sql.sqlite._commit_signal import open_inotify
 from leases._sql.sqlite._presence import hold_presence_lock
 from lifecycle._util._logs import get_logger
 
-from ._insert import hint_for, insert_statement
+from ._insert import insert_statement
 from ._schema import BEFORE_REPAIR, SCHEMA, check_format, create_tables, has_tables
 from ._store import SqliteJobStore
 from ._transaction import BEAT_INTERVAL, Executor, JobTransaction
@@ -101,7 +101,7 @@ class _FileExecutor(Executor):
         if len(job.arguments) <= MAX_STATEMENT_BYTES:
             now = time.time()
             if await self._file.write_sql_("enqueue", *insert_statement(self._app, job, now, now)):
-                self.send([hint_for(job)])
+                self.send([job.due_hint])
                 return True
         return False
 

@@ -90,11 +90,6 @@ def insert_statement(app: str, job: NewJob, now: float, at: float) -> tuple[str,
     }
 
 
-def hint_for(job: NewJob) -> str | None:
-    """Return the hint for a new job. A delayed one needs a survey, which finds the next due time."""
-    return None if job.may_be_delayed else job.queue
-
-
 def insert(tx: JobTransaction, jobs: Sequence[NewJob]) -> list[str]:
     """See `JobStore.insert`."""
     execute = tx.connection.execute
@@ -106,7 +101,7 @@ def insert(tx: JobTransaction, jobs: Sequence[NewJob]) -> list[str]:
             if not execute(*statement).rowcount:
                 refused.append(job.id)
                 continue
-        tx.hint(hint_for(job))  # also for a repeat, whose first call may have sent no hint
+        tx.hint(job.due_hint)  # also for a repeat, whose first call may have sent no hint
     return refused
 
 
@@ -143,7 +138,7 @@ def insert_all(tx: JobTransaction, jobs: Sequence[NewJob]) -> Inserted:
     assert added == len(missing)
     for job, id in zip(jobs, ids, strict=True):
         if id == job.id:
-            tx.hint(hint_for(job))  # also for a repeat
+            tx.hint(job.due_hint)  # also for a repeat
     return Inserted(ids)
 
 

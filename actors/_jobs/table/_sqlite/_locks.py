@@ -74,11 +74,6 @@ def admit(tx: JobTransaction) -> None:
         pass_on(tx, [key for key, _ in rows])
 
 
-def has_holder(tx: JobTransaction, key: str) -> bool:
-    """Return whether a job holds a key."""
-    return bool(tx.connection.execute(f"SELECT {_HAS_HOLDER}", {"app": tx.app, "lock_key": key}).fetchone()[0])
-
-
 def holder_of(tx: JobTransaction, key: str) -> str:
     """Return the id of the job that holds a key, or an empty string."""
     row = tx.connection.execute(f"SELECT id {_WITH_KEY} AND holds = 1", {"app": tx.app, "lock_key": key}).fetchone()

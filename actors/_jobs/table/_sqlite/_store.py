@@ -114,9 +114,7 @@ class SqliteJobStore:
     async def page(self, queue: str, state: State, limit: int, after: StoredJob | None = None) -> list[StoredJob]:
         return await self._executor.read("page", _admin.page, queue, state, limit, after)
 
-    async def retry(self, queue: str, id: str | None = None) -> int:
-        if id is not None:
-            return int(await self.control.retry(queue, id))
+    async def retry(self, queue: str) -> int:
         total, count, since = 0, STEP, None
         while count == STEP:
             count, since = await self._executor.write("retry", _admin.retry_step, queue, since)

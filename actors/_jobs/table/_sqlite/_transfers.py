@@ -11,7 +11,7 @@ from lifecycle._util._struct import replace
 
 from ._admin import page
 from ._insert import ensure_queue, find_unique
-from ._locks import admit, has_holder, pass_on
+from ._locks import admit, holder_of, pass_on
 from ._rows import JOB_COLUMNS, encode_attempts, page_of, stored_job, waiting_state
 from ._schema import FAILED, HELD, IS_ACTIVE, RUNNING, SUCCEEDED
 from ._workers import by_queue
@@ -151,7 +151,7 @@ def _awaiting_key(state: State, *, lacks_key: bool) -> State:
 
 def _store(tx: JobTransaction, job: StoredJob, capacity: int, state: State) -> int:
     execute, is_unfinished = tx.connection.execute, job.state < FAILED
-    holds = job.holds and is_unfinished and not has_holder(tx, job.lock_key)
+    holds = job.holds and is_unfinished and not holder_of(tx, job.lock_key)
     is_unique = job.unique_key and is_unfinished and find_unique(tx, job.queue, job.unique_key) is None
     state = _awaiting_key(state, lacks_key=bool(job.lock_key) and not holds)
     statement = f"""

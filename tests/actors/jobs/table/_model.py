@@ -372,7 +372,7 @@ class Run:
         failed = self.model.select(queue, State.FAILED)
         if failed and self.chance(0.5):
             job = self.random.choice(failed)
-            same(await self.jobs.retry(queue, job.id), self.model.retry([job]))
+            same(await self.jobs.control.retry(queue, job.id), self.model.retry([job]))
         else:
             same(await self.jobs.retry(queue), self.model.retry(failed[: self.model.room(queue)]))
 

@@ -98,11 +98,11 @@ async def test_a_retried_job_starts_afresh_behind_the_waiting_ones_and_keeps_its
     attempts = (AttemptRecord(error="boom"),)
     await table.add_failed("a", priority=9, failures=3, crashes=2, attempts=attempts, message_id="m")
     await table.add("waiting")
-    assert [await table.jobs.retry("q", id) for id in ("waiting", "missing", "m", "a")] == [0, 0, 1, 0]
+    assert [await table.jobs.control.retry("q", id) for id in ("waiting", "missing", "m", "a")] == [0, 0, 1, 0]
     job = await table.jobs.get("q", "a")
     assert (job.priority, job.failures, job.crashes, job.attempts) == (0, 0, 0, attempts)
     assert ids(await (await table.worker()).claim()) == ["waiting", "a"]
-    assert await table.jobs.retry("q", "a") == 0
+    assert await table.jobs.control.retry("q", "a") == 0
 
 
 async def test_retrying_all_takes_the_oldest_that_fit(table):

@@ -89,7 +89,7 @@ async def test_after_a_clock_step_a_job_that_an_operator_retries_goes_last(table
     await worker.session.survey()
     await worker.settle(await worker.claim(), "failed")
     await table.age(-STEP)
-    assert await table.jobs.retry("q", "z") == 1
+    assert await table.jobs.control.retry("q", "z") == 1
     assert "".join(await drain(worker)) == "yxz"
 
 

@@ -227,7 +227,7 @@ async def test_no_call_reads_the_jobs_that_it_does_not_need(table, path):
         await cost(table.jobs.page("other", State.READY, 1, stored("x", 1e9)))
         await cost(table.jobs.held())
         await cost(table.jobs.drop_held("source", 1))
-        await cost(table.jobs.retry("q", claimed[2].id))
+        await cost(table.jobs.control.retry("q", claimed[2].id))
         await cost(table.jobs.clean_up())
         await worker.join()
         await worker.settle(await worker.claim(), "succeeded")

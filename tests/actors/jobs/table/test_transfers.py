@@ -53,7 +53,7 @@ async def test_held_jobs_are_invisible_until_they_are_released(table):
     assert (await worker.session.survey())[:2] == ([], [])
     assert await worker.session.exchange(1, [], [("q", 9)], "q") == []
     assert await table.jobs.get("q", "ready") is await table.jobs.get("q", "m") is None
-    assert await table.jobs.retry("q", "failed") == await table.jobs.discard("q", failed=True) == 0
+    assert await table.jobs.control.retry("q", "failed") == await table.jobs.discard("q", failed=True) == 0
     await table.add("ready", "fits")
     await table.jobs.release_held(ids(jobs), 6)
     assert len(await held(table)) == len(jobs)
