@@ -22,12 +22,9 @@ from actors._jobs.table._postgres._borrowed import (
     NEEDS_ROOM,
     OTHER_TABLES,
     Location,
-    cancel_arguments,
-    cancel_sql,
-    duplicates_arguments,
-    duplicates_sql,
-    find_arguments,
-    find_sql,
+    cancel_query,
+    duplicates_query,
+    find_query,
     has_id_sql,
     insert_arguments,
     insert_sql,
@@ -101,7 +98,7 @@ class Inserter:
         async def reserve() -> Location:
             location, full = await self._reserve(client, caller, rows)
             if full and any(row.unique_key for row in rows):  # A duplicate needs no room.
-                sql, arguments = duplicates_sql(location.schema), duplicates_arguments(registry.name, rows)
+                sql, arguments = duplicates_query(location.schema, registry.name, rows)
                 if places := {*map(int, (await query(connection, sql, arguments)).split())}:
                     new = [row for place, row in enumerate(rows, 1) if place not in places]
                     location, full = await self._reserve(client, caller, new)
@@ -135,7 +132,7 @@ class Inserter:
         """Return a job as the transaction of a blocking connection sees it, if its search path has the tables."""
         query, location = query_for(connection, is_async=False), await self._locate(client, BLOCKING)
         try:
-            reply = await query(connection, find_sql(location.schema), find_arguments(self._registry.name, id))
+            reply = await query(connection, *find_query(location.schema, self._registry.name, id))
         except Exception as error:
             if sqlstate_of(error) == _NO_ROUTINE:
                 error.add_note(f"A routine of {self._store.uid} is missing; {REPAIR_ADVICE}.")
@@ -145,8 +142,7 @@ class Inserter:
     async def cancel(self, client: Client, caller: Caller, queue: str, id: str, connection: object) -> bool:
         """Cancel a job that the transaction of `connection` has stored, and return whether there was one."""
         query, location = query_for(connection, is_async=caller.is_async), await self._locate(client, caller)
-        arguments = cancel_arguments(self._registry.name, id, queue)
-        return bool(await query(connection, cancel_sql(location.schema), arguments))
+        return bool(await query(connection, *cancel_query(location.schema, self._registry.name, id, queue)))
 
     async def _locate(self, client: Client, caller: Caller) -> Location:
         """Return where the tables are, and create them if they are missing. Raises store errors."""

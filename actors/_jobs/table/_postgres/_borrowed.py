@@ -3,7 +3,7 @@
 Invariants:
 - The transaction can be long and serializable. So `insert_sql` takes only the locks of `_unique`, sends no
   notification, and changes only settings of its own, which end with the transaction. In a serializable transaction it
-  reads no job unless its unique key is in use. Only a full queue leads to `duplicates_sql`.
+  reads no job unless its unique key is in use. Only a full queue leads to `duplicates_query`.
 
 Design: Whatever would break that, which is creating and counting a queue, is done by `RESERVE` on one of Tenure's own
 connections. That also tells where the tables are. The insert is a function, because most drivers would plan a plain
@@ -300,20 +300,17 @@ def _fields(*values: object) -> str:
     return "\t".join(_escaped(str(value)) for value in values)
 
 
-def duplicates_sql(schema: str) -> str:
-    """Return a query with a `%s` for each of `duplicates_arguments`.
+def duplicates_query(schema: str, app: str, jobs: Sequence[NewJob]) -> tuple[str, tuple[str, str, str]]:
+    """Return a query and its arguments.
 
     Its value has the places, from 1, of the jobs whose unique key is in use, with spaces.
     """
-    jobs = with_key("%s", "name", "key").replace("tenure_jobs", f"{_qualifier(schema)}tenure_jobs")
-    return f"""SELECT coalesce(string_agg(place::text, ' '), '')
+    stored = with_key("%s", "name", "key").replace("tenure_jobs", f"{_qualifier(schema)}tenure_jobs")
+    sql = f"""SELECT coalesce(string_agg(place::text, ' '), '')
         FROM unnest(string_to_array(%s, chr(10)), string_to_array(%s, chr(10))) WITH ORDINALITY new (name, key, place)
-        WHERE key <> '' AND EXISTS (SELECT {jobs})"""
-
-
-def duplicates_arguments(app: str, jobs: Sequence[NewJob]) -> tuple[str, str, str]:
+        WHERE key <> '' AND EXISTS (SELECT {stored})"""
     queues, keys = (_escaped(job.queue) for job in jobs), (_escaped(job.unique_key) for job in jobs)
-    return "\n".join(queues), "\n".join(keys), _escaped(app)
+    return sql, ("\n".join(queues), "\n".join(keys), _escaped(app))
 
 
 def has_id_sql(schema: str) -> str:
@@ -337,24 +334,20 @@ _CANCEL_UNCOMMITTED: Final = helper(
 )
 
 
-def cancel_sql(schema: str) -> str:
-    """Return a query that cancels a job which its own transaction has inserted, and says whether there was one."""
-    call = f"{_qualifier(schema)}{_CANCEL_UNCOMMITTED}(%s, %s, %s)"
-    return f"SELECT CASE WHEN to_regclass('tenure_jobs') IS NOT NULL THEN {call} END"
+def cancel_query(schema: str, app: str, id: str, queue: str) -> tuple[str, tuple[str, str, str]]:
+    """Return a query and its arguments. It cancels a job of its own transaction, and says whether there was one."""
+    return _call_if_reachable(schema, _CANCEL_UNCOMMITTED), (_escaped(app), _escaped(id), _escaped(queue))
 
 
-def cancel_arguments(app: str, id: str, queue: str) -> tuple[str, str, str]:
-    return _escaped(app), _escaped(id), _escaped(queue)
-
-
-def find_sql(schema: str) -> str:
-    """Return `FIND` with a `%s` for each of `find_arguments`. Its value is NULL outside the search path."""
+def find_query(schema: str, app: str, id: str) -> tuple[str, tuple[str, str, int]]:
+    """Return a query that calls `FIND`, and its arguments."""
     name = FIND.removeprefix("SELECT ").partition("(")[0]
+    return _call_if_reachable(schema, name), (_escaped(app), _escaped(id), WHOLE)
+
+
+def _call_if_reachable(schema: str, name: str) -> str:
+    """Return a query that calls a function with three arguments. Its value is NULL outside the search path."""
     return f"SELECT CASE WHEN to_regclass('tenure_jobs') IS NOT NULL THEN {_qualifier(schema)}{name}(%s, %s, %s) END"
-
-
-def find_arguments(app: str, id: str) -> tuple[str, str, int]:
-    return _escaped(app), _escaped(id), WHOLE
 
 
 def _qualifier(schema: str) -> str:
