@@ -127,6 +127,8 @@ class Client(ABC):
 
     caller: ClassVar[Caller] = BLOCKING
     """How a coroutine waits inside `call` and `call_blocking`."""
+    has_table: bool = True
+    """Whether the store has the job table, which etcd does not."""
     ignores_connection: bool = False
     """Whether it stores a job at once, even if that has a `connection=`."""
     clock_offset: float = 0.0
@@ -162,11 +164,6 @@ class Client(ABC):
     def needs_this_thread(self) -> bool:
         """Whether `call_blocking` would wait forever."""
         return False
-
-    @property
-    def has_table(self) -> bool:
-        """Whether the store has the job table, which etcd does not."""
-        return True
 
     @abstractmethod
     async def enqueue(self, requests: Sequence[JobRequest], is_batch: bool) -> list[str]:

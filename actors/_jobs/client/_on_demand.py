@@ -101,9 +101,7 @@ class OnDemand(Client):
 class _Etcd(OnDemand):
     """etcd has no job table, so this client can only enqueue plain jobs."""
 
-    @property
-    def has_table(self) -> bool:
-        return False
+    has_table = False
 
     async def enqueue(self, requests: Sequence[JobRequest], is_batch: bool) -> list[str]:
         if is_batch or requests[0].lock:

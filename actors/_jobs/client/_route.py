@@ -61,6 +61,7 @@ class RunningApp(Client):
         self.queues: JobQueues = queues
         self.jobs: JobStore | None = jobs
         """The job table, or None if jobs are channel messages."""
+        self.has_table = jobs is not None
         self.entities: Entities | None = None
         self.feeds: dict[str, Any] = {}
         """The `TopicFeed` of each topic."""
@@ -81,10 +82,6 @@ class RunningApp(Client):
     @property
     def needs_this_thread(self) -> bool:
         return self.bridge.is_own_thread
-
-    @property
-    def has_table(self) -> bool:
-        return self.jobs is not None
 
     async def enqueue(self, requests: Sequence[JobRequest], is_batch: bool) -> list[str]:
         if is_batch:

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from contextlib import asynccontextmanager
+from contextlib import aclosing, asynccontextmanager
 from typing import TYPE_CHECKING, final
 
 from actors._jobs._queues import needs_table
-from actors.mq import open_channels
+from actors.mq import ChannelSettings, open_channels
 
-from ._queues import ChannelQueues, put_once
+from ._queues import ChannelQueues, channel_options, put_job
 from ._worker import JobWorker
 
 if TYPE_CHECKING:
@@ -63,4 +63,6 @@ class ChannelEngine:
 
     async def put(self, request: JobRequest, capacity: int) -> None:
         """Store one job through a producer of its own. Raises channel and store errors."""
-        await put_once(self._client, request, capacity)
+        settings = ChannelSettings.of(channel_options(self.stores, request.channel, capacity))
+        async with aclosing(await self._client.open_tolerant_producer_(request.channel, settings)) as producer:
+            await put_job(producer, request, self.stores.clock.now())

@@ -10,7 +10,7 @@ import threading
 import time
 from collections import defaultdict
 from concurrent.futures import Future
-from contextlib import aclosing, suppress
+from contextlib import suppress
 from contextvars import Context
 from functools import partial
 from math import inf
@@ -98,7 +98,7 @@ class ChannelQueues(JobQueues):
         with trio.move_on_after(within):
             try:
                 producer = await self._producer(request.channel)
-                await _put(producer, request, self.stores.clock.now())
+                await put_job(producer, request, self.stores.clock.now())
                 return
             except trio.Cancelled as cancelled:
                 cause = cancelled.__cause__
@@ -149,14 +149,8 @@ class ChannelQueues(JobQueues):
             raise ClientClosed(self.stores.instance) from error  # The system is shutting down.
 
 
-async def put_once(client: ChannelClient, request: JobRequest, capacity: int) -> None:
-    """Store one job without a running app. Raises channel and store errors."""
-    settings = ChannelSettings.of(channel_options(client.stores, request.channel, capacity))
-    async with aclosing(await client.open_tolerant_producer_(request.channel, settings)) as producer:
-        await _put(producer, request, client.stores.clock.now())
-
-
-async def _put(producer: Producer, request: JobRequest, now: float) -> None:
+async def put_job(producer: Producer, request: JobRequest, now: float) -> None:
+    """Store a job as a message. Raises channel and store errors."""
     at = now + request.delay if request.at is None else request.at
     headers: dict[str, str | float] = {ID_HEADER: request.id, TIME_HEADER: at}
     if request.module:

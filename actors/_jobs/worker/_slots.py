@@ -13,8 +13,6 @@ from typing import TYPE_CHECKING, Final, final
 
 import attrs
 
-from lifecycle._util._callables import wraps_async
-
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
@@ -76,7 +74,7 @@ class Slots:
         self.waits_for_probe: bool = False
         """Both are as of the last `follow_outage`."""
         self.is_awaited: bool = job.is_request
-        self.runs_in_thread: bool = not wraps_async(job.function)
+        self.runs_in_thread: bool = not job.is_async
         self.is_limited: bool = self.runs_in_thread and job.cron is None
         """Whether its attempts count toward `threads`."""
         self.start: Callable[[], None] | None = None

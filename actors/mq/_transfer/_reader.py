@@ -35,12 +35,11 @@ _log = get_logger("tenure.mq")
 class MessageReader:
     """One pass over a sub-channel that `lock` has claimed with `token`. All methods raise store errors.
 
-    It covers the messages that were there at `revision`, in each producer's order, or the dead letters oldest first. A
+    It covers the messages that were there at its start, in each producer's order, or the dead letters oldest first. A
     corrupt batch is logged and stays. After an error, start a new pass.
     """
 
     def __init__(self, lock: TransferLock, sub: str, token: int) -> None:
-        self.revision: int = 0
         self._lock, self._member, self._sub = lock, lock.member, sub
         self._control, self._prefix = lock.member.context.control, lock.member.keys.log(sub)
         self._backlog = Backlog(BacklogLimits(), sub)
@@ -120,8 +119,7 @@ class MessageReader:
             result = await self._control.transact((), [Get(self._letters.popleft()) for _ in range(count)])
             return [item for item in result.answers if isinstance(item, KeyValue)]
         items = await self._scan.next()
-        self.revision = self._scan.revision
-        return [item for item in items if item.create_revision <= self.revision]
+        return [item for item in items if item.create_revision <= self._scan.revision]
 
     def _add(self, item: KeyValue) -> None:
         record, batches = decode(self._member, self._prefix, item), self._backlog.batches
@@ -138,7 +136,7 @@ class MessageReader:
             after = found[-1].key if found else ""
             page = await self._control.range(self._prefix, limit=PAGE_SIZE, after=after, keys_only=True)
             found += page.items
-            self.revision, more = self.revision or page.revision, page.more
+            more = page.more
         self._letters.extend(item.key for item in sorted(found, key=lambda item: item.create_revision))
 
     async def _forget_departed(self) -> None:

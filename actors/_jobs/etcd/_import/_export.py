@@ -16,7 +16,7 @@ from actors._jobs.table._open import open_job_store
 from actors._jobs.table._transfers import sources
 from actors._jobs.table._values import UNFINISHED, WORKER_TTL
 from actors.mq import ChannelSettings, open_channels
-from actors.mq._transfer import LockLost, hold_transfer_lock
+from actors.mq._transfer._lock import LockLost, hold_transfer_lock
 
 from ._transfer import Transfer, exported_settings, import_settings
 

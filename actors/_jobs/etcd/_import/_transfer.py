@@ -51,15 +51,11 @@ from actors.mq._job_queues._conversion import (
 )
 from actors.mq._open import borrowing
 from actors.mq._payload._codec import SECRET_HEADER, pack, unpack
-from actors.mq._transfer import (
-    LockLost,
-    MessageReader,
-    MessageWriter,
-    StoredMessage,
-    hold_transfer_lock,
-    stored_settings,
-    subs_with_messages,
-)
+from actors.mq._transfer._lock import LockLost, hold_transfer_lock
+from actors.mq._transfer._message import StoredMessage
+from actors.mq._transfer._reader import MessageReader
+from actors.mq._transfer._survey import stored_settings, subs_with_messages
+from actors.mq._transfer._writer import MessageWriter
 from leases import NO_LEASE, Compare, Put
 
 if TYPE_CHECKING:
@@ -68,7 +64,7 @@ if TYPE_CHECKING:
     from actors._jobs.table._values import QueueRecord
     from actors._store_context import StoreContext
     from actors.mq._payload._codec import Scalar
-    from actors.mq._transfer import TransferLock
+    from actors.mq._transfer._lock import TransferLock
 
 MIN_SKEW: Final = 1.0
 """Seconds by which the clocks of the store and of this process must differ before due times are converted."""

@@ -22,7 +22,9 @@ from actors.app import App, current_job
 from actors.mq import ChannelError, ChannelSettings, Outgoing, open_channels
 from actors.mq._channel._keys import ChannelKeys
 from actors.mq._consumer._receiver import ConsumerOptions
-from actors.mq._transfer import MessageReader, MessageWriter, hold_transfer_lock
+from actors.mq._transfer._lock import hold_transfer_lock
+from actors.mq._transfer._reader import MessageReader
+from actors.mq._transfer._writer import MessageWriter
 from leases import CompareFailed, LeasesError, open_store
 from tests._scale import scaled
 from tests.actors.app._support import SIMULATED, failed_jobs, start
