@@ -19,7 +19,7 @@ app = App("shop", "sqlite:shop.db")
 
 @app.job
 def ship(order: int) -> None:
-    print("shipped", order)
+    os.write(1, b"shipped %d\\n" % order)  # The pieces of a print would mix with those of another thread.
     if order == 3:
         os.kill(os.getpid(), signal.SIGTERM)
         raise DoNotRetry("out of stock")
