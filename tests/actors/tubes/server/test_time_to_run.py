@@ -31,17 +31,18 @@ async def test_a_slow_disk_does_not_shorten_the_time_to_run(actor_system, tmp_pa
 
     async def slow_write(self, *, sync):
         await trio.sleep(1.3)
+        # The time to run starts inside `write`, when it commits, so a reading afterward would be too late.
+        stalls_ended.append(trio.current_time())
         await write(self, sync=sync)
-        written.append(trio.current_time())
 
-    written = []
+    stalls_ended = []
     monkeypatch.setattr(SlotLog, "_write", slow_write)
     async with serving(actor_system, directory=tmp_path) as served:
         producer, first, second = [await served.connect() for _ in range(3)]
         async with waiting(first.reserve()) as one, waiting(second.reserve()) as two:
             await producer.put(b"", ttr=1)
         assert one.result.id == two.result.id == 1
-        assert trio.current_time() - written[0] >= 1
+        assert trio.current_time() - stalls_ended[0] >= 1
 
 
 @pytest.mark.actor_system(real_clock=True)
