@@ -34,7 +34,7 @@ class TubeSettingsInvalid(TubesError, ValueError):
 
 
 @attrs.define(eq=False)
-class TopologyRefused(TubesError, ValueError):
+class TopologyRefused(TubesError):
     """An invalid topology."""
 
     problem: str

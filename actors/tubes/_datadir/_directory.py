@@ -29,7 +29,7 @@ from lifecycle._files._sweep import LOCK_NAME, read_holder
 from ._fence import FencedFiles
 from ._file_header import check_label, label_of
 from ._ids_file import FIRST_ID, IdsFile, create_ids, read_ids
-from ._topology import Topology, difference, new_topology
+from ._topology import Topology, new_topology
 from ._topology_file import MAX_TOPOLOGY_SIZE, decode_topology, encode_topology
 
 if TYPE_CHECKING:
@@ -68,16 +68,11 @@ class DataDirectory(AbstractContextManager["DataDirectory"]):
 
 
 def open_directory(
-    files: FileLayer,
-    path: Path,
-    wanted: int | Topology | None = None,
-    *,
-    fill: Callable[[Topology], int] | None = None,
+    files: FileLayer, path: Path, wanted: int | None = None, *, fill: Callable[[Topology], int] | None = None
 ) -> DataDirectory:
     """Lock and open an existing directory. An empty one is initialized in a way that tolerates power loss.
 
-    `wanted` is the expected slot count or topology (whose cluster ID is ignored). None accepts the stored topology, or
-    creates one slot.
+    `wanted` is the expected slot count. None accepts the stored topology, or creates one slot.
 
     `fill` requires an empty directory. It is called once the slot directories exist, writes their logs, and returns the
     first unused job ID. If it fails, the directory is unusable until it is emptied.
@@ -93,7 +88,7 @@ def open_directory(
             topology = _inspect_for_open(files, path, wanted, fill)
             sweep_temporaries(files, path)  # also makes the last rename durable
             if topology is None:
-                topology = wanted if isinstance(wanted, Topology) else new_topology(wanted or 1)
+                topology = new_topology(wanted or 1)
                 persist(files, path / TOPOLOGY, encode_topology(topology))
             if files.status(path / IDS) is None:
                 _make_slots(files, path, topology)
@@ -137,7 +132,7 @@ def lock_for_reading(files: FileLayer, path: Path) -> Generator[None]:
             yield
 
 
-def inspect_directory(files: FileLayer, path: Path, wanted: int | Topology | None = None) -> Topology | None:
+def inspect_directory(files: FileLayer, path: Path, wanted: int | None = None) -> Topology | None:
     """Validate a data directory and return its topology, or None if it is empty.
 
     Read-only. Raises the same errors as `open_directory`.
@@ -163,7 +158,8 @@ def inspect_directory(files: FileLayer, path: Path, wanted: int | Topology | Non
                 raise DirectoryRefused(path, f"it contains {names[0]!r}; use an empty directory")
             return None
         topology = read_topology(files, path)
-        _compare(path / TOPOLOGY, topology, wanted)
+        if wanted is not None and wanted != topology.slots:
+            raise topology_differs(path / TOPOLOGY, "slots", topology.slots, wanted)
         _check_slots(files, path, topology, is_ready=IDS in names)
         if IDS in names:
             _check_file(files, path / IDS)
@@ -172,7 +168,7 @@ def inspect_directory(files: FileLayer, path: Path, wanted: int | Topology | Non
 
 
 def _inspect_for_open(
-    files: FileLayer, path: Path, wanted: int | Topology | None, fill: Callable[[Topology], int] | None
+    files: FileLayer, path: Path, wanted: int | None, fill: Callable[[Topology], int] | None
 ) -> Topology | None:
     topology = inspect_directory(files, path, wanted)
     if topology is not None and fill is not None:
@@ -180,7 +176,7 @@ def _inspect_for_open(
     return topology
 
 
-def check_can_open(files: FileLayer, path: Path, wanted: int | Topology | None = None) -> None:
+def check_can_open(files: FileLayer, path: Path, wanted: int | None = None) -> None:
     """Check that `open_directory` would succeed, including its lock, without initializing the directory."""
     with _wrap_io_errors(path):
         path = files.resolve(path)
@@ -192,16 +188,6 @@ def read_topology(files: FileLayer, directory: Path) -> Topology:
     """Read `topology.json`. Raises `OSError`, or `TubesError` if it is invalid or does not match."""
     file = directory / TOPOLOGY
     return decode_topology(file, _read(files, file, MAX_TOPOLOGY_SIZE + 1))
-
-
-def _compare(file: Path, found: Topology, wanted: int | Topology | None) -> None:
-    if isinstance(wanted, int):
-        if wanted != found.slots:
-            raise topology_differs(file, "slots", found.slots, wanted)
-    elif wanted is not None:
-        differs = difference(found, wanted)
-        if differs is not None:
-            raise topology_differs(file, *differs)
 
 
 def _check_slots(files: FileLayer, path: Path, topology: Topology, *, is_ready: bool) -> None:

@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 import hashlib
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import attrs
 from xxhash import xxh3_64_intdigest
 
 from actors.tubes._errors import TopologyRefused, TubesError
 from lifecycle._util._environment import id_random
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
 
 TOPOLOGY_FORMAT: Final = 1
 """The format version of `topology.json` and of the fingerprint."""
@@ -40,9 +37,7 @@ def _count(topology: Topology) -> int:
 def _fingerprint(topology: Topology) -> bytes:
     """Validate the topology and return the SHA-256 of its canonical form."""
     check_hash()
-    problem = _problem(topology)
-    if problem is not None:
-        raise TopologyRefused(problem)
+    _check_map(topology)
     text = (
         f"tenure tubes {TOPOLOGY_FORMAT}\nhash {HASH}\nseed {SEED}\ncluster {topology.cluster}\n"
         f"slots {topology.slots}\npartitions {topology.partitions}\nmap {','.join(map(str, topology.map))}\n"
@@ -80,21 +75,10 @@ class Topology:
         return self.map[xxh3_64_intdigest(name) % self.partitions]
 
 
-def new_topology(slots: int = 1, *, partitions: int = PARTITIONS, map: Sequence[int] | None = None) -> Topology:
-    """Create a topology with a new cluster ID.
-
-    By default, partition `p` maps to slot `p % slots`, which spreads partitions evenly. Raises `TopologyRefused` for
-    invalid arguments.
-    """
-    if map is None:
-        if not 1 <= partitions <= MAX_PARTITIONS:
-            raise TopologyRefused(f"partitions must be from 1 to {MAX_PARTITIONS} (got {partitions})")
-        if not 1 <= slots <= partitions:
-            raise TopologyRefused(f"slots must be from 1 to the partition count, {partitions} (got {slots})")
-        map = [partition % slots for partition in range(partitions)]
-    elif len(map) != partitions:
-        raise TopologyRefused(f"map has {len(map)} entries for {partitions} partitions")
-    return Topology(id_random().randbytes(16).hex(), slots, tuple(map))
+def new_topology(slots: int = 1) -> Topology:
+    """Create a topology with a new cluster ID, and its partitions spread evenly. Raises `TopologyRefused`."""
+    _check_slot_count(slots, PARTITIONS)
+    return Topology(id_random().randbytes(16).hex(), slots, tuple(number % slots for number in range(PARTITIONS)))
 
 
 def hash_of(name: bytes) -> int:
@@ -113,29 +97,19 @@ def check_hash() -> None:
             )
 
 
-def difference(found: Topology, wanted: Topology) -> tuple[str, object, object] | None:
-    """Return the first differing field and both values, or None. Cluster IDs are ignored."""
-    for what in ("slots", "partitions"):
-        values = getattr(found, what), getattr(wanted, what)
-        if values[0] != values[1]:
-            return what, *values
-    for partition, (one, other) in enumerate(zip(found.map, wanted.map, strict=True)):
-        if one != other:
-            return f"partition {partition} in slot", one, other
-    return None
+def _check_slot_count(slots: int, partitions: int) -> None:
+    if not 1 <= slots <= partitions:
+        raise TopologyRefused(f"slots must be from 1 to the partition count, {partitions} (got {slots})")
 
 
-def _problem(topology: Topology) -> str | None:
-    """Return the reason why the topology is invalid, or None."""
+def _check_map(topology: Topology) -> None:
+    """Raise `TopologyRefused` unless each partition has a valid slot, and each slot has a partition."""
     partitions, slots = topology.partitions, topology.slots
     if not 1 <= partitions <= MAX_PARTITIONS:
-        return f"map must have 1 to {MAX_PARTITIONS} entries (got {partitions})"
-    if not 1 <= slots <= partitions:
-        return f"slots must be from 1 to the partition count, {partitions} (got {slots})"
+        raise TopologyRefused(f"map must have 1 to {MAX_PARTITIONS} entries (got {partitions})")
+    _check_slot_count(slots, partitions)
     for partition, slot in enumerate(topology.map):
-        if slot < 0:
-            return f"map assigns partition {partition} to negative slot {slot}"
-        if slot >= slots:
-            return f"map assigns partition {partition} to slot {slot} (expected 0 to {slots - 1})"
-    idle = set(range(slots)).difference(topology.map)
-    return f"map assigns no partition to slot {min(idle)}" if idle else None
+        if not 0 <= slot < slots:
+            raise TopologyRefused(f"map assigns partition {partition} to slot {slot} (expected 0 to {slots - 1})")
+    if idle := set(range(slots)).difference(topology.map):
+        raise TopologyRefused(f"map assigns no partition to slot {min(idle)}")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import re
-from typing import TYPE_CHECKING, Any, Final, NoReturn, cast
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from actors.tubes._errors import TopologyRefused, TubesError, format_too_new, topology_differs
 from lifecycle._util._text import printable
@@ -18,12 +18,7 @@ if TYPE_CHECKING:
 MAX_TOPOLOGY_SIZE: Final = 2**20
 """Maximum file size in bytes, which is enough for the largest map."""
 
-_SPACE: Final = b" \t\r\n"
 _KEYS: Final = ("format", "hash", "seed", "cluster", "slots", "partitions", "map", "fingerprint")
-
-
-class _InvalidTopologyFile(Exception):
-    """Invalid file content. `decode_topology` adds the path to the message."""
 
 
 def encode_topology(topology: Topology) -> bytes:
@@ -49,10 +44,9 @@ def decode_topology(file: Path, data: bytes) -> Topology:
     """
     try:
         return _decode(file, data)
-    except (_InvalidTopologyFile, TopologyRefused) as mistake:
-        problem = mistake.problem if isinstance(mistake, TopologyRefused) else str(mistake)
+    except TopologyRefused as error:
         raise TubesError(
-            f"{str(file)!r} is corrupt: {problem}. Restore it from a backup. Nothing was changed."
+            f"{str(file)!r} is corrupt: {error.problem}. Restore it from a backup. Nothing was changed."
         ) from None
 
 
@@ -63,25 +57,25 @@ def _decode(file: Path, data: bytes) -> Topology:
         raise format_too_new(file, number, TOPOLOGY_FORMAT)
     for key in found:
         if key not in _KEYS:
-            raise _InvalidTopologyFile(f"unknown key {key!r}")
+            raise TopologyRefused(f"unknown key {key!r}")
     for key in _KEYS:
         if key not in found:
-            raise _InvalidTopologyFile(f"missing key {key!r}")
+            raise TopologyRefused(f"missing key {key!r}")
     for key in ("format", "seed", "slots", "partitions"):
         if not is_integer(found[key]):
-            raise _InvalidTopologyFile(f"{key!r} must be an integer (got {_shown(found[key])})")
+            raise TopologyRefused(f"{key!r} must be an integer (got {_shown(found[key])})")
     if number != TOPOLOGY_FORMAT:
-        raise _InvalidTopologyFile(f"unknown format version {number}")
+        raise TopologyRefused(f"unknown format version {number}")
     for key, known in (("hash", HASH), ("seed", SEED)):
         if found[key] != known:
             raise topology_differs(file, key, found[key], known)
     cluster, slots, places = found["cluster"], found["slots"], found["map"]
     if not isinstance(cluster, str) or not re.fullmatch("[0-9a-f]{32}", cluster):
-        raise _InvalidTopologyFile(f"'cluster' must be 32 hexadecimal digits (got {_shown(cluster)})")
+        raise TopologyRefused(f"'cluster' must be 32 hexadecimal digits (got {_shown(cluster)})")
     topology = Topology(cluster, slots, _map(places, found["partitions"]))
     fingerprint = topology.fingerprint.hex()
     if found["fingerprint"] != fingerprint:
-        raise _InvalidTopologyFile(
+        raise TopologyRefused(
             f"stored fingerprint {_shown(found['fingerprint'])} does not match the computed {fingerprint}"
         )
     return topology
@@ -89,36 +83,32 @@ def _decode(file: Path, data: bytes) -> Topology:
 
 def _map(found: object, partitions: int) -> tuple[int, ...]:
     if not isinstance(found, list):
-        raise _InvalidTopologyFile(f"'map' must be a list (got {_shown(found)})")
+        raise TopologyRefused(f"'map' must be a list (got {_shown(found)})")
     slots = cast("list[int]", found)
     for partition, slot in enumerate(slots):
         if not is_integer(slot):
-            raise _InvalidTopologyFile(f"map entry {partition} must be an integer (got {_shown(slot)})")
+            raise TopologyRefused(f"map entry {partition} must be an integer (got {_shown(slot)})")
     if len(slots) != partitions:
-        raise _InvalidTopologyFile(f"map has {len(slots)} entries for {partitions} partitions")
+        raise TopologyRefused(f"map has {len(slots)} entries for {partitions} partitions")
     return tuple(slots)
 
 
 def _parse(data: bytes) -> dict[str, Any]:
-    """Parse exactly one JSON object, rejecting duplicate keys, NaN and infinity."""
-    if not data.strip(_SPACE):
-        raise _InvalidTopologyFile("it is empty")
+    """Parse exactly one JSON object, rejecting duplicate keys."""
+    if not data.strip():
+        raise TopologyRefused("it is empty")
     if len(data) > MAX_TOPOLOGY_SIZE:
-        raise _InvalidTopologyFile(f"file size of {len(data)} bytes exceeds the maximum of {MAX_TOPOLOGY_SIZE}")
+        raise TopologyRefused(f"file size of {len(data)} bytes exceeds the maximum of {MAX_TOPOLOGY_SIZE}")
     try:
-        text = data.rstrip(_SPACE).decode("ascii")
-        start = len(data) - len(data.lstrip(_SPACE))
-        found, end = json.JSONDecoder(object_pairs_hook=_unique, parse_constant=_no_number).raw_decode(text, start)
+        found = json.loads(data.decode("ascii"), object_pairs_hook=_unique)
     except UnicodeDecodeError as error:
-        raise _InvalidTopologyFile(f"non-ASCII byte {data[error.start]:#04x} at offset {error.start}") from None
+        raise TopologyRefused(f"non-ASCII byte {data[error.start]:#04x} at offset {error.start}") from None
     except json.JSONDecodeError as error:
-        raise _InvalidTopologyFile(f"invalid JSON: {error.msg} at offset {error.pos}") from None
+        raise TopologyRefused(f"invalid JSON: {error.msg} at offset {error.pos}") from None
     except (RecursionError, ValueError):  # excessive nesting, or an integer with thousands of digits
-        raise _InvalidTopologyFile("JSON is nested too deeply or contains an oversized number") from None
-    if end < len(text):
-        raise _InvalidTopologyFile(f"unexpected trailing data {_shown(text[end:])}")
+        raise TopologyRefused("JSON is nested too deeply or contains an oversized number") from None
     if not isinstance(found, dict):
-        raise _InvalidTopologyFile(f"expected a JSON object (got {_shown(found)})")
+        raise TopologyRefused(f"expected a JSON object (got {_shown(found)})")
     return cast("dict[str, Any]", found)
 
 
@@ -126,13 +116,9 @@ def _unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     found: dict[str, Any] = {}
     for key, value in pairs:
         if key in found:
-            raise _InvalidTopologyFile(f"duplicate key {_shown(key)}")
+            raise TopologyRefused(f"duplicate key {_shown(key)}")
         found[key] = value
     return found
-
-
-def _no_number(name: str) -> NoReturn:
-    raise _InvalidTopologyFile(f"invalid number {name}")
 
 
 def _shown(value: object) -> str:

@@ -15,6 +15,7 @@ import pytest
 
 from actors.testing import CutState, FailingFiles, PowerCut, PowerCutFailed
 from actors.tubes import DirectoryFailed, DirectoryOfBeanstalkd, DirectoryRefused, TubesError
+from actors.tubes._datadir import _directory, _topology
 from actors.tubes._datadir._directory import (
     DataDirectory,
     check_can_open,
@@ -55,7 +56,7 @@ def everything(path: Path) -> dict[str, object]:
     return found
 
 
-def refused(path: Path, error: type[TubesError], wanted: int | Topology | None = None) -> Any:
+def refused(path: Path, error: type[TubesError], wanted: int | None = None) -> Any:
     before = everything(path)
     with pytest.raises(error) as caught:
         open_directory(FILES, path, wanted)
@@ -67,15 +68,18 @@ def refused(path: Path, error: type[TubesError], wanted: int | Topology | None =
 
 
 @pytest.mark.row("tubes:C7")
-def test_empty_directory_stores_the_given_topology(tmp_path: Path) -> None:
+def test_stored_topology_is_kept_whatever_its_map(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "lost+found").mkdir()
-    wanted = new_topology(2, partitions=8, map=[0, 0, 0, 1, 1, 1, 0, 0])
-    with open_directory(FILES, tmp_path, wanted) as first:
+    wanted = Topology("0" * 32, 2, (0, 0, 0, 1, 1, 1, 0, 0))
+    with monkeypatch.context() as patch:
+        patch.setattr(_directory, "new_topology", lambda slots: wanted)
+        first = open_directory(FILES, tmp_path, 2)
+    with first:
         assert first.topology == wanted
         assert slot_path(first.path, 1) == tmp_path / "slots" / "1"
         assert first.ids.end == 1
     before = (tmp_path / "topology.json").stat()
-    for again in (None, 2, wanted, new_topology(2, partitions=8, map=wanted.map)):
+    for again in (None, 2):
         with open_directory(FILES, tmp_path, again) as second:
             assert second.topology == wanted
     after = (tmp_path / "topology.json").stat()
@@ -107,18 +111,8 @@ def test_directory_can_be_a_symlink(full: Path, tmp_path: Path) -> None:
 @pytest.mark.row("tubes:C6")
 @pytest.mark.row("tubes:A8")
 def test_stored_jobs_are_not_served_by_another_topology(full: Path) -> None:
-    file = full / "topology.json"
-    places = [partition % 2 for partition in range(4096)]
-    places[9] = 0
-    for wanted, what, found, other in (
-        (3, "slots", 2, 3),
-        (new_topology(4), "slots", 2, 4),
-        (new_topology(2, partitions=1024), "partitions", 4096, 1024),
-        (new_topology(2, map=places), "partition 9 in slot", 1, 0),
-    ):
-        error = refused(full, TubesError, wanted)
-        assert str(error).startswith(f"{str(file)!r} has {what} {found} (expected {other});")
-        assert str(error).startswith(f"{str(file)!r} has {what} {found} (expected {other})")
+    error = refused(full, TubesError, 3)
+    assert str(error).startswith(f"{str(full / 'topology.json')!r} has slots 2 (expected 3);")
 
 
 def without_topology(path: Path) -> None:
@@ -347,16 +341,18 @@ def test_slot_lock_is_exclusive_within_a_process(full: Path) -> None:
 # -- power loss and full disk
 
 
-def start(files: FileLayer, wanted: int | Topology = 2) -> bytes:
+def start(files: FileLayer) -> bytes:
     """Simulate a server that starts and writes to its log."""
-    with open_directory(files, DATA, wanted) as directory:
+    with open_directory(files, DATA, 2) as directory:
         fill(files, directory)
         return directory.topology.fingerprint
 
 
 def start_small(files: FileLayer) -> bytes:
-    """Like `start`, with a new cluster ID and few partitions for speed."""
-    return start(files, new_topology(2, partitions=8))
+    """Like `start`, with few partitions for speed."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(_topology, "PARTITIONS", 8)
+        return start(files)
 
 
 def keeps_its_cluster(state: CutState, found: object) -> bool:
@@ -384,12 +380,13 @@ def test_initialization_tolerates_power_loss() -> None:
 
 
 @pytest.mark.row("tubes:C6")
-def test_initialization_tolerates_repeated_power_loss() -> None:
-    wanted = new_topology(2, partitions=8)
+def test_initialization_tolerates_repeated_power_loss(monkeypatch: pytest.MonkeyPatch) -> None:
+    wanted = Topology("0" * 32, 2, (0, 1) * 4)
+    monkeypatch.setattr(_directory, "new_topology", lambda slots: wanted)
     cut = PowerCut(block=4096)
-    start(cut.layer(), wanted)
+    start(cut.layer())
     cut.check(
-        lambda files: start(files, wanted),
+        start,
         lambda state, found: found == wanted.fingerprint,
         limit=scaled(30, 120),
         again=4,

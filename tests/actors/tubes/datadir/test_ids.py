@@ -14,7 +14,7 @@ from actors.tubes._datadir import _ids, _ids_file
 from actors.tubes._datadir._directory import open_directory
 from actors.tubes._datadir._ids import ID_BLOCK_SIZE, RETRY_INTERVAL, IdSequences
 from actors.tubes._datadir._ids_file import IdsFile
-from actors.tubes._datadir._topology import new_topology
+from actors.tubes._datadir._topology import Topology
 from actors.tubes._errors import JobIdsExhausted
 from tests._scale import scaled
 from tests.lifecycle._metadata import run_inline
@@ -25,14 +25,20 @@ if TYPE_CHECKING:
     from lifecycle import FileLayer
 
 DATA = Path("/data")
-TOPOLOGY = new_topology(1, partitions=1)
+TOPOLOGY = Topology("0" * 32, 1, (0,))
 FEW = 10
 BLOCK = 256
 """A block size in bytes that lets a torn write split a page's content."""
 
 
+@pytest.fixture(autouse=True)
+def known_topology(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Initialize every directory with `TOPOLOGY`, whose small file also leaves fewer states after a power loss."""
+    monkeypatch.setattr("actors.tubes._datadir._directory.new_topology", lambda slots: TOPOLOGY)
+
+
 def ids(files: FileLayer) -> IdsFile:
-    return open_directory(files, DATA, TOPOLOGY).ids
+    return open_directory(files, DATA).ids
 
 
 @pytest.mark.row("tubes:H1")
@@ -52,7 +58,7 @@ async def test_a_clean_stop_leaves_no_gap(autojump_clock: object) -> None:
     cut = PowerCut()
     expected = 1
     for count in (0, 3, 2600, 0, 1):
-        directory = open_directory(cut.layer(), DATA, TOPOLOGY)
+        directory = open_directory(cut.layer(), DATA)
         numbers = IdSequences(directory.ids)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(numbers.run, run_inline)
@@ -94,7 +100,7 @@ async def give(cut: PowerCut, numbers: IdSequences, count: int) -> None:
 
 def next_id(files: FileLayer) -> int:
     """Return the first ID that a restarted server would issue."""
-    with open_directory(files, DATA, TOPOLOGY) as directory:
+    with open_directory(files, DATA) as directory:
         return directory.ids.end
 
 
@@ -112,7 +118,7 @@ def few(monkeypatch: pytest.MonkeyPatch) -> None:
 async def live(cut: PowerCut) -> None:
     """Run two servers in sequence."""
     for count in (17, 9):
-        directory = open_directory(cut.layer(), DATA, TOPOLOGY)
+        directory = open_directory(cut.layer(), DATA)
         numbers = IdSequences(directory.ids)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(numbers.run, run_inline)
@@ -207,7 +213,7 @@ async def test_id_allocation_resumes_after_a_disk_failure(
 async def test_ids_file_is_replaced_after_a_write_failure(operation: Any, when: Any) -> None:
     """After one fsync fails, a later successful one on that file proves nothing."""
     cut = PowerCut(block=4096)
-    open_directory(cut.layer(), DATA, TOPOLOGY).close()
+    open_directory(cut.layer(), DATA).close()
     before = cut.layer().status(DATA / "ids")
     failing = FailingFiles(cut.layer(), 1, only={operation}, when=when, errno=errno.EIO)
     mark = IdsFile(failing, DATA / "ids", TOPOLOGY)
@@ -226,7 +232,7 @@ async def test_ids_file_is_replaced_after_a_write_failure(operation: Any, when: 
 def test_reserve_after_finalize_is_ignored() -> None:
     """A lane's thread keeps running after its caller is cancelled."""
     layer = PowerCut().layer()
-    with open_directory(layer, DATA, TOPOLOGY) as directory:
+    with open_directory(layer, DATA) as directory:
         mark = directory.ids
         mark.reserve(1001)
         mark.finalize(4)

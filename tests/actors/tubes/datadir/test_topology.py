@@ -6,13 +6,12 @@ import os
 import subprocess
 import sys
 import tracemalloc
-from typing import Any
 
 import pytest
 from hypothesis import given, strategies as st
 
 from actors.tubes._datadir import _topology
-from actors.tubes._datadir._topology import Topology, check_hash, difference, new_topology
+from actors.tubes._datadir._topology import Topology, check_hash, new_topology
 from actors.tubes._errors import TopologyRefused, TubesError
 from tests._scale import scaled
 from tools.conformance import ROOT
@@ -45,7 +44,7 @@ def test_slot_follows_the_partition_map() -> None:
     places = [0] * 4096
     places[686] = 2
     places[0] = 1
-    topology = new_topology(3, map=places)
+    topology = Topology("0" * 32, 3, tuple(places))
     assert [topology.slot_of(name) for name in (b"emails", b"Emails", b"default")] == [2, 0, 0]
 
 
@@ -119,35 +118,18 @@ def test_topologies_are_equal_when_their_fingerprints_are() -> None:
     assert Topology(one.cluster, 4, one.map).fingerprint == one.fingerprint
     assert len({one.fingerprint, *(other.fingerprint for other in others)}) == 5
     assert all(other != one for other in others)
-    assert difference(one, others[0]) is None
-    assert difference(one, others[1]) == ("partition 17 in slot", 1, 2)
-    assert difference(one, others[2]) == ("partitions", 4096, 4000)
-    assert difference(one, others[3]) == ("slots", 4, 3)
 
 
-@pytest.mark.parametrize(
-    ("arguments", "problem"),
-    [
-        ({"slots": 0}, "slots must be from 1 to the partition count, 4096 (got 0)"),
-        ({"slots": 4097}, "slots must be from 1 to the partition count, 4096 (got 4097)"),
-        ({"partitions": 0}, "partitions must be from 1 to 65536 (got 0)"),
-        ({"partitions": 65537}, "partitions must be from 1 to 65536 (got 65537)"),
-        ({"map": [0] * 3}, "map has 3 entries for 4096 partitions"),
-        ({"map": [], "partitions": 0}, "map must have 1 to 65536 entries (got 0)"),
-        ({"map": [0, -1], "partitions": 2}, "map assigns partition 1 to negative slot -1"),
-        ({"map": [0, 1], "partitions": 2}, "map assigns partition 1 to slot 1 (expected 0 to 0)"),
-        ({"map": [0, 0], "partitions": 2, "slots": 2}, "map assigns no partition to slot 1"),
-    ],
-)
-def test_invalid_topology_is_refused(arguments: dict[str, Any], problem: str) -> None:
+@pytest.mark.parametrize("slots", [0, 4097])
+def test_invalid_slot_count_is_refused(slots: int) -> None:
     with pytest.raises(TopologyRefused) as caught:
-        new_topology(**arguments)
-    assert caught.value.problem == problem
+        new_topology(slots)
+    assert caught.value.problem == f"slots must be from 1 to the partition count, 4096 (got {slots})"
 
 
 @given(st.binary(min_size=1, max_size=200), st.integers(1, 9))
 def test_any_bytes_have_one_slot(name: bytes, slots: int) -> None:
-    topology = new_topology(slots, partitions=64)
+    topology = Topology("0" * 32, slots, tuple(number % slots for number in range(64)))
     assert topology.slot_of(name) == topology.partition_of(name) % slots < slots
 
 

@@ -12,7 +12,7 @@ from hypothesis import given, strategies as st
 from actors.tubes import TubesError
 from actors.tubes._datadir._file_header import check_label, label_of
 from actors.tubes._datadir._ids_file import IdsFile, create_ids, read_ids
-from actors.tubes._datadir._topology import Topology, new_topology
+from actors.tubes._datadir._topology import Topology
 from actors.tubes._datadir._topology_file import MAX_TOPOLOGY_SIZE, decode_topology, encode_topology
 from lifecycle import LocalFiles
 from tools.conformance import ROOT
@@ -47,15 +47,15 @@ MISTAKES: dict[str, tuple[bytes, str]] = {
         b" " * MAX_TOPOLOGY_SIZE + b"{}",
         f"file size of {MAX_TOPOLOGY_SIZE + 2} bytes exceeds the maximum of {MAX_TOPOLOGY_SIZE}",
     ),
-    "trailing data": (TEXT[:-1] + b"{}", "unexpected trailing data '{}'"),
+    "trailing data": (TEXT[:-1] + b"{}", f"invalid JSON: Extra data at offset {len(TEXT) - 1}"),
     "a sign that is none": (TEXT.replace(b"xxh3", b"xxh\xb3"), "non-ASCII byte 0xb3 at offset 31"),
     "a list": (b"[1]", "expected a JSON object (got [1])"),
     "lists without an end": (b"[" * 100_000, "JSON is nested too deeply or contains an oversized number"),
     "a key twice": (TEXT.replace(b'"seed": 0', b'"seed": 0, "seed": 0'), "duplicate key 'seed'"),
     "an unknown key": (changed(owner=1), "unknown key 'owner'"),
     "no map": (changed(map="gone"), "missing key 'map'"),
-    "NaN": (changed(slots=float("nan")), "invalid number NaN"),
-    "infinity": (changed(map=[0, float("inf")]), "invalid number Infinity"),
+    "NaN": (changed(slots=float("nan")), "'slots' must be an integer (got nan)"),
+    "infinity": (changed(map=[0, float("inf")]), "map entry 1 must be an integer (got inf)"),
     "a fraction": (changed(slots=3.0), "'slots' must be an integer (got 3.0)"),
     "a truth": (changed(seed=False), "'seed' must be an integer (got False)"),
     "no format": (changed(format=0), "unknown format version 0"),
@@ -67,11 +67,12 @@ MISTAKES: dict[str, tuple[bytes, str]] = {
     ),
     "a short map": (changed(map=[0, 1, 2]), "map has 3 entries for 8 partitions"),
     "no partitions": (changed(map=[], partitions=0), "map must have 1 to 65536 entries (got 0)"),
-    "a negative slot": (changed(map=[0, 1, 2, -1, 1, 2, 0, 1]), "map assigns partition 3 to negative slot -1"),
+    "a negative slot": (changed(map=[0, 1, 2, -1, 1, 2, 0, 1]), "map assigns partition 3 to slot -1 (expected 0 to 2)"),
     "a slot too many": (
         changed(map=[0, 1, 2, 0, 1, 2, 0, 3]),
         "map assigns partition 7 to slot 3 (expected 0 to 2)",
     ),
+    "no slots": (changed(slots=0), "slots must be from 1 to the partition count, 8 (got 0)"),
     "an idle slot": (changed(map=[0, 1] * 4), "map assigns no partition to slot 2"),
     "a changed map": (
         changed(map=[0, 1, 2, 0, 1, 2, 1, 0]),
@@ -136,12 +137,12 @@ def test_any_bytes_are_refused_as_damaged(data: bytes) -> None:
 @given(st.lists(st.integers(0, 5), min_size=1, max_size=50))
 def test_topology_round_trip(places: list[int]) -> None:
     numbers = {slot: number for number, slot in enumerate(sorted(set(places)))}
-    topology = new_topology(len(numbers), partitions=len(places), map=[numbers[slot] for slot in places])
+    topology = Topology(TOPOLOGY.cluster, len(numbers), tuple(numbers[slot] for slot in places))
     assert decode_topology(FILE, encode_topology(topology)) == topology
 
 
 def test_the_largest_topology_fits() -> None:
-    topology = new_topology(65536, partitions=65536)
+    topology = Topology(TOPOLOGY.cluster, 65536, tuple(range(65536)))
     assert decode_topology(FILE, encode_topology(topology)) == topology
 
 
