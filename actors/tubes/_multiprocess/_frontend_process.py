@@ -6,6 +6,7 @@ import atexit
 import signal
 import socket
 import time
+from math import ceil
 from typing import TYPE_CHECKING, ClassVar, Final, cast, final
 
 import attrs
@@ -19,6 +20,7 @@ from actors._model.supervision._policy import one_for_one
 from actors._supervision._backoff import Backoff
 from actors.tubes._frontend._frontend import Frontend
 from actors.tubes._frontend._server_state import ServerState
+from actors.tubes._limits import connection_limit
 
 from ._owner_proxy import OwnerProxy
 from ._shared_memory import DRAINED, DRAINING, SharedConnectionCounters, SharedCounters
@@ -45,7 +47,10 @@ class MultiprocessServerState(ServerState):
         self, config: WorkerConfig, shared: SharedCounters, number: int, proxies: tuple[OwnerProxy, ...]
     ) -> None:
         self._shared = shared
-        super().__init__(config.settings(shared.fence(config.token)), proxies, config.read_topology().slot_of)
+        share = ceil(config.settings.max_connections / config.frontends)
+        limit = connection_limit(share, len(proxies))  # one socket to each owner
+        settings = attrs.evolve(config.settings, max_connections=limit, fence=shared.fence(config.token))
+        super().__init__(settings, proxies, config.topology.slot_of)
         counters = SharedConnectionCounters(shared.frontend(number))
         counters.begin()
         self.counters = cast("ConnectionCounters", counters)
@@ -102,11 +107,11 @@ class FrontendProcess(Actor[Settle]):
     async def started(self) -> None:
         signal.signal(signal.SIGUSR1, signal.SIG_IGN)  # a service manager may send the drain signal to every process
         config, context = self._config, self.context
-        proxies = tuple(OwnerProxy(config, slot) for slot in range(config.read_topology().slots))
+        proxies = tuple(OwnerProxy(config, slot) for slot in range(config.topology.slots))
         for proxy in proxies:
             context.start_soon(proxy.run)
         self._server = MultiprocessServerState(
-            config, SharedCounters(config.place, config.frontends), self._number, proxies
+            config, SharedCounters(config.folder, config.frontends), self._number, proxies
         )
         await self._server.barrier()
         strategy = one_for_one(max_restarts=10, within=10, backoff=Backoff(0.05, max=1))
@@ -124,7 +129,7 @@ class FrontendProcess(Actor[Settle]):
 def _fetch_listeners(config: WorkerConfig) -> list[socket.socket]:
     """Receive the listening sockets from the main process. Blocks briefly."""
     with socket.socket(socket.AF_UNIX) as ipc_listener:
-        ipc_listener.connect(str(config.place / LISTENERS))
+        ipc_listener.connect(str(config.folder / LISTENERS))
         _, descriptors, _, _ = socket.recv_fds(ipc_listener, 1, MAX_LISTENERS)
     return [socket.socket(fileno=descriptor) for descriptor in descriptors]
 

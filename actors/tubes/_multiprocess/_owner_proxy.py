@@ -47,8 +47,8 @@ class OwnerProxy(OwnerChannel):
 
     def __init__(self, config: WorkerConfig, slot: int) -> None:
         super().__init__()
-        self._socket_path = str(config.place / owner_name(slot))
-        self._fingerprint = config.read_topology().fingerprint
+        self._socket_path = str(config.folder / owner_name(slot))
+        self._fingerprint = config.topology.fingerprint
         self._slot = slot
         self.routers: dict[SessionRef, CommandRouter] = {}
         """The sessions of this frontend, with the tubes that they use and watch."""

@@ -10,6 +10,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
+import attrs
 import trio
 
 from actors._model.core._handlers import handles
@@ -21,7 +22,6 @@ from actors.tubes._datadir._directory import open_directory
 from actors.tubes._datadir._fence import local_files
 from actors.tubes._datadir._ids import ID_BLOCK_SIZE, RETRY_INTERVAL, save_next_id
 from actors.tubes._datadir._topology import new_topology
-from actors.tubes._datadir._topology_file import encode_topology
 from actors.tubes._listen import name_of
 from actors.tubes._owner._slots import close_directory
 from actors.tubes._server import Drain, GetAddresses
@@ -92,20 +92,12 @@ class TubeProcesses(ServerBase[GetAddresses | Drain]):
         ipc_listener.listen(self._count)
         self._helpers.append(context.start_soon(serve_listeners, ipc_listener, self._listeners))
         config = WorkerConfig(
-            folder=str(folder),
-            topology=encode_topology(topology),
+            settings=attrs.evolve(settings, fence=None),
+            topology=topology,
+            folder=folder,
             frontends=self._count,
-            directory=None if settings.directory is None else str(settings.directory),
-            sync=settings.sync,
-            file_size=settings.file_size,
-            max_job_size=settings.max_job_size,
-            max_connections=settings.max_connections,
-            stall_timeout=settings.stall_timeout,
-            id=secrets.token_hex(8),
             token=0 if settings.fence is None else settings.fence.token,
-            max_memory=settings.max_memory,
-            max_reserves=settings.max_reserves,
-            verbosity=settings.verbosity,
+            id=secrets.token_hex(8),
         )
         async with trio.open_nursery() as nursery:
             for number in range(topology.slots):

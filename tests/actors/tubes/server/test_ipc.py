@@ -194,7 +194,7 @@ async def test_connection_tracks_unsent_frames() -> None:
 @asynccontextmanager
 async def owner_port(place: Path) -> AsyncGenerator[tuple[OwnerProxy, Callable[[], Awaitable[socket.socket]]]]:
     """Provide an owner proxy and a way to accept its next connection."""
-    plan: Any = SimpleNamespace(place=place, read_topology=lambda: new_topology(1))
+    plan: Any = SimpleNamespace(folder=place, topology=new_topology(1))
     port = OwnerProxy(plan, 0)
     with socket.socket(socket.AF_UNIX) as door:
         door.bind(str(place / "owner-0"))
