@@ -51,27 +51,26 @@ class Damage:
 
 @final
 @attrs.frozen
-class BeanstalkdLog:
-    """The contents of a beanstalkd binlog."""
+class Source:
+    """The jobs to import, from a binlog or an export file."""
 
     jobs: dict[int, SavedJob]
-    """Jobs by ID, with Unix timestamps.
-
-    beanstalkd reuses the IDs of jobs that it fails to recover, which happens after a job of maximum size. In that case
-    the older job gets a new ID here.
-    """
-    highest: int
-    """The highest job ID recorded, including deleted jobs."""
-    damage: list[Damage]
+    """Jobs by ID, with Unix timestamps."""
+    next_id: int
+    """The first unused job ID."""
+    damage: list[Damage] = attrs.field(factory=list)
     """Unreadable regions. If there are any, jobs may be missing and deleted jobs may reappear."""
 
 
-def read_beanstalkd(files: FileLayer, directory: Path) -> BeanstalkdLog:
+def read_beanstalkd(files: FileLayer, directory: Path) -> Source:
     """Read the jobs of a stopped beanstalkd, up to the first invalid record of each file. Blocking and read-only.
+
+    beanstalkd reuses the IDs of jobs that it fails to recover, which happens after a job of maximum size. In that case
+    the older job gets a new ID here.
 
     Raises `TubesError` if there is no binlog or its format is unsupported, and `OSError`.
     """
-    found = BeanstalkdLog({}, 0, [])
+    damage: list[Damage] = []
     numbers = sorted(int(match[1]) for match in map(_NAME.fullmatch, files.names(directory)) if match)
     if not numbers:
         raise import_refused(directory, "the directory contains no beanstalkd binlog.N files")
@@ -80,22 +79,22 @@ def read_beanstalkd(files: FileLayer, directory: Path) -> BeanstalkdLog:
         missing = range(previous + 1, number)
         if number - previous > _MAX_MISSING_FILES:
             raise import_refused(directory, f"binlog.{previous} and binlog.{number} are not parts of one log")
-        found.damage.extend(Damage(directory / f"binlog.{gap}", 0, "the file is missing") for gap in missing)
+        damage.extend(Damage(directory / f"binlog.{gap}", 0, "the file is missing") for gap in missing)
         path = directory / f"binlog.{number}"
         with files.open(path) as file:
             data = file.read(_LENGTH.size, 0)
             version = _LENGTH.unpack(data)[0] if len(data) == _LENGTH.size else 0
-            if version not in (0, FORMAT):  # 0: beanstalkd was killed while creating the file
+            if not version:  # beanstalkd was killed while creating the file
+                continue
+            if version != FORMAT:
                 raise import_refused(path, f"unsupported binlog format {version}; expected {FORMAT}")
-            if version:
-                data = file.read(file.status().size, 0)
+            data = file.read(file.status().size, 0)
         try:
-            if version:
-                reader.read(data)
+            reader.read(data)
         except _InvalidRecord as broken:
-            found.damage.append(Damage(path, reader.offset, str(broken)))
+            damage.append(Damage(path, reader.offset, str(broken)))
     reader.renumber()
-    return attrs.evolve(found, jobs=reader.jobs, highest=reader.highest)
+    return Source(reader.jobs, reader.highest + 1, damage)
 
 
 class _InvalidRecord(Exception):
@@ -120,10 +119,7 @@ class _BinlogReader:
     def read(self, data: bytes) -> None:
         """Apply the records of one file."""
         self.offset = _LENGTH.size
-        while True:
-            end = self._take(data, self.offset)
-            if end is None:
-                return
+        while (end := self._take(data, self.offset)) is not None:
             self.offset = end
 
     def _take(self, data: bytes, at: int) -> int | None:

@@ -7,6 +7,7 @@ Each record's checksum is seeded with its file's salt, so a byte-by-byte scan ca
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final, final
 
 import attrs
@@ -93,28 +94,21 @@ def check_directory(files: FileLayer, path: Path) -> DirectoryReport:
     problem: str | None = None
     topology: Topology | None = None
     try:
-        if inspect_directory(files, path) is None:
+        if (topology := inspect_directory(files, path)) is None:
             raise DirectoryRefused(path, "it is empty")
-        topology = read_topology(files, path)
     except (DirectoryRefused, DirectoryOfBeanstalkd, DirectoryFailed):
         raise
     except TubesError as error:
         problem = str(error)
     with lock_for_reading(files, path):
         if topology is None:
-            topology = _try_topology(files, path)
+            with suppress(TubesError, OSError):  # the problem may be in another file
+                topology = read_topology(files, path)
         slots = [_check_slot(files, path, slot, topology) for slot in _slots(files, path)]
         next_id = _next_id(files, path, topology, slots)
     if problem is None:
         problem = next((slot.problem for slot in slots if slot.problem is not None), None)
     return DirectoryReport(path, problem, topology, next_id, slots)
-
-
-def _try_topology(files: FileLayer, path: Path) -> Topology | None:
-    try:
-        return read_topology(files, path)
-    except (TubesError, OSError):
-        return None
 
 
 def _slots(files: FileLayer, path: Path) -> list[int]:
@@ -157,10 +151,8 @@ def _next_id(files: FileLayer, path: Path, topology: Topology | None, slots: lis
     highest = max((slot.highest for slot in slots), default=0)
     mark = FIRST_ID
     if topology is not None:
-        try:
+        with suppress(TubesError, OSError):  # already reported by `inspect_directory`
             mark = read_ids(files, path / IDS, topology)
-        except (TubesError, OSError):
-            pass  # already reported by `inspect_directory`
     return max(mark, highest + 1)
 
 

@@ -12,6 +12,7 @@ from contextlib import closing
 from typing import TYPE_CHECKING, Annotated, Final, TypeAlias
 
 import msgspec
+from msgspec.structs import asdict
 
 from actors.tubes._errors import import_refused
 from actors.tubes._job_store._saved_job import SavedJob, SavedState
@@ -59,24 +60,9 @@ def encode_export(jobs: Collection[SavedJob], next_id: int) -> Iterator[bytes]:
     encode = msgspec.json.Encoder().encode
     piece = bytearray(encode(_ExportHeader(EXPORT_FORMAT, len(jobs), next_id)) + b"\n")
     for job in jobs:
-        piece += encode(
-            _ExportedJob(
-                job.id,
-                tube=job.tube.decode("ascii"),
-                priority=job.priority,
-                delay=job.delay,
-                ttr=job.ttr,
-                created=job.created,
-                body=job.body,
-                state=job.state,
-                due=job.due,
-                reserves=job.reserves,
-                timeouts=job.timeouts,
-                releases=job.releases,
-                buries=job.buries,
-                kicks=job.kicks,
-            )
-        )
+        fields = asdict(job) | {"tube": job.tube.decode("ascii")}
+        del fields["file"]  # an import writes new segments
+        piece += encode(_ExportedJob(**fields))
         piece += b"\n"
         if len(piece) >= CHUNK_SIZE:
             yield bytes(piece)
@@ -125,22 +111,7 @@ def _decode_jobs(file: Path, lines: LineReader, head: _ExportHeader) -> tuple[di
             raise import_refused(file, f"line {number} has duplicate job ID {line.id}")
         if line.id >= 2**64 - 1:
             raise import_refused(file, f"line {number} has out-of-range job ID {line.id}")
-        jobs[line.id] = SavedJob(
-            line.id,
-            tube,
-            line.priority,
-            line.delay,
-            ttr=line.ttr,
-            body=line.body,
-            created=line.created,
-            state=line.state,
-            due=line.due,
-            reserves=line.reserves,
-            timeouts=line.timeouts,
-            releases=line.releases,
-            buries=line.buries,
-            kicks=line.kicks,
-        )
+        jobs[line.id] = SavedJob(**asdict(line) | {"tube": tube})
     if len(jobs) != head.jobs:
         raise import_refused(
             file,

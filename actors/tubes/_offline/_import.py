@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import io
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-import attrs
 import trio
 
 from actors.tubes._datadir._directory import open_directory, slot_path
@@ -15,26 +13,22 @@ from actors.tubes._job_store._saved_job import restored
 from actors.tubes._job_store._tube import Tube
 from actors.tubes._wal._open import open_log
 from actors.tubes._wal._settings import LogLabel, LogSettings
-from lifecycle import leaves
+from lifecycle import LocalFiles, leaves
 from lifecycle._files._persist import ensure_directory
 
-from ._binlog import read_beanstalkd
+from ._binlog import Source, read_beanstalkd
 from ._export import decode_export
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Callable
     from pathlib import Path
     from typing import TypeVar, TypeVarTuple
-
-    from _typeshed import WriteableBuffer
 
     from actors.tubes._datadir._topology import Topology
     from actors.tubes._job_store._job import Job
     from actors.tubes._job_store._saved_job import SavedJob
     from actors.tubes._wal._log import SlotLog
-    from lifecycle import FileLayer, OpenFile
-
-    from ._binlog import Damage
+    from lifecycle import FileLayer
 
     T = TypeVar("T")
     Ts = TypeVarTuple("Ts")
@@ -44,52 +38,22 @@ CLOSE_TIMEOUT: Final = 10.0
 """Timeout in seconds for closing a failed log."""
 
 
-@attrs.frozen
-class Source:
-    """The jobs to import."""
-
-    jobs: Mapping[int, SavedJob]
-    """Jobs by ID, with Unix timestamps."""
-    next_id: int
-    """The first unused job ID."""
-    damage: tuple[Damage, ...] = ()
-    """Unreadable regions of the source."""
-
-
-class _FileStream(io.RawIOBase):
-    """Sequential reads of a file."""
-
-    def __init__(self, file: OpenFile) -> None:
-        self._file = file
-        self._offset = 0
-
-    def readable(self) -> bool:
-        return True
-
-    def readinto(self, buffer: WriteableBuffer) -> int:
-        view = memoryview(buffer)
-        data = self._file.read(len(view), self._offset)
-        view[: len(data)] = data
-        self._offset += len(data)
-        return len(data)
-
-
-def read_source(files: FileLayer, path: Path) -> Source:
+def read_source(path: Path) -> Source:
     """Read an export file or the directory of a stopped beanstalkd. Blocking and read-only.
 
     Raises `TubesError`, or `DirectoryFailed` on an I/O error.
     """
+    files = LocalFiles()
     try:
         status = files.status(files.resolve(path))
         if status is None:
             raise import_refused(path, "no such file or directory")
         if status.kind == "directory":
-            found = read_beanstalkd(files, path)
-            return Source(found.jobs, found.highest + 1, tuple(found.damage))
+            return read_beanstalkd(files, path)
         if status.kind != "file":
             raise import_refused(path, "it is not a regular file or a directory")
-        with files.open(path) as file:
-            return Source(*decode_export(path, io.BufferedReader(_FileStream(file))))
+        with path.open("rb") as file:
+            return Source(*decode_export(path, file))
     except OSError as error:
         raise DirectoryFailed(path) from error
 

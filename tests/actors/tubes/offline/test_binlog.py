@@ -75,7 +75,7 @@ async def test_all_jobs_of_a_real_binlog_are_read(tmp_path: Path) -> None:
         (8, b"other", 0, 0, 60, b"held", "ready"),
         (9, b"emails", 2**32 - 1, 0, 2**32 - 1, b"x" * 65535, "ready"),
     ]
-    assert (found.highest, found.damage) == (9, [])
+    assert (found.next_id, found.damage) == (10, [])
     assert [job.id for job in in_order(found.jobs.values()) if job.state == "buried"] == [5, 4]
     assert before - 1 < found.jobs[1].created < after + 1
     assert before + 499 < found.jobs[7].due < after + 501
@@ -167,7 +167,7 @@ def test_rewritten_job_keeps_its_burial_order(tmp_path: Path) -> None:
     write(tmp_path, 2, record(1, state=3, buries=1), record(3, None, state=4))
     found = read_beanstalkd(FILES, tmp_path)
     assert [job.id for job in in_order(found.jobs.values())] == [1, 2]
-    assert found.highest == 3
+    assert found.next_id == 4
 
 
 def test_another_format_is_refused(tmp_path: Path) -> None:

@@ -15,9 +15,10 @@ from actors.tubes import DirectoryOfBeanstalkd, DirectoryRefused, TubesError
 from actors.tubes._datadir._directory import open_directory
 from actors.tubes._errors import ImportStopped
 from actors.tubes._job_store._saved_job import SavedJob
+from actors.tubes._offline._binlog import Source
 from actors.tubes._offline._check import check_directory, salvage
 from actors.tubes._offline._export import decode_export, encode_export
-from actors.tubes._offline._import import Source, import_jobs, read_source
+from actors.tubes._offline._import import import_jobs, read_source
 from actors.tubes._wal._records import DELETE, DELETE_SIZE, HEADER_SIZE, pack_delete
 from actors.tubes._wal._settings import LogSettings
 from lifecycle import LocalFiles
@@ -99,7 +100,7 @@ def test_import_preserves_jobs_and_the_id_sequence(imported: Path) -> None:
 def test_export_round_trip(imported: Path, tmp_path: Path) -> None:
     jobs = found_in(imported)
     (tmp_path / "jobs").write_bytes(b"".join(encode_export(jobs.values(), 99)))
-    source = read_source(FILES, tmp_path / "jobs")
+    source = read_source(tmp_path / "jobs")
     assert without_file(dict(source.jobs)) == without_file(jobs)
     assert source.next_id == 301
     (tmp_path / "other").mkdir()
