@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-__all__ = ["Struct", "field", "replace"]
+__all__ = ["Struct", "asdict", "field", "replace"]
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -15,6 +15,10 @@ if TYPE_CHECKING:
 
     def field(*, default_factory: Callable[[], T]) -> T:
         """Declare a field whose default is created for each instance."""
+        ...
+
+    def asdict(struct: object, /) -> dict[str, Any]:
+        """Return the fields by name, without copying their values."""
         ...
 
     def replace(struct: S, /, **changes: Any) -> S:
@@ -40,4 +44,4 @@ if TYPE_CHECKING:
         def __init__(self, *args: Any, **kwargs: Any) -> None: ...
 else:
     from msgspec import Struct, field
-    from msgspec.structs import replace
+    from msgspec.structs import asdict, replace

@@ -10,7 +10,6 @@ from lifecycle import LocalFiles
 
 if TYPE_CHECKING:
     from pathlib import Path
-    from types import TracebackType
     from typing import Self
 
     from lifecycle import FileData, FileLayer, FileStatus, OpenFile
@@ -183,7 +182,5 @@ class _FencedFile:
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, kind: object, error: object, trace: object) -> None:
         self.close()

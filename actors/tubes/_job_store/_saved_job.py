@@ -5,7 +5,7 @@ from __future__ import annotations
 from operator import attrgetter
 from typing import TYPE_CHECKING, Literal
 
-from lifecycle._util._struct import Struct
+from lifecycle._util._struct import Struct, asdict
 
 from ._job import Job
 
@@ -42,23 +42,9 @@ class SavedJob(Struct, frozen=True, gc=False):
 def save(job: Job) -> SavedJob:
     """Take a snapshot of a job."""
     state: SavedState = job.state if job.state in ("delayed", "buried") else "ready"
-    return SavedJob(
-        job.id,
-        tube=job.tube.name,
-        priority=job.priority,
-        delay=job.delay,
-        ttr=job.ttr,
-        body=job.body,
-        created=job.created,
-        state=state,
-        due=job.due,
-        reserves=job.reserves,
-        timeouts=job.timeouts,
-        releases=job.releases,
-        buries=job.buries,
-        kicks=job.kicks,
-        file=job.file,
-    )
+    fields = asdict(job)
+    fields.update(tube=job.tube.name, state=state)
+    return SavedJob(**fields)
 
 
 def restored(kept: SavedJob, tube: Tube) -> Job:

@@ -12,11 +12,11 @@ from contextlib import closing
 from typing import TYPE_CHECKING, Annotated, Final, TypeAlias
 
 import msgspec
-from msgspec.structs import asdict
 
 from actors.tubes._errors import import_refused
 from actors.tubes._job_store._saved_job import SavedJob, SavedState
 from lifecycle._util._json_lines import HEADER_BYTES, LineReader, LineRefused
+from lifecycle._util._struct import asdict
 from lifecycle._util._text import printable
 from transport._beanstalk import is_tube_name
 
@@ -60,7 +60,8 @@ def encode_export(jobs: Collection[SavedJob], next_id: int) -> Iterator[bytes]:
     encode = msgspec.json.Encoder().encode
     piece = bytearray(encode(_ExportHeader(EXPORT_FORMAT, len(jobs), next_id)) + b"\n")
     for job in jobs:
-        fields = asdict(job) | {"tube": job.tube.decode("ascii")}
+        fields = asdict(job)
+        fields["tube"] = job.tube.decode("ascii")
         del fields["file"]  # an import writes new segments
         piece += encode(_ExportedJob(**fields))
         piece += b"\n"
@@ -111,7 +112,9 @@ def _decode_jobs(file: Path, lines: LineReader, head: _ExportHeader) -> tuple[di
             raise import_refused(file, f"line {number} has duplicate job ID {line.id}")
         if line.id >= 2**64 - 1:
             raise import_refused(file, f"line {number} has out-of-range job ID {line.id}")
-        jobs[line.id] = SavedJob(**asdict(line) | {"tube": tube})
+        fields = asdict(line)
+        fields["tube"] = tube
+        jobs[line.id] = SavedJob(**fields)
     if len(jobs) != head.jobs:
         raise import_refused(
             file,

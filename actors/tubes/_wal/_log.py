@@ -45,7 +45,6 @@ from ._blocking import run_to_completion
 from ._buffer import WalBuffer
 from ._files import sync_file, write_chunks
 from ._segments import Compactor, SegmentManager
-from ._settings import MIN_FILE_SIZE
 from ._stalls import DiskStalls
 
 if TYPE_CHECKING:
@@ -124,8 +123,7 @@ class SlotLog(WalBuffer):
         self._sync = settings.sync
         self._may_write_directly = settings.may_block and settings.sync != "always"
         self._stalls = DiskStalls()
-        file_size = max(settings.file_size, MIN_FILE_SIZE)
-        self._segments = SegmentManager(self, log_dir, file_size, found.last.number if found.last else 0)
+        self._segments = SegmentManager(self, log_dir, settings.file_size, found.last.number if found.last else 0)
         self._run_blocking: RunBlocking | None = None
         self._scope = trio.CancelScope()
         self._failure: LogFailed | None = None

@@ -40,7 +40,6 @@ from ._log import SlotLog
 from ._reader import CHUNK_SIZE
 from ._records import LogHeader
 from ._replay import Replay, read_log
-from ._settings import MIN_FILE_SIZE
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -82,7 +81,7 @@ def open_log(
         try:
             _prepare_for_append(log_dir, found)
             if found.last is None:
-                first = log_dir.create_segment(1, max(settings.file_size, MIN_FILE_SIZE))
+                first = log_dir.create_segment(1, settings.file_size)
                 if first is not None:
                     found.ahead.append(first)
         except BaseException:

@@ -9,6 +9,7 @@ import attrs
 
 from actors.tubes._errors import LogDamaged, TubesError, foreign_log
 from actors.tubes._job_store._saved_job import SavedJob
+from lifecycle._util._struct import replace
 
 from ._files import LogFile
 from ._reader import CHUNK_SIZE, SegmentReader, open_header
@@ -117,14 +118,10 @@ class Replay:
         number, priority, delay, state, due, reserves, timeouts, releases, buries, kicks = unpack_change(data, at)
         job = self.jobs.get(number)
         if job is not None:  # otherwise it is deleted or rewritten in full later
-            self.jobs[number] = SavedJob(
-                id=number,
-                tube=job.tube,
+            self.jobs[number] = replace(
+                job,
                 priority=_intern(priority),
                 delay=_intern(delay),
-                ttr=job.ttr,
-                body=job.body,
-                created=job.created,
                 state=STATES[state],
                 due=due - self._offset if state == 1 else due if state == 2 else 0.0,
                 reserves=reserves,
@@ -132,7 +129,6 @@ class Replay:
                 releases=releases,
                 buries=buries,
                 kicks=kicks,
-                file=job.file,
             )
 
 

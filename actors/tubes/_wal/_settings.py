@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-from typing import Final, Literal, TypeAlias
+from typing import Literal, TypeAlias
 
 import attrs
 
 SyncPolicy: TypeAlias = "Literal['always', 'never'] | float"
 """The fsync policy: before every reply, never, or within this many seconds of a write."""
-
-MIN_FILE_SIZE: Final = 4096
-"""The minimum segment size in bytes, regardless of the settings."""
 
 
 @attrs.frozen
