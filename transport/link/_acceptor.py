@@ -32,6 +32,11 @@ if TYPE_CHECKING:
 TLS_TIMEOUT: Final = 5.0
 """Seconds for the TLS handshake."""
 
+MAX_PENDING: Final = 200
+"""The maximum number of connections that have not authenticated yet."""
+MAX_PENDING_PER_ADDRESS: Final = 16
+"""The maximum from one IP address. It does not apply to Unix sockets."""
+
 _log = get_logger("tenure.transport")
 
 _ROUTINE: Final = ("connect", "late", "garbled", "member", "linked")
@@ -42,48 +47,33 @@ _ROUTINE: Final = ("connect", "late", "garbled", "member", "linked")
 class Acceptor:
     """A listener that turns incoming connections into links.
 
-    `LinkSettings` limits the time and bytes available to an unauthenticated client. Connections beyond the limits below
+    `LinkSettings` limits the time and bytes available to an unauthenticated client. Connections beyond `MAX_PENDING`
     are closed immediately, with a warning.
 
     Args:
         tls: A server context. Required on a non-loopback address unless `insecure` is set.
-        connections: The maximum number of connections that have not authenticated yet.
-        per_address: The maximum from one IP address. Ignored for Unix sockets.
 
     Raises `InsecureRefused` if required encryption or authentication is missing.
     """
 
     def __init__(
-        self,
-        links: Links,
-        address: Address,
-        *,
-        tls: ssl.SSLContext | None = None,
-        insecure: bool = False,
-        connections: int = 200,
-        per_address: int = 16,
+        self, links: Links, address: Address, *, tls: ssl.SSLContext | None = None, insecure: bool = False
     ) -> None:
         check_protection(address, links.me, tls, listens=True, insecure=insecure)
         self.address = address
         """The listening address. Once running, it has the port that was actually bound."""
         self.refused: Counter[str] = Counter()
         """Counts of rejected connections by error code. `full` means a connection limit was reached."""
+        self.connections = 0
+        """The number of open connections."""
         self._links = links
         self._tls = None if isinstance(address, UnixAddress) else tls
-        self._connections = connections
-        self._per_address = per_address
-        self._open: Counter[str] = Counter()
         self._handshakes: dict[trio.abc.Stream, tuple[str, Link | None]] = {}
         """The source and link of each connection that had not authenticated at the last check."""
         self._warnings = RateLimitedLog(_log)
 
     def __repr__(self) -> str:
         return f"<Acceptor at {self.address}, {self.connections} connections>"
-
-    @property
-    def connections(self) -> int:
-        """The number of open connections."""
-        return self._open.total()
 
     async def run(self, *, task_status: trio.TaskStatus[Address] = trio.TASK_STATUS_IGNORED) -> None:
         """Accept connections until cancelled, which aborts their links.
@@ -136,7 +126,7 @@ class Acceptor:
                 self._warnings.warning("full", text, source)
                 stream.socket.close()
             else:
-                self._open[source] += 1
+                self.connections += 1
                 self._handshakes[stream] = source, None
                 nursery.start_soon(self._serve, stream, source)
 
@@ -144,9 +134,8 @@ class Acceptor:
         pending = {key: each for key, each in self._handshakes.items() if each[1] is None or each[1].peer is None}
         self._handshakes = pending
         from_source = sum(other == source for other, _ in pending.values())
-        return len(pending) >= self._connections or (
-            from_source >= self._per_address and isinstance(self.address, TcpAddress)
-        )
+        is_source_full = from_source >= MAX_PENDING_PER_ADDRESS and isinstance(self.address, TcpAddress)
+        return len(pending) >= MAX_PENDING or is_source_full
 
     def _source(self, stream: trio.SocketStream) -> str:
         if isinstance(self.address, UnixAddress):
@@ -170,9 +159,7 @@ class Acceptor:
             _log.exception("Unexpected error on a connection from %s", source)
         finally:
             self._handshakes.pop(stream, None)
-            self._open[source] -= 1
-            if not self._open[source]:
-                del self._open[source]
+            self.connections -= 1
 
     def _log_refusal(self, error: HandshakeFailed) -> None:
         cause = error.__cause__

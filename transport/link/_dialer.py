@@ -148,7 +148,8 @@ class Dialer:
         )
 
     async def _run_link(self, link: Link) -> float:
-        """Run the link and return its uptime in seconds. If another link replaced it, wait for that to close too."""
+        """Run the link and return the seconds that it ran. If another link replaced it, wait for that to close too."""
+        began = trio.current_time()
         try:
             await self._links.carry(link)
         except HandshakeFailed as duplicate:
@@ -158,13 +159,14 @@ class Dialer:
             if link.claimed is not None:
                 await self._links.gone(link.claimed)
             return 0.0
+        held = trio.current_time() - began
         self.failure = None
         self._logged.clear()
         lost, peer = link.lost, link.peer
         _log.info("%s", lost)
         if lost is not None and peer is not None and lost.why is Why.REPLACED:
             await self._links.gone(peer.node)
-        return link.held
+        return held
 
     def _log_failure(self, failure: HandshakeFailed) -> None:
         """Log each kind of failure once between two links."""

@@ -152,7 +152,7 @@ class Handshake:
         if not hmac.compare_digest(proof.mac, self._mac(not self._dials)):
             raise HandshakeFailed(self._address, "token authentication failed", "token")
         version = min(self._me.versions[1], hello.versions[1])
-        peer = Peer(hello.node, hello.incarnation, version, hello.window, self._dials, self._address, self._names or ())
+        peer = Peer(hello.node, hello.incarnation, version, hello.window, self._dials, self._address)
         if self._admit is not None:
             self._admit(peer)
         self.peer = peer

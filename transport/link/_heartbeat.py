@@ -22,13 +22,13 @@ class FailureDetector:
     input is read before the next poll.
     """
 
-    __slots__ = ("_checked", "_dead", "_due", "_heard", "_silence", "_step", "_suspect")
+    __slots__ = ("_checked", "_dead", "_due", "_heard", "_step", "silence")
 
-    def __init__(self, now: float, *, step: float, suspect: float, dead: float) -> None:
+    def __init__(self, now: float, *, step: float, dead: float) -> None:
         self._step = step
-        self._suspect = suspect
         self._dead = dead
-        self._silence = 0.0
+        self.silence = 0.0
+        """Seconds of silence as of the last poll."""
         self._checked = now
         self._heard = now
         self._due = now + step
@@ -36,30 +36,21 @@ class FailureDetector:
     def heard(self, now: float) -> None:
         """Record that data arrived."""
         self._heard = now
-        self._silence = 0.0
+        self.silence = 0.0
 
     def poll(self, now: float) -> float:
         """Account for the time since the last poll, and return the seconds until the next."""
         if now <= self._due + PAUSE_THRESHOLD:
-            self._silence += now - max(self._checked, self._heard)
+            self.silence += now - max(self._checked, self._heard)
         self._checked = now
-        wait = min(self._step, max(0.0, self._dead - self._silence))
+        wait = min(self._step, max(0.0, self._dead - self.silence))
         self._due = now + wait
         return wait
 
     @property
-    def silence(self) -> float:
-        """Seconds of silence as of the last poll."""
-        return self._silence
-
-    @property
-    def suspect(self) -> bool:
-        return self._silence >= self._suspect
-
-    @property
     def dead(self) -> bool:
         # Rounding can leave a remainder too small to advance a virtual clock, which would be polled forever.
-        return self._silence >= self._dead - 1e-9
+        return self.silence >= self._dead - 1e-9
 
 
 @final

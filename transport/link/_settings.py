@@ -89,19 +89,13 @@ class Peer:
     address: str = ""
     """The remote address, for display."""
 
-    names: tuple[str, ...] = ()
-    """The DNS names in its certificate; empty without mutual TLS."""
 
-
-@attrs.frozen
+@attrs.frozen(kw_only=True)
 class LinkSettings:
     """Timeouts and size limits of a link. Raises `LinkSettingsInvalid`, listing every invalid field."""
 
     beat: float = attrs.field(default=1.0, converter=to_seconds)
     """Seconds between heartbeats."""
-
-    suspect: float = attrs.field(default=3.0, converter=to_seconds)
-    """Seconds of silence after which `Link.suspect` is true."""
 
     dead: float = attrs.field(default=5.0, converter=to_seconds)
     """Seconds of silence after which the link is aborted."""
@@ -143,12 +137,12 @@ class LinkSettings:
             raise LinkSettingsInvalid(mistakes)
 
     def _validate(self) -> Iterator[str]:
-        for field in ("beat", "suspect", "dead", "handshake", "close"):
+        for field in ("beat", "dead", "handshake", "close"):
             value: float = getattr(self, field)
             if not (is_finite(value) and value > 0):
                 yield f"{field} must be a number of seconds above 0"
-        if all(map(is_finite, (self.beat, self.suspect, self.dead))) and not self.beat < self.suspect <= self.dead:
-            yield "heartbeat settings must satisfy beat < suspect <= dead"
+        if is_finite(self.beat) and is_finite(self.dead) and self.beat >= self.dead:
+            yield "heartbeat settings must satisfy beat < dead"
         for field, minimum, maximum in (
             ("handshake_bytes", 1024, 1 << 20), ("control_queue", 1, 1 << 31), ("control_frame", 1, 1 << 20),
             ("bulk_queue", 1, 1 << 31), ("bulk_frame", 1, MAX_BULK_FRAME), ("window", 4096, 1 << 30),

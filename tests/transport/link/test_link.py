@@ -113,7 +113,7 @@ async def test_frame_bursts_are_batched(autojump_clock: trio.testing.MockClock, 
         assert acceptor.link.messages - before == messages
 
 
-async def test_silence_makes_a_link_suspect_and_any_byte_ends_the_suspicion(
+async def test_any_byte_counts_as_a_heartbeat(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     ours, theirs = trio.testing.memory_stream_pair()
@@ -123,11 +123,8 @@ async def test_silence_makes_a_link_suspect_and_any_byte_ends_the_suspicion(
         nursery.start_soon(raw.greet)
         await nursery.start(link.run)
         await trio.sleep(3.5)
-        assert link.suspect
         await theirs.send_all(b"\x82")  # the beginning of a frame
-        await trio.sleep(1.5)
-        assert not link.suspect
-        await trio.sleep(3)
+        await trio.sleep(4.5)
         assert link.is_up
         nursery.cancel_scope.cancel()
     assert link.lost is not None
@@ -242,7 +239,7 @@ async def test_queue_time_counts_against_frame_deadline(
         expired.append((link, frame))
         link.post(b"sorry")  # must wake the idle writer
 
-    rare = LinkSettings(beat=100, suspect=200, dead=300)  # no heartbeat wakes the writer
+    rare = LinkSettings(beat=100, dead=300)  # no heartbeat wakes the writer
     acceptor = LinkEnd(theirs, "b", dials=False, settings=rare)
     link = Link(ours, identity("a"), lambda *_: None, dials=True, settings=rare, expired=expire)
     now = trio.current_time()

@@ -23,18 +23,16 @@ from transport.link._settings import Identity, Peer
 
 
 def watchdog(now: float = 0.0) -> FailureDetector:
-    return FailureDetector(now, step=1, suspect=3, dead=5)
+    return FailureDetector(now, step=1, dead=5)
 
 
-def test_silence_makes_a_peer_suspect_then_dead() -> None:
-    dog, now, suspect = watchdog(), 0.0, list[float]()
+def test_silence_makes_a_peer_dead() -> None:
+    dog, now = watchdog(), 0.0
     while wait := dog.poll(now):
+        assert not dog.dead
         now += wait
-        if dog.suspect:
-            suspect.append(now)
     assert dog.dead
     assert now == 5
-    assert suspect == [4, 5]  # The polls at 3 and 4 seconds.
 
 
 def test_any_input_resets_failure_detector() -> None:
@@ -332,7 +330,7 @@ def test_link_settings_report_all_errors() -> None:
 def test_rounding_does_not_postpone_failure_detection() -> None:
     for start in range(1, 200):
         now = start / 7
-        detector = FailureDetector(now, step=0.3, suspect=2, dead=5)
+        detector = FailureDetector(now, step=0.3, dead=5)
         for _ in range(20):
             now += detector.poll(now)
         assert detector.dead

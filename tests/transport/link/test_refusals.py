@@ -178,7 +178,8 @@ async def test_node_reconnects_after_another_with_its_name_has_gone(caplog, leav
             if leaves == "gracefully":
                 await eventually(lambda: new.links.to("bank"))
                 dialer.stop()
-                new.links.close()
+                for link in new.links:
+                    link.close()
                 await new.links.gone("bank")
         await eventually(lambda: incarnation(bank, "web") == old.links.me.incarnation)
     assert bank.opened == [("web", False), ("web", True), ("web", True)]

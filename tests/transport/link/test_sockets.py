@@ -16,7 +16,7 @@ from transport.link._link import Link
 from transport.link._outbox import Lane
 
 # No heartbeat may wake the writer, because that would hide a missed wake-up.
-SETTINGS = LinkSettings(beat=600, suspect=1200, dead=2400, handshake=600, close=600)
+SETTINGS = LinkSettings(beat=600, dead=2400, handshake=600, close=600)
 
 
 @asynccontextmanager

@@ -53,7 +53,7 @@ async def test_saturated_peers_do_not_deadlock() -> None:
         assert link.peer is not None
         came[link.peer.node] += 1
 
-    settings = LinkSettings(beat=0.01, suspect=30, dead=30)
+    settings = LinkSettings(beat=0.01, dead=30)
     one = Link(ours, identity("a"), count, dials=True, settings=settings)
     other = Link(theirs, identity("b"), count, dials=False, settings=settings)
 

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 START = 60.0
 """The startup timeout in seconds, generous for loaded machines."""
 
-LINKS = {"beat": 0.3, "suspect": 1.0, "dead": 1.5}
+LINKS = {"beat": 0.3, "dead": 1.5}
 """Link settings for fast failure detection."""
 
 

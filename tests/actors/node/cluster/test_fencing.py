@@ -24,7 +24,7 @@ async def test_a_member_that_was_stopped_past_its_ttl_is_fenced_in_both_directio
         "store": etcd_default.url("fencing"),
         "ttl": TTL,
         "listen": ["tcp://127.0.0.1:0"],
-        "links": {"beat": 0.3, "suspect": 30, "dead": 60},
+        "links": {"beat": 0.3, "dead": 60},
     }
     async with peer("a", **settings) as a, peer("b", **settings) as b, peer("c", **settings) as c:
         for one, other in ((a, b), (b, a), (b, c), (c, a)):

@@ -81,7 +81,7 @@ async def test_network_fault_is_detected_once_and_only_by_the_affected_nodes() -
             assert {spoke.name: spoke.ends for spoke in spokes if spoke.ends} == {name: ["hub lost"] for name in lost}
 
 
-STRICT = {"patience": 0, "links": {"beat": 0.3, "suspect": 2, "dead": 4}}
+STRICT = {"patience": 0, "links": {"beat": 0.3, "dead": 4}}
 """Settings that declare a peer lost after four seconds of silence."""
 
 
@@ -97,7 +97,7 @@ async def pair(first: dict[str, Any], second: dict[str, Any]) -> AsyncGenerator[
 
 async def test_paused_node_keeps_its_peers() -> None:
     """The paused node has the shorter timeout, but must not count its own pause against its peers."""
-    patient = {"beat": 0.3, "suspect": 30, "dead": 60}
+    patient = {"beat": 0.3, "dead": 60}
     async with pair({"links": patient}, STRICT) as (a, b):
         b.signal(signal.SIGSTOP)
         await trio.sleep(6)
