@@ -706,13 +706,13 @@ class Cell(TaskRecord):
 
 def create_mailbox(spec: Mailbox, cell: Cell) -> MessageQueue:
     """Create an actor's message queue. Budget and tracing support are imported only when needed."""
-    system = cell.system
-    if system.tracer is not None:
-        from actors._model.mailbox._traced import create_traced_mailbox
+    is_traced = cell.system.tracer is not None
+    if spec.budget is not None:
+        from actors._model.mailbox._budgeted import BudgetedMessageQueue, TracedBudgetedMessageQueue
 
-        return create_traced_mailbox(spec, cell)
-    if spec.budget is None:
-        return MessageQueue(spec, cell, system.slice, system.control_types)
-    from actors._model.mailbox._budgeted import BudgetedMessageQueue
+        return (TracedBudgetedMessageQueue if is_traced else BudgetedMessageQueue)(spec, spec.budget, cell)
+    if is_traced:
+        from actors._model.mailbox._traced import TracedMessageQueue
 
-    return BudgetedMessageQueue(spec, spec.budget, cell, system.slice, system.control_types)
+        return TracedMessageQueue(spec, cell)
+    return MessageQueue(spec, cell)

@@ -7,60 +7,49 @@ it.
 
 from __future__ import annotations
 
-from threading import get_ident
 from typing import TYPE_CHECKING, Any, ClassVar, assert_never, final
 
 import trio
 
-from actors._errors import MailboxFull, WrongThread
-from actors._mailbox._settings import CoalescePolicy, DropStalePolicy
+from actors._errors import MailboxFull
 from lifecycle import BudgetClosed, BudgetExhausted, Permit
 from lifecycle._util._error_observers import report_caught
 from lifecycle._util._rate_limited_log import INTERVAL
 
-from ._envelopes import DORMANT, BudgetedEnvelope, TimerEnvelope, TracedEnvelope, mark_of
+from ._envelopes import BudgetedEnvelope, TimerEnvelope, TracedEnvelope, mark_of
 from ._overflow import displace, displace_oldest
 from ._queue import MessageQueue
 from ._traced import TracingMixin
 
 if TYPE_CHECKING:
     from collections.abc import Callable
-    from typing import Protocol
 
-    from actors._mailbox._settings import Mailbox, Policy
+    from actors._mailbox._settings import Mailbox, NamedPolicy
     from actors._model.core._cell import Cell
-    from actors._model.core._loop import TimeSlice
-    from actors._model.core._message import ControlTypes
     from lifecycle import Budget, BudgetRefusal
 
     from ._blocked_sends import BlockedSend
     from ._envelopes import MessageEnvelope
     from ._overflow import ArrivalTimes, CoalescingKeys
 
-    class BudgetWait(Protocol):
-        """A pending request for a budget permit."""
-
-        done: bool
-
-        def withdraw(self) -> None: ...
-
 
 class BudgetedMessageQueue(MessageQueue):
     """A message queue that holds a budget permit for each message."""
 
-    __slots__ = ("_admitting", "_budget", "_dropped_on_arrival", "_exhausted", "_first", "_size", "_waiter")
+    __slots__ = ("_admitting", "_budget", "_dropped_on_arrival", "_exhausted", "_first", "_size", "_withdraw_request")
 
     charged: ClassVar[bool] = True
+    has_fast_path: ClassVar[bool] = False
 
-    def __init__(self, spec: Mailbox, budget: Budget, cell: Cell, slice_: TimeSlice, is_control: ControlTypes) -> None:
-        super().__init__(spec, cell, slice_, is_control)
+    def __init__(self, spec: Mailbox, budget: Budget, cell: Cell) -> None:
+        super().__init__(spec, cell)
         self._budget: Budget = budget
         self._size: Callable[[Any], int] | None = spec.size
         self._first: BlockedSend | None = None
-        self._waiter: BudgetWait | None = None
-        """The permit request for `_first`, the oldest blocked send.
+        self._withdraw_request: Callable[[], None] | None = None
+        """Withdraws the permit request for `_first`, the oldest blocked send.
 
-        Exists only while the mailbox is below its limit.
+        That request exists only while the mailbox is below its limit.
         """
         self._admitting: bool = False
         self._exhausted: str = budget.path
@@ -70,37 +59,19 @@ class BudgetedMessageQueue(MessageQueue):
 
     # -- enqueuing
 
-    def offer(self, item: MessageEnvelope) -> bool:
-        if self.slice.thread != get_ident():
-            raise WrongThread(self.cell.path)
-        if (self.closed or self.is_filtered) and not self._accepts_during_stop(item):
-            return True
-        if (self.waiter is None or self.waiter is DORMANT) and not self.closed:
-            self.slice.backlogs[self] = None
-        message, _, _ = item
-        if self.is_control[type(message)]:
-            self._check_control_limit()
-            self.put_control(self._charge(item, control=True))
-            return True
-        self.open()
-        if self.abandoned_count and len(self.data) >= self.spec.limit:
-            self._reclaim()
-        # `Mailbox` has converted the policies of `lifecycle`. A `cast` would cost a call for each message.
-        policy: Policy = self.spec.policy  # type: ignore[assignment]  # pyright: ignore[reportAssignmentType]
-        if self.keys is not None:
-            self._coalesce(self.keys, item)
-        elif self.arrivals is not None:
-            self._put_timed(self.arrivals, item)
-        elif policy == "wait":
+    def _accept_control(self, item: MessageEnvelope) -> MessageEnvelope:
+        return self._charge(super()._accept_control(item), control=True)
+
+    def _apply_policy(self, policy: NamedPolicy, item: MessageEnvelope) -> bool:
+        if policy == "wait":
             return self._put_or_wait(item)
-        elif policy == "reject":
+        if policy == "reject":
             self._put(self._charge_within_limit(item))
         elif policy == "drop_newest":
             self._put_or_drop(item, oldest=False)
         elif policy == "drop_oldest":
             self._put_or_drop(item, oldest=True)
         else:
-            assert not isinstance(policy, CoalescePolicy | DropStalePolicy), "`open` has set `keys` or `arrivals`"
             assert_never(policy)
         return True
 
@@ -265,7 +236,7 @@ class BudgetedMessageQueue(MessageQueue):
         return parked
 
     def admit(self) -> None:
-        if self._admitting or self._waiter is not None:
+        if self._admitting or self._withdraw_request is not None:
             return
         self._admitting = True
         try:
@@ -282,13 +253,13 @@ class BudgetedMessageQueue(MessageQueue):
                 timers = self.cell.system.timers
                 waiter = self._budget.wait_(nbytes, self._granted, self._failed, timers.call_after)
                 if not waiter.done:
-                    self._waiter, self._first = waiter, parked
+                    self._withdraw_request, self._first = waiter.withdraw, parked
                     break
         finally:
             self._admitting = False
 
     def _granted(self, permit: Permit) -> None:
-        self._waiter = self._first = None
+        self._withdraw_request = self._first = None
         assert self.waiting
         parked = self.waiting.popleft()
         _, _, ask = parked.item
@@ -299,7 +270,7 @@ class BudgetedMessageQueue(MessageQueue):
         self.admit()
 
     def _failed(self, refusal: BudgetRefusal) -> None:
-        self._waiter = self._first = None
+        self._withdraw_request = self._first = None
         assert self.waiting
         parked = self.waiting.popleft()
         error = self._budget_error(refusal)
@@ -323,19 +294,9 @@ class BudgetedMessageQueue(MessageQueue):
             self.admit()
 
     def _withdraw(self) -> None:
-        waiter, self._waiter, self._first = self._waiter, None, None
-        if waiter is not None:
-            waiter.withdraw()
-
-    # -- opening and closing
-
-    def open(self) -> None:
-        super().open()
-        self.fast_path_limit = 0
-
-    def reopen(self) -> None:
-        super().reopen()
-        self.fast_path_limit = 0
+        withdraw, self._withdraw_request, self._first = self._withdraw_request, None, None
+        if withdraw is not None:
+            withdraw()
 
     def close(self) -> None:
         self._withdraw()

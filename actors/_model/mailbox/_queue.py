@@ -37,7 +37,7 @@ from __future__ import annotations
 
 from collections import deque
 from threading import get_ident
-from typing import TYPE_CHECKING, Any, ClassVar, assert_never
+from typing import TYPE_CHECKING, Any, ClassVar, assert_never, cast
 
 import trio
 from trio.lowlevel import Abort, current_task, wait_task_rescheduled
@@ -58,7 +58,7 @@ from ._overflow import ArrivalTimes, CoalescingKeys, displace, displace_oldest
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from actors._mailbox._settings import Mailbox, Policy
+    from actors._mailbox._settings import Mailbox, NamedPolicy
     from actors._model.core._cell import Cell
     from actors._model.core._loop import TimeSlice
     from actors._model.core._message import ControlTypes, DeadReason
@@ -85,6 +85,8 @@ class MessageQueue:
 
     charged: ClassVar[bool] = False
     """Whether this is a `BudgetedMessageQueue`."""
+    has_fast_path: ClassVar[bool] = True
+    """False if every message must go through `offer`."""
 
     __slots__ = (
         "abandoned_count",
@@ -115,12 +117,12 @@ class MessageQueue:
         "waiting",
     )
 
-    def __init__(self, spec: Mailbox, cell: Cell, slice_: TimeSlice, is_control: ControlTypes) -> None:
+    def __init__(self, spec: Mailbox, cell: Cell) -> None:
         self.spec: Mailbox = spec
         self.cell: Cell = cell
-        self.slice: TimeSlice = slice_
-        self.is_control: ControlTypes = is_control
-        self.data_types: set[type[object]] = is_control.data_types
+        self.slice: TimeSlice = cell.system.slice
+        self.is_control: ControlTypes = cell.system.control_types
+        self.data_types: set[type[object]] = self.is_control.data_types
         self.data: deque[MessageEnvelope] = _NO_ITEMS
         self.control: deque[MessageEnvelope] | IndexedQueue = _NO_ITEMS
         self.fast_path_limit: int = 0
@@ -256,33 +258,37 @@ class MessageQueue:
             self.slice.backlogs[self] = None
         message, _, _ = item
         if self.is_control[type(message)]:
-            self._check_control_limit()
-            self.put_control(item)
+            self.put_control(self._accept_control(item))
             return True
         if self.data is _NO_ITEMS:
             self.open()
         if self.abandoned_count and len(self.data) >= self.spec.limit:
             self._reclaim()
-        # `Mailbox` has converted the policies of `lifecycle`. A `cast` would cost a call for each message.
-        policy: Policy = self.spec.policy  # type: ignore[assignment]  # pyright: ignore[reportAssignmentType]
         if self.keys is not None:
             self._coalesce(self.keys, item)
         elif self.arrivals is not None:
             self._put_timed(self.arrivals, item)
-        elif len(self.data) < self.spec.limit:
+        elif len(self.data) < self.spec.limit and not self.charged:
             self.data.append(item)
             self.wake()
-        elif policy == "wait":
+        else:
+            # `open` has set `keys` or `arrivals` for the other policies. A `cast` would cost a call for each message.
+            policy: NamedPolicy = self.spec.policy  # type: ignore[assignment]  # pyright: ignore[reportAssignmentType]
+            return self._apply_policy(policy, item)
+        return True
+
+    def _apply_policy(self, policy: NamedPolicy, item: MessageEnvelope) -> bool:
+        """Continue `offer` if the mailbox is full, or has a budget that may be exhausted."""
+        if policy == "wait":
             return False
-        elif policy == "reject":
+        if policy == "reject":
             raise self.full()
-        elif policy == "drop_newest":
+        if policy == "drop_newest":
             displace(self, item, "displaced")
         elif policy == "drop_oldest":
             displace_oldest(self, "displaced")
             self.data.append(item)
         else:
-            assert not isinstance(policy, CoalescePolicy | DropStalePolicy), "`open` has set `keys` or `arrivals`"
             assert_never(policy)
         return True
 
@@ -313,18 +319,15 @@ class MessageQueue:
             self.open()
             return False
 
-    def _check_control_limit(self) -> None:
-        control, limit = self.control, self.spec.control_limit
-        if len(control) < limit:
-            return
-        for _ in range(len(control)):
-            item = control.popleft()
-            if is_abandoned(item):
-                self.cell.skip(item)
-            else:
-                control.append(item)
-        if len(control) >= limit:
-            raise MailboxFull(self.cell.path, limit, len(control))
+    def _accept_control(self, item: MessageEnvelope) -> MessageEnvelope:
+        """Return the envelope for the control queue, or raise `MailboxFull`."""
+        limit = self.spec.control_limit
+        if len(self.control) >= limit:
+            for abandoned in self._pop_control(is_abandoned):
+                self.cell.skip(abandoned)
+            if len(self.control) >= limit:
+                raise MailboxFull(self.cell.path, limit, len(self.control))
+        return item
 
     def free(self) -> int:
         """Return the free space in the data queue, after removing stale and abandoned messages."""
@@ -393,7 +396,7 @@ class MessageQueue:
             self.keys = CoalescingKeys(self, self.spec.policy)
         elif isinstance(self.spec.policy, DropStalePolicy):
             self.arrivals = ArrivalTimes(self, self.spec.policy)
-        elif not self.closed and not self.is_filtered:
+        elif self.has_fast_path and not self.closed and not self.is_filtered:
             self.fast_path_limit = self.spec.limit
 
     def release(self) -> None:
@@ -511,16 +514,20 @@ class MessageQueue:
     def pop_notices(self, about: Cell | None = None) -> list[SystemEnvelope]:
         """Remove and return the queued termination notices for `about`, or all of them if it is None."""
         self.cell.note_lower_load()
-        if about is not None and self.control:
+        if not self.control:
+            return []
+        if about is not None:
             return self._indexed_control().pop_notices(about)
-        notices: list[SystemEnvelope] = []
+        notices = self._pop_control(lambda item: isinstance(item, SystemEnvelope) and item.about is not None)
+        return cast("list[SystemEnvelope]", notices)
+
+    def _pop_control(self, matches: Callable[[MessageEnvelope], bool]) -> list[MessageEnvelope]:
+        """Remove and return these messages of the control queue. The others keep their order."""
+        removed: list[MessageEnvelope] = []
         for _ in range(len(self.control)):
             item = self.control.popleft()
-            if isinstance(item, SystemEnvelope) and item.about is not None:
-                notices.append(item)
-            else:
-                self.control.append(item)
-        return notices
+            (removed if matches(item) else self.control).append(item)
+        return removed
 
     def remove_own_ticks(self) -> None:
         """Remove the queued messages of this actor's own timers."""
@@ -531,11 +538,8 @@ class MessageQueue:
     ) -> None:
         """Remove these messages from both queues, and pass each to `release`."""
         self._remove(matches, release)
-        for item in [self.control.popleft() for _ in range(len(self.control))]:
-            if matches(item):
-                release(item)
-            else:
-                self.control.append(item)
+        for item in self._pop_control(matches):
+            release(item)
         self.cell.note_lower_load()
 
     def remove_periodic_ticks(self) -> None:
@@ -738,7 +742,8 @@ class MessageQueue:
     def reopen(self) -> None:
         """Accept messages again."""
         self.closed = False
-        if self.data is not _NO_ITEMS and self.keys is None and self.arrivals is None and not self.is_filtered:
+        needs_offer = not self.has_fast_path or self.is_filtered or self.keys is not None or self.arrivals is not None
+        if self.data is not _NO_ITEMS and not needs_offer:
             self.fast_path_limit = self.spec.limit
 
     def flush(self, reason: DeadReason) -> None:

@@ -5,7 +5,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, final
+from typing import TYPE_CHECKING, ClassVar, final
 
 from actors._model.telemetry._tracing import TracedMessage
 
@@ -13,7 +13,6 @@ from ._envelopes import MarkedEnvelope, TracedEnvelope
 from ._queue import MessageQueue
 
 if TYPE_CHECKING:
-    from actors._mailbox._settings import Mailbox
     from actors._model.core._cell import Cell
 
     from ._envelopes import MessageEnvelope
@@ -28,19 +27,13 @@ class TracingMixin(_Base):
 
     __slots__ = ()
 
+    has_fast_path: ClassVar[bool] = False
+
     def offer(self, item: MessageEnvelope) -> bool:
         return super().offer(with_trace(self.cell, item))
 
     async def send(self, item: MessageEnvelope) -> None:
         await super().send(with_trace(self.cell, item))  # capture the sender's context before it blocks
-
-    def open(self) -> None:
-        super().open()
-        self.fast_path_limit = 0
-
-    def reopen(self) -> None:
-        super().reopen()
-        self.fast_path_limit = 0
 
 
 def with_trace(cell: Cell, item: MessageEnvelope) -> MessageEnvelope:
@@ -64,13 +57,3 @@ class TracedMessageQueue(TracingMixin, MessageQueue):
     """A traced message queue without a budget."""
 
     __slots__ = ()
-
-
-def create_traced_mailbox(spec: Mailbox, cell: Cell) -> MessageQueue:
-    """Create the message queue of an actor in a system with a tracer."""
-    system = cell.system
-    if spec.budget is None:
-        return TracedMessageQueue(spec, cell, system.slice, system.control_types)
-    from ._budgeted import TracedBudgetedMessageQueue
-
-    return TracedBudgetedMessageQueue(spec, spec.budget, cell, system.slice, system.control_types)

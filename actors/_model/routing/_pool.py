@@ -285,7 +285,7 @@ class _PoolQueue(MessageQueue):
     __slots__ = ("_pool",)
 
     def __init__(self, pool: Pool[Any], spec: Mailbox, cell: Cell) -> None:
-        super().__init__(spec, cell, cell.system.slice, cell.system.control_types)
+        super().__init__(spec, cell)
         self._pool = pool
 
     def route(self, message: object) -> MessageQueue:
