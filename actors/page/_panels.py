@@ -32,10 +32,10 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from actors import System
+    from actors._leader import Candidate
     from actors._model.core._cell import Cell
-    from actors._model.supervision._leader import Candidate, Holder
     from actors.mq import ChannelClient
-    from leases import LeaseManager
+    from leases import ClaimHolder, LeaseManager
     from lifecycle import Schedules, ServiceLifecycle
     from transport import HttpPage
 
@@ -95,7 +95,7 @@ class Panels:
         self._sources = sources
         self.jobs = JobsPanel(system)
         self._channels = CachedRead(self._read_channels, [loading("Channels")], CHANNEL_POLL_INTERVAL)
-        self._holders = CachedRead(self._read_holders, dict["Candidate", "Holder | None"](), HOLDER_POLL_INTERVAL)
+        self._holders = CachedRead(self._read_holders, dict["Candidate", "ClaimHolder | None"](), HOLDER_POLL_INTERVAL)
         self._schedules = CachedRead(partial(find_schedules, system), list[Schedule](), SCHEDULE_SEARCH_INTERVAL)
 
     async def run(self) -> None:
@@ -151,7 +151,7 @@ class Panels:
         candidates: list[Candidate] = components(self._system, "leases")
         return with_age([leaders_table(candidates, self._holders.get())], self._holders) if candidates else []
 
-    async def _read_holders(self) -> dict[Candidate, Holder | None]:
+    async def _read_holders(self) -> dict[Candidate, ClaimHolder | None]:
         candidates: list[Candidate] = components(self._system, "leases")
         return {each: await each.lock.holder() for each in candidates}
 

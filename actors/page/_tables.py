@@ -15,12 +15,12 @@ from ._text import public
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
 
-    from actors._model.supervision._leader import Candidate, Holder
+    from actors._leader import Candidate
     from actors.entities import EntitiesSnapshot
     from actors.mq import ChannelSnapshot
     from actors.node import NodeSnapshot
     from actors.tubes._job_store._tube import Tube
-    from leases import LeaseManagerSnapshot
+    from leases import ClaimHolder, LeaseManagerSnapshot
     from lifecycle import Schedule
 
     from ._cached_read import CachedRead
@@ -173,7 +173,7 @@ LOCK_COLUMNS: Final[tuple[tuple[str, ColumnFormat], ...]] = (
 )  # fmt: skip
 
 
-def leaders_table(candidates: Iterable[Candidate], holders: Mapping[Candidate, Holder | None]) -> Table:
+def leaders_table(candidates: Iterable[Candidate], holders: Mapping[Candidate, ClaimHolder | None]) -> Table:
     """List the actors that run in one process at a time. `holders` may lack the newest."""
     rows: list[tuple[object, ...]] = [
         (
@@ -187,7 +187,7 @@ def leaders_table(candidates: Iterable[Candidate], holders: Mapping[Candidate, H
     return table("Leaders", "lock", LOCK_COLUMNS, rows)
 
 
-def _holder_cells(holder: Holder | None) -> tuple[object, object]:
+def _holder_cells(holder: ClaimHolder | None) -> tuple[object, object]:
     if holder is None:
         return public("nobody"), None
     return holder.value.decode(errors="replace") or public("an unnamed process"), f"{holder.lease_id:x}"

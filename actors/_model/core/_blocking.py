@@ -18,7 +18,7 @@ from __future__ import annotations
 
 import logging
 from math import inf
-from typing import TYPE_CHECKING, Final, Protocol, final
+from typing import TYPE_CHECKING, Any, Final, final
 
 from trio.lowlevel import current_task
 
@@ -29,26 +29,12 @@ from ._current import current_cell
 from ._deadlock import must_await, owns_task
 
 if TYPE_CHECKING:
+    from lifecycle._lanes._call import Call
+
     from ._cell import Cell
 
 BRIEF_WAIT: Final = 0.5
 """Seconds to wait for the call of a background task. Siblings stop one after another, so their waits add up."""
-
-
-class LaneCall(Protocol):
-    """The lane's side of a call whose thread has started."""
-
-    name: str
-    times_out_at: float
-
-    @property
-    def released(self) -> bool:
-        """Whether the function has returned."""
-        ...
-
-    async def wait_returned(self) -> None:
-        """Wait until it has."""
-        ...
 
 
 @final
@@ -64,7 +50,7 @@ class BlockingCall:
         self._brief_wait_ends = inf
         """The end of the brief wait for the call of a background task, or -inf when that has been logged."""
 
-    async def abandon(self, call: LaneCall) -> None:
+    async def abandon(self, call: Call[Any]) -> None:
         """Take over `call`, which is still running although its task has been cancelled. Shielded."""
         cell = self._cell
         if self._is_cancelled_by_tenure():
@@ -81,7 +67,7 @@ class BlockingCall:
             return cell.scope is not None and cell.scope.cancel_called
         return cell.child_group is not None and cell.child_group.stop_requested
 
-    async def wait(self, call: LaneCall, *, awaits_background: bool) -> None:
+    async def wait(self, call: Call[Any], *, awaits_background: bool) -> None:
         """Wait until `call` returns or times out. Shielded.
 
         The call of a background task gets only `BRIEF_WAIT`, unless `awaits_background` is true.
@@ -102,7 +88,7 @@ class BlockingCall:
         if self.blocks_messages or awaits_background:
             await self._wait_until(call, call.times_out_at)
 
-    async def _wait_until(self, call: LaneCall, until: float) -> None:
+    async def _wait_until(self, call: Call[Any], until: float) -> None:
         system, deadline = self._cell.system, self._cell.group.deadline
         if call.released or until <= system.now():
             return

@@ -50,8 +50,9 @@ if TYPE_CHECKING:
 
     from actors._model.telemetry._tracing import Tracer
     from lifecycle import ServiceContext, ShutdownDeadline, ShutdownReport, StopMode, TaskGroup
+    from lifecycle._lanes._call import Call
 
-    from ._blocking import BlockingCall, LaneCall
+    from ._blocking import BlockingCall
     from ._cell import Cell
     from ._inspection import ActorStats
     from ._message import Exit
@@ -95,7 +96,7 @@ class SystemCore:
         self.shutdown_: Shutdown = Shutdown(self)
         self.starts_: SlowStarts = SlowStarts(self)
         self.dormant_: DormantActors = DormantActors(is_allowed=self.inline and self.slice.is_timed)
-        self.abandoned_calls_: dict[Cell, list[tuple[LaneCall, BlockingCall]]] = {}
+        self.abandoned_calls_: dict[Cell, list[tuple[Call[Any], BlockingCall]]] = {}
         """The lane calls of each actor that may still be running, although their tasks no longer wait."""
         self.group.tree.owner_of_call = owner_of_call
         self.crashes: int = 0

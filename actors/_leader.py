@@ -4,76 +4,43 @@ from __future__ import annotations
 
 import logging
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, ClassVar, Final, Never, Protocol, final
+from typing import TYPE_CHECKING, ClassVar, Final, Never, final
 
 import attrs
 import trio
 
-from actors._errors import InvalidSetting
-from actors._model.core._actor import Actor
-from actors._model.core._namespace import children_of
 from lifecycle._util._environment import process_name
 from lifecycle._util._terms import Term
 
-from ._policy import UNDER_LOCK
+from ._errors import InvalidSetting
+from ._model.core._actor import Actor
+from ._model.core._namespace import children_of
+from ._model.supervision._policy import UNDER_LOCK
 
 if TYPE_CHECKING:
     from collections.abc import Generator
-    from contextlib import AbstractAsyncContextManager
 
-    from actors._model.core._context import ActorContext
+    from leases import Claim
 
-    from ._child import AnyChild
-    from ._handle import Supervision
+    from ._model.core._context import ActorContext
+    from ._model.supervision._child import AnyChild
+    from ._model.supervision._handle import Supervision
 
-_IN_USE: Final[set[Lock]] = set()
+_IN_USE: Final[set[Claim]] = set()
 """The claims for which a leader is running."""
-
-
-class HeldLock(Protocol):
-    """What a leader uses of a `leases.HeldClaim`."""
-
-    def check(self) -> None: ...
-
-
-class Holder(Protocol):
-    """The part that the dashboard uses of a `leases.ClaimHolder`."""
-
-    @property
-    def value(self) -> bytes: ...
-
-    @property
-    def lease_id(self) -> int: ...
-
-
-class Lock(Protocol):
-    """The part that a leader and the dashboard use of a `leases.Claim`."""
-
-    @property
-    def name(self) -> str: ...
-
-    @property
-    def value(self) -> bytes: ...
-
-    @value.setter
-    def value(self, value: bytes) -> None: ...
-
-    def hold(self) -> AbstractAsyncContextManager[HeldLock]: ...
-
-    async def holder(self) -> Holder | None: ...
 
 
 @attrs.define(eq=False)
 class Candidate:
     """An actor that competes for a lock, as the dashboard lists it."""
 
-    lock: Lock
+    lock: Claim
     path: str
     is_leader: bool = False
 
 
 @contextmanager
-def as_candidate(context: ActorContext[Never], lock: Lock) -> Generator[Candidate]:
+def as_candidate(context: ActorContext[Never], lock: Claim) -> Generator[Candidate]:
     """List an actor on the dashboard. A lock without a value gets the process's name, which others can then show."""
     lock.value = lock.value or process_name().encode(errors="replace")
     with context.cell_.system.showing_("leases", candidate := Candidate(lock, context.path)):
@@ -90,7 +57,7 @@ class Leader(Actor[Never]):
 
     holds_lock_for_child_: ClassVar[bool] = True
 
-    def __init__(self, lock: Lock, child: AnyChild) -> None:
+    def __init__(self, lock: Claim, child: AnyChild) -> None:
         self._lock = lock
         self._child = child
 
@@ -142,7 +109,7 @@ async def supervise_for_term(
 
 
 @contextmanager
-def _sole_user(lock: Lock) -> Generator[None]:
+def _sole_user(lock: Claim) -> Generator[None]:
     if lock in _IN_USE:
         raise InvalidSetting(
             f"Two as_leader() children have the same claim of lock {lock.name!r}, so one would wait for the other"
