@@ -53,31 +53,12 @@ def start_cell(
     stem: str | None = None,
 ) -> Cell:
     """Create, register and start an unsupervised actor. If this raises, nothing stays registered."""
-    cell = _new_cell(namespace, what, args, name, mailbox, inline, None, transparent, stem)
+    cell = new_cell(namespace, what, args, name, mailbox, inline, None, transparent, stem)
     if cell.body.begins_early:
         context = copy_context()  # The factory runs as the new actor, in a context that the actor keeps.
         context.run(_begin_unsupervised, cell, needs, context)
     else:
         _register_and_start(cell, needs, None)
-    return cell
-
-
-def register_child(
-    namespace: ChildNamespace,
-    what: Any,
-    args: tuple[Any, ...],
-    name: str | None,
-    mailbox: Mailbox | None,
-    inline: bool | None,
-    supervisor: ChildSupervisor,
-    transparent: bool = False,
-) -> Cell:
-    """Create and register a supervised actor.
-
-    The caller must then call `start_task` or `start_child_now`, and be protected from `KeyboardInterrupt`.
-    """
-    cell = _new_cell(namespace, what, args, name, mailbox, inline, supervisor, transparent, None)
-    _enter_tree(cell, ())
     return cell
 
 
@@ -90,7 +71,7 @@ def start_child_now(cell: Cell, context: Context) -> None:
         context.run(start_task, cell)
 
 
-def _new_cell(
+def new_cell(
     namespace: ChildNamespace,
     what: Any,
     args: tuple[Any, ...],
@@ -98,9 +79,14 @@ def _new_cell(
     mailbox: Mailbox | None,
     inline: bool | None,
     supervisor: ChildSupervisor | None,
-    transparent: bool,
-    stem: str | None,
+    transparent: bool = False,
+    stem: str | None = None,
 ) -> Cell:
+    """Create an actor that is not yet registered.
+
+    A supervisor must then call `enter_tree`, and `start_task` or `start_child_now`, while it is protected from
+    `KeyboardInterrupt`.
+    """
     system = namespace.system
     body = body_of(what, args, system.inline if inline is None else inline and system.inline)
     body.transparent = transparent
@@ -127,7 +113,7 @@ def _begin_unsupervised(cell: Cell, needs: Iterable[AnyRef], context: Context) -
 @enable_ki_protection
 def _register_and_start(cell: Cell, needs: Iterable[AnyRef], context: Context | None) -> None:
     """`context` is that of the instance, or None if the actor has none yet."""
-    _enter_tree(cell, needs)
+    enter_tree(cell, needs)
     if context is None:
         start_task(cell)
     else:
@@ -164,7 +150,8 @@ def _continue_start(cell: Cell, context: Context) -> None:
         cell.ready()
 
 
-def _enter_tree(cell: Cell, needs: Iterable[AnyRef]) -> None:
+def enter_tree(cell: Cell, needs: Iterable[AnyRef] = ()) -> None:
+    """Register a new actor under its name and in its task group."""
     if needs:
         declare_needs(cell, tuple(checked_cell_of(ref, "needs").stop_target for ref in needs))
     cell.namespace.take(cell)

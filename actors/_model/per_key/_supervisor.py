@@ -109,13 +109,8 @@ class KeySupervisor:
 
     # -- see `ChildSupervisor`
 
-    @property
-    def restarts_for_messages_(self) -> bool:
-        return True
-
-    @property
-    def is_in_use_(self) -> bool:
-        return False
+    restarts_for_messages_ = True
+    is_in_use_ = False
 
     @property
     def is_draining_(self) -> bool:

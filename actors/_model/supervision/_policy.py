@@ -190,14 +190,10 @@ class Restart:
 class Resume:
     """The decision to keep the child's state and continue with its next message."""
 
-    key: str
-
 
 @attrs.frozen
 class RemoveChild:
     """The decision to remove the child without affecting its siblings."""
-
-    key: str
 
 
 @attrs.frozen
@@ -263,11 +259,9 @@ class SupervisionPolicy:
         return key in self._children
 
     def add(self, key: str, restart: RestartKind) -> None:
-        """Append a child to the start order. Raise `ValueError` for a duplicate key or an invalid `restart`."""
+        """Append a child to the start order. Raise `ValueError` for a duplicate key."""
         if key in self._children:
             raise ValueError(f"Child {key!r} is already registered")
-        if restart not in get_args(RestartKind):
-            raise ValueError(f"restart must be one of {', '.join(get_args(RestartKind))} (got {restart!r})")
         self._children[key] = _Child(restart, self._group or _Streak())
 
     def remove(self, key: str) -> None:
@@ -314,9 +308,9 @@ class SupervisionPolicy:
         finished = failure is None and child.restart == "transient"
         if finished or directive == "stop" or child.restart == "temporary":
             self.remove(key)
-            return RemoveChild(key)
+            return RemoveChild()
         if directive == "resume" and child.running and resumable:
-            return Resume(key)
+            return Resume()
         cause = ChildEnded(key) if failure is None else failure
         is_exempt = has_backlog and isinstance(self.strategy, _LeaderStrategy)
         if not is_exempt and len(self._restarts) >= self.strategy.max_restarts:

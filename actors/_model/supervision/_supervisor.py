@@ -44,7 +44,7 @@ import trio
 
 from actors._errors import ChildEnded, RestartLimitExceeded, RestartOrdered, StartFailed, combine_failures
 from actors._model.core._actor import Actor
-from actors._model.core._body import body_of, mailbox_of
+from actors._model.core._body import body_of
 from actors._model.core._deadlock import TrackedWait, waiting_for_cleanup
 from actors._model.core._handlers import handles
 from actors._model.core._namespace import children_of
@@ -61,7 +61,7 @@ from actors._model.core._recovery import (
     wait_restarted,
 )
 from actors._model.core._runner._task import start_task
-from actors._model.core._start import await_ready, register_child, start_child_now
+from actors._model.core._start import await_ready, enter_tree, new_cell, start_child_now
 from actors._model.mailbox._envelopes import needs_processing
 from actors._model.stopping._children import ChildShutdown, log_timeout
 from actors._model.stopping._ranks import StopRank
@@ -240,23 +240,16 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
 
     def _register(self, spec: AnyChild) -> Cell:
         namespace = children_of(self.context.cell_)
-        cell = register_child(
-            namespace,
-            spec.body,
-            spec.args,
-            spec.name,
-            mailbox_of(spec.body, spec.mailbox),
-            spec.inline,
-            supervisor=self,
-            transparent=spec.name is None and spec.body is Supervisor,
-        )
+        transparent = spec.name is None and spec.body is Supervisor
+        cell = new_cell(namespace, spec.body, spec.args, spec.name, spec.mailbox, spec.inline, self, transparent)
+        enter_tree(cell)
         self._append(cell, spec)
         return cell
 
     def _append(self, cell: Cell, spec: AnyChild) -> None:
         self._children[cell] = spec
         cell.is_temporary = spec.restart == "temporary" and not spec.is_restarted_elsewhere_
-        self._policy.add(_key(cell), spec.restart)
+        self._policy.add(cell.name, spec.restart)
 
     # -- restarts of the supervisor itself
 
@@ -268,9 +261,9 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
             self._unschedule(cell)
         if own.ending is None:
             self._escalated.clear()
-            kept = {_key(cell) for cell in cells if self._children[cell].restart != "temporary"}
+            kept = {cell.name for cell in cells if self._children[cell].restart != "temporary"}
             with trio.CancelScope() as own.scope:
-                await self._terminate([cell for cell in cells if self.is_independent_(cell) and _key(cell) not in kept])
+                await self._terminate([cell for cell in cells if self.is_independent_(cell) and cell.name not in kept])
                 await self._halt(cells, kept, cause if isinstance(cause, Exception) else ChildEnded(own.name))
             own.scope = None
 
@@ -291,8 +284,8 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
                 await self._start_declared(index)
             finally:  # Restore the start order, in which the new child precedes those that are still halted.
                 for later in [later for later in adopted if later in self._children]:
-                    if _key(later) in self._policy:
-                        self._policy.remove(_key(later))
+                    if later.name in self._policy:
+                        self._policy.remove(later.name)
                     self._append(later, self._children.pop(later))
         for cell in adopted:
             await self._restart_adopted(cell, cause)
@@ -343,8 +336,8 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
     def child_ready(self, cell: Cell) -> None:
         """Record that a child has started or restarted."""
         self._unschedule(cell)
-        if cell in self._children and _key(cell) in self._policy:
-            self._policy.started(_key(cell), trio.current_time())
+        if cell in self._children and cell.name in self._policy:
+            self._policy.started(cell.name, trio.current_time())
 
     def child_down(self, cell: Cell, exit_: Exit) -> None:
         """Queue a request for a decision about a child whose incarnation has ended."""
@@ -359,8 +352,8 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
         self._declared.pop(cell, None)
         self._escalated.discard(cell)
         spec = self._children.pop(cell, None)
-        if spec is not None and _key(cell) in self._policy:
-            self._policy.remove(_key(cell))
+        if spec is not None and cell.name in self._policy:
+            self._policy.remove(cell.name)
         if spec is not None and self.on_child_gone_ is not None:
             self.on_child_gone_(spec)
         self._stand_for(cell)
@@ -385,7 +378,7 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
 
     def while_draining(self, cell: Cell, exit_: Exit) -> SupervisorDecision:
         """Decide about a child that went down during a drain. It restarts alone, within the restart limit."""
-        if cell not in self._children or _key(cell) not in self._policy:
+        if cell not in self._children or cell.name not in self._policy:
             return "end"
         # No supervisor takes messages now, so an escalated failure gets here what it would have got above.
         directive = self._final_directive(cell, exit_.cause) if isinstance(exit_.cause, Exception) else None
@@ -427,7 +420,7 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
     def _consult_policy(self, cell: Cell, exit_: Exit, directive: Directive | None, *, alone: bool = False) -> Decision:
         failure = exit_.cause if isinstance(exit_.cause, Exception) else None
         decision = self._policy.ended(
-            _key(cell),
+            cell.name,
             failure,
             trio.current_time(),
             resumable=self._can_resume(cell),
@@ -565,7 +558,7 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
         for cell in cells:
             self._unschedule(cell)
             self._escalated.discard(cell)
-            if _key(cell) not in restarted:
+            if cell.name not in restarted:
                 await self._terminate([cell])
             elif not cell.is_draining:  # halting it would lose its mailbox
                 await self._halt_child(cell, cause)
@@ -624,7 +617,7 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
         return failed is not None and failed.supervision != "decided" and failed.awaits_decision
 
     def _cells(self, keys: tuple[str, ...]) -> list[Cell]:
-        by_key = {_key(cell): cell for cell in self._children}
+        by_key = {cell.name: cell for cell in self._children}
         return [by_key[key] for key in keys if key in by_key]
 
     # -- shutdown
@@ -695,7 +688,3 @@ async def _wait_until_up(cell: Cell) -> None:
 async def _wait_restarted(cell: Cell) -> bool:
     with TrackedWait(lambda: [(cell,)] if cell.state == "starting" and is_starting(cell) else []):
         return await wait_restarted(cell)
-
-
-def _key(cell: Cell) -> str:
-    return cell.name

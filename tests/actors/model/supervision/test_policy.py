@@ -209,9 +209,9 @@ def test_a_restarted_child_keeps_its_place_and_a_new_one_is_last() -> None:
 @pytest.mark.parametrize("make", MAKERS)
 def test_restart_kind_determines_whether_a_child_restarts(make: Callable[..., Strategy]) -> None:
     policy = policy_of(make(), p="permanent", t="transient", u="transient", v="temporary", w="temporary")
-    assert policy.ended("v", None, 1.0) == RemoveChild("v")
-    assert policy.ended("w", ValueError(), 1.0) == RemoveChild("w")
-    assert policy.ended("t", None, 1.0) == RemoveChild("t")
+    assert policy.ended("v", None, 1.0) == RemoveChild()
+    assert policy.ended("w", ValueError(), 1.0) == RemoveChild()
+    assert policy.ended("t", None, 1.0) == RemoveChild()
     assert policy.children == ("p", "u")
     for key, failure in (("u", ValueError()), ("p", ValueError()), ("p", None)):
         decision = policy.ended(key, failure, 1.0)
@@ -228,17 +228,17 @@ def test_directive_determines_the_supervisor_decision(make: Callable[..., Strate
     cause = KeyError()
     assert policy.ended("b", cause, 1.0) == Escalate(cause)
     resumed = policy.ended("b", TypeError(), 1.0)
-    assert resumed == (RemoveChild("b") if restart == "temporary" else Resume("b"))
+    assert resumed == (RemoveChild() if restart == "temporary" else Resume())
     if restart != "temporary":
-        assert policy.ended("b", OSError(), 1.0) == RemoveChild("b")
+        assert policy.ended("b", OSError(), 1.0) == RemoveChild()
     assert policy.children == ("a",)
 
 
 def test_stop_and_resume_use_up_no_restarts() -> None:
     policy = policy_of(one_for_one(max_restarts=0, on={OSError: "stop", TypeError: "resume"}), a="permanent")
     for _ in range(10):
-        assert policy.ended("a", TypeError(), 1.0) == Resume("a")
-    assert policy.ended("a", OSError(), 1.0) == RemoveChild("a")
+        assert policy.ended("a", TypeError(), 1.0) == Resume()
+    assert policy.ended("a", OSError(), 1.0) == RemoveChild()
 
 
 def test_a_failed_start_cannot_be_resumed() -> None:
@@ -246,16 +246,13 @@ def test_a_failed_start_cannot_be_resumed() -> None:
     assert isinstance(policy.ended("a", ValueError(), 1.0), Restart)
     assert policy.ended("a", TypeError(), 1.0) == Restart((), ("a",), 0.0)
     policy.started("a", 1.0)
-    assert policy.ended("a", TypeError(), 1.0) == Resume("a")
+    assert policy.ended("a", TypeError(), 1.0) == Resume()
 
 
 def test_invalid_policy_calls_raise() -> None:
     policy = policy_of(one_for_one(), a="permanent")
-    kind: Any = "sometimes"
     with pytest.raises(ValueError, match="already registered"):
         policy.add("a", "permanent")
-    with pytest.raises(ValueError, match="sometimes"):
-        policy.add("b", kind)
     for call in (lambda: policy.remove("b"), lambda: policy.started("b", 0.0), lambda: policy.ended("b", None, 0.0)):
         with pytest.raises(KeyError):
             call()
@@ -462,9 +459,9 @@ class Oracle:
             return Escalate(failure)
         if kind == "temporary" or how == "stop" or (kind == "transient" and how == "normal"):
             self.leave(key)
-            return RemoveChild(key)
+            return RemoveChild()
         if how == "resume" and self.born[key] is not None:
-            return Resume(key)
+            return Resume()
         recent = [cause for time, cause in self.restarts if now - time < self.strategy.within]
         if len(recent) >= self.strategy.max_restarts:
             return GiveUp(tuple(cause or ChildEnded("any") for cause in (*recent, failure)))
