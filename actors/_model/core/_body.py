@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import inspect
 import logging
+from contextlib import ExitStack
 from copy import copy
 from gc import get_referents
 from types import FunctionType, MethodType
@@ -164,8 +165,8 @@ async def _call_traced(
 ) -> None:
     from ._trace_hooks import TracedInbox
 
-    with TracedInbox(tracer, cell, inbox) as traced:
-        await _start(body, traced, args)
+    with ExitStack() as span:
+        await _start(body, TracedInbox(tracer, cell, inbox, span), args)
 
 
 class ClassBody(Body):

@@ -6,7 +6,8 @@ budgets wrap the handlers here, so the loop has no check for either.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, final
+from functools import partial
+from typing import TYPE_CHECKING, Any, TypeAlias, final
 
 from actors._errors import InvalidSetting
 from actors._model.mailbox._envelopes import uncharge
@@ -22,6 +23,8 @@ if TYPE_CHECKING:
     from ._actor import Actor
     from ._cell import Cell
 
+_Wrap: TypeAlias = "Callable[[Cell, Callable[[Any, Any], Any]], Callable[[Any, Any], Any]]"
+
 
 def bind(cell: Cell, target: Actor[Any]) -> None:
     """Dispatch subsequent messages to the handlers of `target`."""
@@ -31,11 +34,11 @@ def bind(cell: Cell, target: Actor[Any]) -> None:
     cell.async_handlers = table.async_handlers
     tracer = cell.system.tracer
     if tracer is not None:
-        from ._trace_hooks import traced_handlers
+        from ._trace_hooks import traced_async, traced_sync
 
-        cell.sync_handlers, cell.async_handlers = traced_handlers(tracer, cell, table)
+        _wrap_handlers(cell, partial(traced_sync, tracer), partial(traced_async, tracer))
     if cell.mailbox.charged:
-        cell.sync_handlers, cell.async_handlers = _charged_handlers(cell)
+        _wrap_handlers(cell, _releasing_sync, _releasing_async)
     target.context = cell.context
     if table.explains_calls:
         explain_calls_on(cell.ref)
@@ -55,14 +58,15 @@ def adopt_subclass(cell: Cell, item: MessageEnvelope) -> bool:
     return True
 
 
-def _charged_handlers(cell: Cell) -> tuple[dict[type[object], Any], dict[type[object], Any]]:
-    """Wrap the actor's sync and async handlers so that each releases its message's permit."""
-    sync_handlers = {message: _wrap_sync(cell, fn) for message, fn in cell.sync_handlers.items()}
-    async_handlers = {message: _wrap_async(cell, fn) for message, fn in cell.async_handlers.items()}
-    return sync_handlers, async_handlers
+def _wrap_handlers(cell: Cell, wrap_sync: _Wrap, wrap_async: _Wrap) -> None:
+    """Replace the actor's tables with copies, whose handlers are wrapped."""
+    cell.sync_handlers = {message: wrap_sync(cell, fn) for message, fn in cell.sync_handlers.items()}
+    cell.async_handlers = {message: wrap_async(cell, fn) for message, fn in cell.async_handlers.items()}
 
 
-def _wrap_sync(cell: Cell, fn: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
+def _releasing_sync(cell: Cell, fn: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
+    """Wrap a handler so that it releases its message's permit."""
+
     def handler(target: object, message: object) -> object:
         item = cell.current
         try:
@@ -74,7 +78,7 @@ def _wrap_sync(cell: Cell, fn: Callable[[Any, Any], Any]) -> Callable[[Any, Any]
     return handler
 
 
-def _wrap_async(cell: Cell, fn: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
+def _releasing_async(cell: Cell, fn: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
     async def handler(target: object, message: object) -> object:
         item = cell.current
         try:

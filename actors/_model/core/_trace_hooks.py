@@ -2,20 +2,18 @@
 
 from __future__ import annotations
 
-from contextlib import ExitStack
 from typing import TYPE_CHECKING, Any, Self, final
 
 from actors._model.telemetry._tracing import TracedMessage
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
-    from types import TracebackType
+    from contextlib import ExitStack
 
     from actors._model.mailbox._envelopes import MessageEnvelope
     from actors._model.telemetry._tracing import Tracer
 
     from ._cell import Cell
-    from ._handlers import HandlerTable
     from ._inbox import Inbox
     from ._reply import Ask
 
@@ -37,16 +35,9 @@ def trace_of(item: MessageEnvelope | None) -> TracedMessage | None:
     return getattr(item if ask is None else ask, "trace", None)
 
 
-def traced_handlers(
-    tracer: Tracer, cell: Cell, table: HandlerTable
-) -> tuple[dict[type[object], Any], dict[type[object], Any]]:
-    """Wrap the sync and async handlers of `table` in `tracer.handling`."""
-    sync_handlers = {message: _wrap_sync(tracer, cell, fn) for message, fn in table.sync_handlers.items()}
-    async_handlers = {message: _wrap_async(tracer, cell, fn) for message, fn in table.async_handlers.items()}
-    return sync_handlers, async_handlers
+def traced_sync(tracer: Tracer, cell: Cell, fn: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
+    """Wrap a handler in `tracer.handling`."""
 
-
-def _wrap_sync(tracer: Tracer, cell: Cell, fn: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
     def handler(target: object, message: object) -> object:
         trace = trace_of(cell.current)
         if trace is None:
@@ -57,7 +48,7 @@ def _wrap_sync(tracer: Tracer, cell: Cell, fn: Callable[[Any, Any], Any]) -> Cal
     return handler
 
 
-def _wrap_async(tracer: Tracer, cell: Cell, fn: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
+def traced_async(tracer: Tracer, cell: Cell, fn: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
     async def handler(target: object, message: object) -> object:
         trace = trace_of(cell.current)
         if trace is None:
@@ -70,24 +61,16 @@ def _wrap_async(tracer: Tracer, cell: Cell, fn: Callable[[Any, Any], Any]) -> Ca
 
 @final
 class TracedInbox:
-    """An inbox proxy that processes each message inside `tracer.handling`. Exiting it ends the last span."""
+    """An inbox proxy that processes each message inside `tracer.handling`. Exiting `span` ends the last one."""
 
-    def __init__(self, tracer: Tracer, cell: Cell, inbox: Inbox[Any]) -> None:
+    def __init__(self, tracer: Tracer, cell: Cell, inbox: Inbox[Any], span: ExitStack) -> None:
         self._tracer = tracer
         self._cell = cell
         self._inbox = inbox
-        self._span = ExitStack()
+        self._span = span
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._inbox, name)
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(
-        self, exc_type: type[BaseException] | None, exc: BaseException | None, traceback: TracebackType | None
-    ) -> bool | None:
-        return self._span.__exit__(exc_type, exc, traceback)
 
     def __aiter__(self) -> Self:
         return self
