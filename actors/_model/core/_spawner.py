@@ -215,7 +215,8 @@ class Spawner:
 
         if unknown:
             raise keyword_error("pool", body, unknown)
-        _check_size(size)
+        if not is_integer(size, 1):
+            raise InvalidSetting(f"Pool size must be an integer of at least 1 (got {size!r})")
         if is_actor(body):
             raise NotABody(repr(body), "a single instance, which all pool members would share")
         stem = body_of(body, args, inline=True).name
@@ -349,8 +350,3 @@ def _pool_factory(body: Callable[..., object], size: int) -> AbstractAsyncContex
     """
     starting_pool = getattr(type(body), "starting_pool_", None)
     return nullcontext(body) if starting_pool is None else starting_pool(body, size)
-
-
-def _check_size(size: object) -> None:
-    if not is_integer(size, 1):
-        raise InvalidSetting(f"Pool size must be an integer of at least 1 (got {size!r})")

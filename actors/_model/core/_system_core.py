@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import random
 from collections import deque
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from threading import get_ident
 from typing import TYPE_CHECKING, Any, Literal, TypeVar, final
 from weakref import WeakKeyDictionary
@@ -19,7 +19,6 @@ from actors._model.stopping._shutdown import Shutdown
 from lifecycle import OperationalError, leaves
 from lifecycle._runtime._block import Block
 from lifecycle._tasks._deadline import scope_until
-from lifecycle._util._callables import check_synchronous
 from lifecycle._util._environment import new_random, seeded_process
 from lifecycle._util._error_observers import report_caught
 from lifecycle._util._exceptions import interrupted_error
@@ -331,11 +330,8 @@ class SystemCore:
 
     def call_soon(self, fn: Callable[[T], object], argument: T) -> None:
         """Schedule `fn(argument)` in the system's thread. Thread-safe; does nothing after Trio has exited."""
-        check_synchronous(fn, "fn")
-        try:
+        with suppress(trio.RunFinishedError):
             self._token.run_sync_soon(fn, argument)
-        except trio.RunFinishedError:
-            pass
 
     # -- used by open_system
 
