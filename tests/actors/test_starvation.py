@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import random
-
 import pytest
 import trio
 
@@ -15,7 +13,7 @@ from tests.actors._systems import Crash
 from ._systems import Ask, AskSlowly, Break, Doer, Note, Recorder, busy, outcome_of
 from ._trees import calls, settled, sleeps
 
-ROUTERS = [Group.round_robin, Group.least_loaded, lambda group: group.at_random(random.Random(0))]
+ROUTERS = [Group.round_robin, Group.least_loaded]
 
 
 @pytest.mark.parametrize("budget", [False, True])

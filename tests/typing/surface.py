@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import random
 from contextlib import AbstractContextManager, nullcontext
 from typing import TYPE_CHECKING, ClassVar, Literal, TypeVar, assert_type
 
@@ -328,7 +327,6 @@ async def routing(system: System, account: Ref[Deposit | Close]) -> None:
     assert_type(router, Router[Deposit])
     assert_type(await router.ask(Deposit(1)), int)
     group.least_loaded().tell(Deposit(1))
-    await group.at_random(random.Random(1)).send(Deposit(1))
 
 
 async def publishing(system: System, wide: Ref[Price | Close]) -> None:

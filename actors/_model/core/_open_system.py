@@ -143,7 +143,7 @@ async def open_system(
     - `inline`: False disables inline dispatch.
     - `slices`: `"count"` limits time slices by message count only, which makes runs reproducible.
     - `tracer`: enables request tracing.
-    - `seed`: seeds `system.random`, for reproducible jitter and random routing.
+    - `seed`: seeds `system.random`, for reproducible jitter.
 
     If an unsupervised top-level actor fails, the block is cancelled and raises an exception group, like a nursery. A
     single `RestartLimitExceeded` is raised unwrapped.

@@ -78,7 +78,7 @@ class System(Spawner):
 
     @property
     def random(self) -> random.Random:
-        """The generator for jitter and random routing, which the `seed` of `open_system` seeds."""
+        """The generator for jitter, which the `seed` of `open_system` seeds."""
         return self._core.random
 
     @property

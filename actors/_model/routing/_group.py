@@ -32,8 +32,6 @@ from ._departures import Departures
 from ._load_index import LoadIndex
 
 if TYPE_CHECKING:
-    import random
-
     from actors._model.core._deadlock import Edge
     from actors._model.core._message import Asked
     from actors._model.core._ref import Ref
@@ -185,10 +183,6 @@ class Group(Generic[M]):
         order.
         """
         return Router(self, HashBy(key, _identity))
-
-    def at_random(self, rng: random.Random) -> Router[M]:
-        """Return a router that picks a member uniformly at random, using `rng`."""
-        return Router(self, RandomChoice(rng))
 
 
 @final
@@ -434,18 +428,6 @@ class LeastLoaded(Generic[T]):
                 best, least = index, depth
         self._next = best + 1
         return members[best]
-
-
-class RandomChoice(Generic[T]):
-    """A route that picks uniformly at random."""
-
-    may_skip_: ClassVar[bool] = True
-
-    def __init__(self, rng: random.Random) -> None:
-        self._rng = rng
-
-    def pick(self, _message: object, members: tuple[T, ...], /) -> T:
-        return self._rng.choice(members)
 
 
 class HashBy(Generic[M_contra, T]):

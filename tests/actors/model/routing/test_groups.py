@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import random
-from collections import Counter
 from typing import Any
 
 import pytest
@@ -161,22 +159,9 @@ async def test_hash_by_is_stable_while_the_member_stays_in_the_group(system: Sys
     }
 
 
-async def test_at_random_gives_each_member_the_same_chance(system: System) -> None:
-    group, refs, _ = await members(system, 4)
-    router = group.at_random(random.Random(1))
-    picked = Counter(router.pick(None) for _ in range(400))
-    assert set(picked) == set(refs)
-    assert min(picked.values()) > 70
-
-
 async def test_empty_router_raises_no_members(system: System) -> None:
     group: Group[Said] = Group("workers")
-    for router in (
-        group.round_robin(),
-        group.least_loaded(),
-        group.hash_by(lambda _: 1),
-        group.at_random(random.Random(1)),
-    ):
+    for router in (group.round_robin(), group.least_loaded(), group.hash_by(lambda _: 1)):
         for call in (router.send, router.ask):
             error = await outcome_of(call, Ask(1))
             assert isinstance(error, NoMembers)

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given, strategies as st
 
 from actors import InvalidRoute
-from actors._model.routing._group import HashBy, Key, LeastLoaded, RandomChoice, RoundRobin, Route
+from actors._model.routing._group import HashBy, Key, LeastLoaded, RoundRobin, Route
 
 MEMBERS = st.lists(st.text(max_size=5), min_size=1, max_size=8, unique=True).map(tuple)
 KEYS = st.text(max_size=8) | st.binary(max_size=8) | st.integers()
@@ -28,7 +28,6 @@ def test_every_route_picks_the_only_member() -> None:
     routes: list[Route[str, str]] = [
         RoundRobin(),
         LeastLoaded[str](len),
-        RandomChoice(random.Random(0)),
         HashBy[str, str](str, str),
     ]
     for route in routes:
@@ -90,14 +89,6 @@ def test_least_loaded_is_even_when_it_fills_the_members_itself(members: tuple[st
     for _ in range(picks):
         depths[route.pick(None, members)] += 1
     assert max(depths.values()) - min(depths.values()) <= 1
-
-
-def test_random_choice_is_seeded_and_reaches_every_member() -> None:
-    members = ("a", "b", "c")
-    routes = [RandomChoice[str](random.Random(5)) for _ in range(2)]
-    runs = [[route.pick(None, members) for _ in range(60)] for route in routes]
-    assert runs[0] == runs[1]
-    assert set(runs[0]) == set(members)
 
 
 @given(MEMBERS, st.lists(KEYS, max_size=20), st.randoms(use_true_random=False))

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections import Counter
-from random import Random
 from typing import TYPE_CHECKING, Any
 
 import attrs
@@ -130,7 +129,7 @@ async def test_hash_routing_agrees_across_nodes(place: ClusterEnvironment, autoj
             assert set(Counter(keys).values()) == {3}
 
 
-@pytest.mark.parametrize("how", ["round_robin", "at_random", "least_loaded", "broadcast"])
+@pytest.mark.parametrize("how", ["round_robin", "least_loaded", "broadcast"])
 async def test_routers_take_members_of_all_nodes(
     place: ClusterEnvironment, autojump_clock: MockClock, how: str
 ) -> None:
@@ -143,7 +142,7 @@ async def test_routers_take_members_of_all_nodes(
             await trio.sleep(1)
             assert all(keys == list(range(30)) for keys in done.values())
             return
-        router = group.at_random(Random(0)) if how == "at_random" else getattr(group, how)()
+        router = getattr(group, how)()
         for number in range(90):
             router.tell(Job(number, 0.01))
             if how == "least_loaded":
