@@ -76,7 +76,6 @@ if TYPE_CHECKING:
         lock_directory as lock_directory,
         sweep_temporaries as sweep_temporaries,
     )
-    from ._lanes._drain_lease import DrainLease as DrainLease
     from ._lanes._errors import (
         LaneClosed as LaneClosed,
         LaneFull as LaneFull,

@@ -12,24 +12,13 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from collections.abc import Sequence
-from typing import Literal, final
+from typing import TYPE_CHECKING, Literal, final
 
-import attrs
+if TYPE_CHECKING:
+    from ._policy import LanePolicy
 
 TicketState = Literal["outside", "overflow", "queued", "holding"]
 """The state of a ticket: not admitted, waiting for queue space, waiting for a slot, or holding a slot."""
-
-
-@attrs.frozen
-class LaneRule:
-    """The admission limits of one lane."""
-
-    limit: int
-    """Maximum slots held."""
-    depth: int
-    """Maximum queued tickets."""
-    reserved: int
-    """Slots not lent to others while it has tickets waiting."""
 
 
 class LaneTicket:
@@ -52,10 +41,10 @@ class LaneUsage:
 
     __slots__ = ("backlog", "depth", "limit", "overflow", "queue", "queued_waiters", "reserved", "running")
 
-    def __init__(self, rule: LaneRule) -> None:
-        self.limit = rule.limit
-        self.depth = rule.depth
-        self.reserved = rule.reserved
+    def __init__(self, policy: LanePolicy) -> None:
+        self.limit = policy.max_concurrency
+        self.depth = policy.max_queue
+        self.reserved = policy.reserved
         self.running: int = 0
         self.queue: OrderedDict[LaneTicket, None] = OrderedDict()
         self.overflow: OrderedDict[LaneTicket, None] = OrderedDict()
@@ -108,10 +97,10 @@ class LaneAdmission:
 
     __slots__ = ("_arrivals", "capacity", "running", "usages")
 
-    def __init__(self, capacity: int, rules: Sequence[LaneRule]) -> None:
+    def __init__(self, capacity: int, policies: Sequence[LanePolicy]) -> None:
         self.capacity: int = capacity
         self.running: int = 0
-        self.usages: tuple[LaneUsage, ...] = tuple(LaneUsage(rule) for rule in rules)
+        self.usages: tuple[LaneUsage, ...] = tuple(LaneUsage(policy) for policy in policies)
         self._arrivals = 0
 
     def offer(self, ticket: LaneTicket, now: float, *, overflow: bool = False) -> TicketState:

@@ -26,16 +26,13 @@ T = TypeVar("T")
 
 @final
 class CrossThreadCall(Generic[T]):
-    """A call that runs `start` as a task of `scope`. With `after_close`, a draining scope also accepts it."""
+    """A call that runs `start` as a task of `scope`."""
 
-    def __init__(
-        self, lane: str, call: str, scope: TaskGroup, start: Callable[[], Awaitable[T]], *, after_close: bool
-    ) -> None:
+    def __init__(self, lane: str, call: str, scope: TaskGroup, start: Callable[[], Awaitable[T]]) -> None:
         self._lane = lane
         self._call = call
         self._scope = scope
         self._start: Callable[[], Awaitable[T]] | None = start
-        self._after_close = after_close
         self._deliver: Callable[[], object] = lambda: None
         self._done: tuple[T] | None = None
         self._error: BaseException | None = None
@@ -113,8 +110,7 @@ class CrossThreadCall(Generic[T]):
             return
         task: WatchedTask[None] = WatchedTask(self._call, self._scope, "blocking", self._settled)
         try:
-            if not self._after_close or not self._scope.task_count:
-                self._scope.check_open()  # a closed, empty scope cannot own the call
+            self._scope.check_open()
             self._task = task
             self._scope.adopt(task, task.run, task.scoped, (self._run, ()))
         except (GroupClosed, GroupPoisoned):

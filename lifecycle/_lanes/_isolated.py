@@ -31,7 +31,7 @@ class LaneShutdown:
 class IsolatedLane(Lane):
     """A thread pool with its own capacity that can be shut down independently.
 
-    It stops with the scope that created it. Handles from `bind` share the lane, so `stop_admission` affects them all.
+    It stops with the scope that created it.
     """
 
     __slots__ = ()
@@ -46,22 +46,11 @@ class IsolatedLane(Lane):
         super().__init__(pool, pool.lane_counters[0], scope)
         if trio.lowlevel.in_trio_run():
             pool.attach()
-        pool.unsubscribe = scope.at_stop(pool.scope_stopped)
-
-    @property
-    def pool(self) -> LanePool:
-        """The underlying pool, for the runtime's accounting."""
-        return self._pool
-
-    def bind(self, scope: TaskGroup) -> IsolatedLane:
-        """Return a handle to this lane that also rejects calls once `scope` stops."""
-        other = object.__new__(IsolatedLane)
-        Lane.__init__(other, self._pool, self._counters, scope)
-        return other
+        pool.unsubscribe = scope.at_stop(pool.stop)
 
     def stop_admission(self) -> None:
         """Reject new calls and fail queued ones with `LaneClosed`. Running calls continue. Idempotent."""
-        self._pool.stop()
+        self.pool_.stop()
 
     async def shutdown(self, until: float) -> LaneShutdown:
         """Stop admission and wait for running calls, no later than `until` on Trio's clock.
@@ -70,6 +59,6 @@ class IsolatedLane(Lane):
         """
         self.stop_admission()
         with trio.CancelScope(deadline=until):
-            await self._pool.wait_idle()
+            await self.pool_.wait_idle()
         now = self.snapshot()
         return LaneShutdown(not now.lane_running, now.lane_running, now)

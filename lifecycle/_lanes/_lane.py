@@ -2,21 +2,18 @@
 
 from __future__ import annotations
 
-from copy import copy
 from datetime import timedelta
 from math import inf
-from typing import TYPE_CHECKING, Self, TypeVar, TypeVarTuple
+from typing import TYPE_CHECKING, TypeVar, TypeVarTuple
 
 import trio
 
-from lifecycle._errors import ContractViolation
 from lifecycle._util._callables import name_of
 from lifecycle._util._durations import to_seconds
 
 from ._call import CallOptions, make_call
 from ._cross_thread import CrossThreadCall
-from ._drain_lease import DrainLease
-from ._errors import LaneClosed, lane_misused
+from ._errors import lane_misused
 from ._snapshot import snapshot
 
 if TYPE_CHECKING:
@@ -39,19 +36,12 @@ class Lane:
     raise `LaneClosed`, and running calls continue.
     """
 
-    __slots__ = ("_counters", "_has_owners", "_pool", "_scope")
+    __slots__ = ("_scope", "counters_", "pool_")
 
     def __init__(self, pool: LanePool, counters: LaneCounters, scope: TaskGroup, /) -> None:
-        self._pool = pool
-        self._counters = counters
+        self.pool_: LanePool = pool
+        self.counters_: LaneCounters = counters
         self._scope = scope
-        self._has_owners = True
-
-    def without_owners_(self) -> Self:
-        """Return a handle for a component that has its own rules for a full lane and for abandoned calls."""
-        other = copy(self)
-        other._has_owners = False
-        return other
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {self.name} of {self._scope.path}>"
@@ -59,22 +49,16 @@ class Lane:
     @property
     def name(self) -> str:
         """The name of the lane, the same for all scopes."""
-        return self._counters.name
+        return self.counters_.name
 
     @property
     def policy(self) -> LanePolicy:
         """The limits of the lane, the same for all scopes."""
-        return self._counters.policy
-
-    @property
-    def blocking_still_running(self) -> int:
-        """The number of functions running in this lane, across all scopes."""
-        counters = self._counters
-        return self._pool.count(lambda call: call.counters is counters and call.started)
+        return self.counters_.policy
 
     def snapshot(self) -> LaneSnapshot:
         """Return the lane's current state, across all scopes."""
-        return snapshot(self._pool, self._counters)
+        return snapshot(self.pool_, self.counters_)
 
     async def run(
         self,
@@ -109,15 +93,15 @@ class Lane:
         A call from another Trio run is forwarded to a task of this scope, with the deadline converted to time
         remaining. It raises `LaneRefusal` if the runtime's event loop is not running.
         """
-        plan = CallOptions(self._counters, name or name_of(fn), kind, queue_timeout, task_timeout, deadline)
-        pool = self._pool
+        plan = CallOptions(self.counters_, name or name_of(fn), kind, queue_timeout, task_timeout, deadline)
+        pool = self.pool_
         if pool.is_owned_by_other_run():
             forwarded = self._cross_thread_call(plan, trio.current_time(), fn, args)
             del fn, args
             return await forwarded.wait_in_trio(pool.owner)
-        plan.owner = self._scope.tree.owner_of_call() if self._has_owners else None
+        plan.owner = self._scope.tree.owner_of_call()
         plan.waits = plan.owner is not None and queue_timeout is None and pool.has_default_limits
-        call = make_call(pool, self._counters, plan, fn, args)
+        call = make_call(pool, self.counters_, plan, fn, args)
         del fn, args  # free the arguments when the function returns, not when the caller resumes
         return await pool.perform(call, self._scope, plan)
 
@@ -141,28 +125,10 @@ class Lane:
         within = to_seconds(within)
         if trio.lowlevel.in_trio_run():
             raise lane_misused(self.name, "call_from_thread() would block the Trio event loop; use await run() instead")
-        plan = CallOptions(self._counters, name or name_of(fn), kind, queue_timeout, task_timeout, within)
+        plan = CallOptions(self.counters_, name or name_of(fn), kind, queue_timeout, task_timeout, within)
         forwarded = self._cross_thread_call(plan, 0.0, fn, args)
         del fn, args
-        return forwarded.wait_in_thread(self._pool.owner)
-
-    def drain_lease(self, deadline: float, allowance: int) -> DrainLease:
-        """Reserve `allowance` calls that are accepted even after this scope stops.
-
-        The lease expires at `deadline` (on Trio's clock) or the shutdown deadline, whichever is first. Raises
-        `LaneClosed` if the scope has already stopped, `LeaseExpired` if the deadline has passed, and
-        `ContractViolation` if `allowance` is below 1.
-        """
-        if self._scope.stop_requested or self._pool.stopped:
-            raise LaneClosed(self.name, "drain_lease", self._scope.path)
-        return DrainLease(self._pool, self._counters, self._scope, deadline, allowance)
-
-    def stop_admission(self) -> None:
-        """Raise `ContractViolation`, because a shared lane cannot be closed. Isolated lanes override this."""
-        raise ContractViolation(
-            f"Cannot close lane {self.name!r}: it is shared by the whole runtime. Close your own task group, or use an "
-            "isolated lane."
-        )
+        return forwarded.wait_in_thread(self.pool_.owner)
 
     def _cross_thread_call(
         self, plan: CallOptions, now: float, fn: Callable[[*Ts], T], args: tuple[*Ts]
@@ -171,6 +137,6 @@ class Lane:
 
         def start() -> Awaitable[T]:
             rebased = plan.rebased(now)
-            return self._pool.perform(make_call(self._pool, self._counters, rebased, fn, args), self._scope, rebased)
+            return self.pool_.perform(make_call(self.pool_, self.counters_, rebased, fn, args), self._scope, rebased)
 
-        return CrossThreadCall(self.name, plan.name, self._scope, start, after_close=False)
+        return CrossThreadCall(self.name, plan.name, self._scope, start)

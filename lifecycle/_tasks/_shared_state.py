@@ -67,17 +67,15 @@ class TaskTreeState:
         It expires after `within` seconds (by default the runtime's `shutdown_within`) or at the shutdown deadline,
         whichever is first, even if that deadline is set later.
         """
-        return self._scope(group, inf, self.shutdown_within if within is None else within, shield=True)
+        return self._scope(group, self.shutdown_within if within is None else within, shield=True)
 
-    def until_end(self, group: TaskGroup, limit: float = inf) -> AbstractContextManager[trio.CancelScope]:
-        """Open a cancel scope that expires at `limit` or the group's shutdown deadline, even one set later."""
-        return self._scope(group, limit, inf, shield=False)
+    def until_end(self, group: TaskGroup) -> AbstractContextManager[trio.CancelScope]:
+        """Open a cancel scope that expires at the group's shutdown deadline, even one set later."""
+        return self._scope(group, inf, shield=False)
 
     @contextmanager
-    def _scope(
-        self, group: TaskGroup, limit: float, within: float, *, shield: bool
-    ) -> Generator[trio.CancelScope, None, None]:
-        deadline = min(trio.current_time() + within, limit, group.deadline.end)
+    def _scope(self, group: TaskGroup, within: float, *, shield: bool) -> Generator[trio.CancelScope, None, None]:
+        deadline = min(trio.current_time() + within, group.deadline.end)
         with trio.CancelScope(deadline=deadline, shield=shield) as scope:
             self._cleanups[scope] = group
             try:

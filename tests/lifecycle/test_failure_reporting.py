@@ -75,7 +75,7 @@ async def test_lane_failure_that_races_with_cancellation_is_logged_and_counted(c
         lane = context.lanes.cpu
         task = context.group.spawn(lane.run, lambda: release.wait(10) / 0)
         await trio.testing.wait_all_tasks_blocked()
-        while fails_first and lane.blocking_still_running:
+        while fails_first and lane.snapshot().blocking_still_running:
             release.set()
             time.sleep(0.001)  # noqa: ASYNC251 (the loop must not deliver the result yet)
         task.cancel()

@@ -61,7 +61,6 @@ async def tasks(context: ServiceContext) -> None:
 
 async def lanes(context: ServiceContext) -> None:
     assert_type(await context.lanes.storage_io.run(measure, 1, "x"), float)
-    assert_type(await context.lanes.cpu.drain_lease(5.0, 1).run(measure, 1, "x"), float)
 
 
 async def budgets(process: Budget) -> None:

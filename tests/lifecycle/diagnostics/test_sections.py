@@ -211,7 +211,7 @@ async def test_call_and_isolated_lane_lists_are_truncated_but_totals_are_not() -
                     await eventually(lambda most=number: context.lanes.shared.blocking_still_running > most, within=30)
                 nursery.start_soon(lanes[0].run, gate.wait)
                 nursery.start_soon(lanes[0].run, gate.wait)
-                await eventually(lambda: len(context.lanes.shared.blocking()) == 6, within=30)
+                await eventually(lambda: len(lanes[0].snapshot().tasks) == 3, within=30)
 
                 def look(**options: int) -> Any:
                     section = context.diagnostics(DiagnosticsOptions(**options)).lanes

@@ -9,19 +9,19 @@ import pytest
 from hypothesis import given, strategies as st
 
 from lifecycle import ConfigInvalid, LanePolicy, Lanes, LaneSettings
-from lifecycle._lanes._admission import LaneAdmission, LaneRule, LaneTicket, LaneUsage
+from lifecycle._lanes._admission import LaneAdmission, LaneTicket, LaneUsage
 
 
 @st.composite
-def systems(draw: st.DrawFn) -> tuple[int, list[LaneRule]]:
+def systems(draw: st.DrawFn) -> tuple[int, list[LanePolicy]]:
     capacity = draw(st.integers(3, 6))
     left = capacity
-    rules: list[LaneRule] = []
+    rules: list[LanePolicy] = []
     for _ in range(3):
         reserved = draw(st.integers(0, min(left, 2)))
         left -= reserved
         limit = draw(st.integers(max(reserved, 1), capacity))
-        rules.append(LaneRule(limit=limit, depth=draw(st.integers(1, 4)), reserved=reserved))
+        rules.append(LanePolicy(max_concurrency=limit, max_queue=draw(st.integers(1, 4)), reserved=reserved))
     return capacity, rules
 
 
@@ -49,7 +49,7 @@ def next_waiter(admission: LaneAdmission) -> LaneTicket | None:
 class AdmissionDriver:
     """A driver that applies random operations to a `LaneAdmission` and checks each step."""
 
-    def __init__(self, capacity: int, rules: list[LaneRule], seed: int) -> None:
+    def __init__(self, capacity: int, rules: list[LanePolicy], seed: int) -> None:
         self.admission = LaneAdmission(capacity, rules)
         self.rules = rules
         self.random = random.Random(seed)
@@ -107,7 +107,7 @@ class AdmissionDriver:
 
 
 @given(system=systems(), seed=st.integers(0, 2**32))
-def test_admission_invariants_hold_for_random_operations(system: tuple[int, list[LaneRule]], seed: int) -> None:
+def test_admission_invariants_hold_for_random_operations(system: tuple[int, list[LanePolicy]], seed: int) -> None:
     history = AdmissionDriver(*system, seed)
     for _ in range(80):
         history.step()
@@ -117,7 +117,7 @@ def test_admission_invariants_hold_for_random_operations(system: tuple[int, list
 @pytest.mark.row("runtime:R76")
 @pytest.mark.row("runtime:R77")
 @given(system=systems(), seed=st.integers(0, 2**32))
-def test_freed_slot_goes_to_exactly_the_next_waiter(system: tuple[int, list[LaneRule]], seed: int) -> None:
+def test_freed_slot_goes_to_exactly_the_next_waiter(system: tuple[int, list[LanePolicy]], seed: int) -> None:
     history = AdmissionDriver(*system, seed)
     for _ in range(60):
         history.step()
@@ -138,14 +138,16 @@ def test_freed_slot_goes_to_exactly_the_next_waiter(system: tuple[int, list[Lane
 
 
 def test_new_call_may_overtake_waiters_of_a_lane_at_its_limit() -> None:
-    admission = LaneAdmission(4, [LaneRule(1, 4, 1), LaneRule(4, 4, 1)])
+    admission = LaneAdmission(4, [LanePolicy(1, 4, reserved=1), LanePolicy(4, 4, reserved=1)])
     first, waits, other = LaneTicket(0), LaneTicket(0), LaneTicket(1)
     assert [admission.offer(ticket, 0.0) for ticket in (first, waits, other)] == ["holding", "queued", "holding"]
 
 
 @pytest.mark.row("runtime:R75")
 def test_borrowed_slots_are_not_preempted_and_reservations_need_a_waiter() -> None:
-    admission = LaneAdmission(3, [LaneRule(3, 4, 1), LaneRule(3, 4, 1), LaneRule(3, 4, 1)])
+    admission = LaneAdmission(
+        3, [LanePolicy(3, 4, reserved=1), LanePolicy(3, 4, reserved=1), LanePolicy(3, 4, reserved=1)]
+    )
     lent = [LaneTicket(0) for _ in range(3)]
     assert [admission.offer(ticket, 0.0) for ticket in lent] == ["holding"] * 3  # any lane may borrow idle capacity
     more, one, two = LaneTicket(0), LaneTicket(1), LaneTicket(2)
@@ -155,7 +157,7 @@ def test_borrowed_slots_are_not_preempted_and_reservations_need_a_waiter() -> No
 
 
 def test_overflow_tickets_precede_later_arrivals() -> None:
-    admission = LaneAdmission(1, [LaneRule(1, 1, 1)])
+    admission = LaneAdmission(1, [LanePolicy(1, 1, reserved=1)])
     holds, queued, lease, late = (LaneTicket(0) for _ in range(4))
     admission.offer(holds, 0.0)
     admission.offer(queued, 0.0)

@@ -18,9 +18,7 @@ import trio.testing
 
 from actors.testing import eventually
 from lifecycle import (
-    BlockingTask,
     ContractViolation,
-    DrainLease,
     Lane,
     LaneClosed,
     LanePolicy,
@@ -35,6 +33,7 @@ from lifecycle import (
     ShutdownReport,
     open_runtime,
 )
+from lifecycle._lanes._draining import DrainingLane
 from tests.lifecycle._task_functions import LONG, BlockedCall
 
 ONE = LanePolicy(max_concurrency=1, max_queue=1, queue_timeout=LONG, task_timeout=LONG)
@@ -87,13 +86,10 @@ async def test_arguments_are_released_in_the_worker_thread() -> None:
 
     async with runtime() as (context, _):
         lane = context.lanes.storage_io
-        lease = lane.drain_lease(inf, 1)
-        for run in (lane.run, lease.run):
-            await run(id, value(lane))
-            ((thread, running),) = gone
-            assert thread != threading.get_ident()
-            assert running == 1
-            gone.clear()
+        await lane.run(id, value(lane))
+        ((thread, running),) = gone
+        assert thread != threading.get_ident()
+        assert running == 1
 
 
 async def test_abandoned_call_that_fails_is_logged_and_released(
@@ -148,12 +144,12 @@ async def test_report_includes_the_stack_of_a_stuck_call(gate: BlockedCall) -> N
             await context.lanes.cpu.run(gate, name="stuck", task_timeout=0.5)
         assert caught.value.still_running
         await gate.until_began()
-        (call,) = lanes.blocking()
+        (call,) = lanes.running_closures()
         assert (call.name, call.lane, call.state) == ("stuck", "cpu", "timed_out_still_running")
         assert call.elapsed >= 0.01
         assert "_task_functions.py" in call.stack[-1]
         assert "BlockedCall.__call__" in call.stack[-1]
-        assert lanes.blocking_still_running == context.lanes.cpu.blocking_still_running == 1
+        assert lanes.blocking_still_running == context.lanes.cpu.snapshot().blocking_still_running == 1
         report = ShutdownReport("part", blocking=lanes.running_closures())
         assert not report.is_healthy()
         assert "BlockedCall.__call__" in report.render()
@@ -163,7 +159,7 @@ async def test_report_includes_the_stack_of_a_stuck_call(gate: BlockedCall) -> N
         gate.go.set()
         with trio.fail_after(LONG):
             await lanes.wait_idle()
-        assert lanes.running_closures() == lanes.blocking() == ()
+        assert lanes.running_closures() == ()
         assert ShutdownReport("part", blocking=lanes.running_closures()).is_healthy()
 
 
@@ -192,9 +188,9 @@ async def test_queued_call_is_tracked_but_not_running(gate: BlockedCall) -> None
         nursery.start_soon(context.lanes.storage_io.run, gate)
         await gate.until_began()
         nursery.start_soon(context.lanes.storage_io.run, id, 1)
-        await eventually(lambda: len(lanes.blocking()) == 2, within=LONG)
-        waiting: BlockingTask = lanes.blocking()[1]
-        assert (waiting.name, waiting.state, waiting.stack) == ("id", "queued", ())
+        await eventually(lambda: len(context.lanes.storage_io.snapshot().tasks) == 2, within=LONG)
+        waiting = context.lanes.storage_io.snapshot().tasks[1]
+        assert (waiting.name, waiting.state) == ("id", "queued")
         assert [call.state for call in lanes.running_closures()] == ["running"]
         assert lanes.snapshot().lane("storage_io").oldest_queue_wait >= 0
         gate.go.set()
@@ -330,7 +326,7 @@ async def test_races_between_slot_grant_and_task_resume(
         await gate.until_began()
         nursery.start_soon(waiter)
         await eventually(lambda: lane.snapshot().queued == 1, within=LONG)
-        pool = lane._pool
+        pool = lane.pool_
         holder, waiting = tuple(pool.calls)
         # Simulate the thread returning in the same scheduler step as the next event.
         pool.release(holder)
@@ -363,7 +359,9 @@ async def test_drain_lease_waits_for_queue_space_freed_by_close(gate: BlockedCal
     async with runtime() as (context, nursery):
         part = context.component("part")
         lane = part.lanes.storage_io
-        lease = lane.drain_lease(inf, 1)
+        other = context.component("other")
+        lease = DrainingLane(other, other.lanes.storage_io, 1)
+        other.group.cancel()
         ran: list[str] = []
         refused: list[str] = []
 
@@ -374,7 +372,7 @@ async def test_drain_lease_waits_for_queue_space_freed_by_close(gate: BlockedCal
                 refused.append("normal")
 
         async def final() -> None:
-            await lease.run(ran.append, "final")
+            await lease(ran.append, "final")
 
         nursery.start_soon(context.lanes.storage_io.run, gate)
         await gate.until_began()
@@ -392,45 +390,57 @@ async def test_drain_lease_waits_for_queue_space_freed_by_close(gate: BlockedCal
 @pytest.mark.row("runtime:R85")
 async def test_drain_lease_allowance_is_shared_and_refunded_for_unstarted_calls(gate: BlockedCall) -> None:
     async with runtime() as (context, nursery):
-        lane = context.lanes.storage_io
-        lease: DrainLease = lane.drain_lease(inf, 2)
+        lane, part = context.lanes.storage_io, context.component("part")
+        lease = DrainingLane(part, part.lanes.storage_io, 2)
+        part.group.cancel()
         nursery.start_soon(lane.run, gate)
         await gate.until_began()
         scope = trio.CancelScope()
 
         async def gives_up() -> None:
             with scope:
-                await lease.run(id, 0)
+                await lease(id, 0)
 
         nursery.start_soon(gives_up)
-        nursery.start_soon(lease.run, id, 1)
-        await eventually(lambda: lease.left == 0, within=LONG)
+        nursery.start_soon(lease, id, 1)
+        await eventually(lambda: lane.snapshot().queued == 2, within=LONG)
         with pytest.raises(LaneRefusal, match="the drain lease is used up"):
-            await lease.run(id, 2)
+            await lease(id, 2)
         scope.cancel()
-        await eventually(lambda: lease.left == 1, within=LONG)
-        with pytest.raises(LaneQueueTimedOut):
-            await lease.run(id, 3, queue_timeout=0.01)
-        with pytest.raises(LaneQueueTimedOut):
-            await lease.run(id, 3, deadline=trio.current_time() + 0.01)
-        assert lease.left == 1
+        await trio.testing.wait_all_tasks_blocked()
         gate.go.set()
-        await lease.run(id, 4)
-        assert lease.left == 0
+        assert await lease(len, "abc") == 3
+        with pytest.raises(LaneRefusal, match="the drain lease is used up"):
+            await lease(id, 4)
 
 
 @pytest.mark.row("runtime:R85")
-async def test_shutdown_deadline_overrides_a_later_drain_lease_call_deadline(gate: BlockedCall) -> None:
+async def test_call_that_is_queued_at_the_stop_continues_on_the_drain_lease(gate: BlockedCall) -> None:
+    ran: list[int] = []
+    async with runtime() as (context, nursery):
+        lane, part = context.lanes.storage_io, context.component("part")
+        nursery.start_soon(lane.run, gate)
+        await gate.until_began()
+        nursery.start_soon(DrainingLane(part, part.lanes.storage_io, 1), ran.append, 1)
+        await eventually(lambda: lane.snapshot().queued == 1, within=LONG)
+        part.group.cancel()
+        gate.go.set()
+    assert ran == [1]
+
+
+@pytest.mark.row("runtime:R85")
+async def test_shutdown_deadline_ends_the_calls_of_a_drain_lease(gate: BlockedCall) -> None:
     async with runtime() as (context, nursery):
         part = context.component("part")
-        lease = part.lanes.storage_io.drain_lease(inf, 3)
+        lease = DrainingLane(part, part.lanes.storage_io, 3)
+        part.group.cancel()
         ends: list[Exception] = []
 
         async def final() -> None:
             with trio.CancelScope(shield=True):
                 for _ in range(2):  # one running, one queued
                     try:
-                        await lease.run(gate, deadline=trio.current_time() + 10 * LONG)
+                        await lease(gate)
                     except (LaneTaskTimedOut, LaneQueueTimedOut, LeaseExpired) as exc:
                         ends.append(exc)
 
@@ -441,7 +451,6 @@ async def test_shutdown_deadline_overrides_a_later_drain_lease_call_deadline(gat
         assert isinstance(ends[0], LaneTaskTimedOut)
         assert ends[0].by_deadline
         assert isinstance(ends[1], LeaseExpired)
-        assert lease.left == 2  # only the call that ran used the allowance
         gate.go.set()
 
 
@@ -455,13 +464,6 @@ async def test_queued_calls_leak_no_scope_subscriptions(gate: BlockedCall) -> No
                 await part.lanes.storage_io.run(id, 1, queue_timeout=0.001)
         assert not part.group._at_stop
         gate.go.set()
-
-
-async def test_drain_lease_requires_at_least_one_call() -> None:
-    async with runtime() as (context, _):
-        for allowance, deadline in ((0, inf), (1, nan)):
-            with pytest.raises(ContractViolation, match="Invalid use of lane"):
-                context.lanes.cpu.drain_lease(deadline, allowance)
 
 
 # -- cross-thread calls
@@ -557,26 +559,6 @@ async def test_cancellation_from_another_trio_run_withdraws_a_queued_call(gate: 
 
 
 @pytest.mark.row("runtime:R86")
-async def test_drain_lease_works_from_another_trio_run_while_its_scope_is_busy(gate: BlockedCall) -> None:
-    async with runtime() as (context, _):
-        part = context.component("part")
-        lease = part.lanes.metadata_io.drain_lease(inf, 2)
-        part.group.spawn(context.lanes.storage_io.run, gate)
-        await gate.until_began()
-        part.group.close()
-
-        async def elsewhere() -> int:
-            return await lease.run(len, "abc")
-
-        assert await trio.to_thread.run_sync(trio.run, elsewhere) == 3
-        gate.go.set()
-        await eventually(lambda: part.group.over, within=LONG)
-        with pytest.raises(LaneClosed):
-            await trio.to_thread.run_sync(trio.run, elsewhere)
-        assert lease.left == 1
-
-
-@pytest.mark.row("runtime:R86")
 async def test_unused_lanes_have_no_owner() -> None:
     async with runtime() as (context, _):
         lane = Lanes(LaneSettings()).bind(context.group).cpu
@@ -592,19 +574,15 @@ async def test_unused_lanes_have_no_owner() -> None:
 @pytest.mark.row("runtime:R87")
 async def test_isolated_lane_stops_with_its_scope_and_appears_in_the_report(gate: BlockedCall) -> None:
     async with runtime() as (context, _):
-        owner, user = context.component("owner"), context.component("user")
+        owner = context.component("owner")
         lane = owner.lanes.isolated("own", ONE)
-        other = lane.bind(user.group)
         with pytest.raises(LaneTaskTimedOut):
-            await other.run(gate, name="stuck", task_timeout=0.5)
+            await lane.run(gate, name="stuck", task_timeout=0.5)
         shared = context.lanes.shared
         assert [call.name for call in shared.running_closures()] == ["stuck"]
         assert [shot.lane for shot in shared.snapshot().isolated] == ["own"]
         assert shared.snapshot().isolated[0].lane_reserved == ONE.max_concurrency
-        user.group.close()
-        with pytest.raises(LaneClosed):
-            await other.run(id, 1)
-        with pytest.raises(LaneQueueTimedOut):  # the owner's handle is still open, but the only slot is busy
+        with pytest.raises(LaneQueueTimedOut):  # the only slot is busy
             await lane.run(id, 1, queue_timeout=0.01)
         owner.group.close()
         with pytest.raises(LaneClosed):

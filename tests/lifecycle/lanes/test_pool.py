@@ -17,7 +17,6 @@ from trio.testing import wait_all_tasks_blocked
 from actors.testing import eventually
 from lifecycle import (
     ContractViolation,
-    DrainLease,
     Lane,
     LaneClosed,
     LaneFull,
@@ -26,12 +25,12 @@ from lifecycle import (
     LaneRefusal,
     LaneSettings,
     LaneTaskTimedOut,
-    LeaseExpired,
     RuntimeConfig,
     ServiceContext,
     open_runtime,
 )
-from lifecycle._lanes._admission import LaneAdmission, LaneRule, LaneTicket
+from lifecycle._lanes._admission import LaneAdmission, LaneTicket
+from lifecycle._lanes._draining import DrainingLane
 from tests.lifecycle._task_functions import BlockedCall
 
 LONG = 60.0
@@ -224,7 +223,7 @@ async def test_one_release_admits_exactly_one_waiter() -> None:
 @pytest.mark.row("runtime:R77")
 @pytest.mark.row("runtime:R78")
 def test_slot_granted_to_a_departed_waiter_passes_to_the_next() -> None:
-    admission = LaneAdmission(3, [LaneRule(limit=1, depth=8, reserved=1)] * 3)
+    admission = LaneAdmission(3, [ONE] * 3)
     tickets = [LaneTicket(0) for _ in range(4)]
     assert [admission.offer(ticket, now) for now, ticket in enumerate(tickets)] == ["holding"] + ["queued"] * 3
     assert admission.leave(tickets[0]) is tickets[1]  # the first of three waiters
@@ -257,8 +256,8 @@ async def test_unclaimed_slot_passes_to_the_next_waiter(gate: BlockedCall, how: 
         await queued(lane, 1)
         nursery.start_soon(lane.run, ran.append, "next")
         await queued(lane, 2)
-        holder, first, _ = tuple(lane._pool.calls)
-        lane._pool.release(holder)  # as when the thread has returned, in one step with what follows
+        holder, first, _ = tuple(lane.pool_.calls)
+        lane.pool_.release(holder)  # as when the thread has returned, in one step with what follows
         assert first.ticket_state == "holding"
         if how == "cancel":
             scope.cancel()
@@ -364,14 +363,12 @@ async def test_a_long_running_call_is_refused_and_leaves_no_record() -> None:
                 await lane.run(gates.closure("loop"), kind="long_running")
             assert (lane.snapshot().tasks, lane.snapshot().rejected) == ((), 1)
         lane, isolated = context.lanes.cpu, context.lanes.isolated("own", ONE)
-        lease = lane.drain_lease(inf, 1)
-        for run in (isolated.run, lease.run):
-            with pytest.raises(ContractViolation, match="rejected the long-running call"):
-                await run(gates.closure("loop"), kind="long_running")
+        with pytest.raises(ContractViolation, match="rejected the long-running call"):
+            await isolated.run(gates.closure("loop"), kind="long_running")
         with pytest.raises(ContractViolation, match="rejected the long-running call"):
             await trio.to_thread.run_sync(lambda: lane.call_from_thread(gates.closure("loop"), kind="long_running"))
-        assert (lease.left, lane.snapshot().rejected, isolated.snapshot().rejected) == (1, 3, 1)
-        assert context.lanes.shared.blocking() == ()
+        assert (lane.snapshot().rejected, isolated.snapshot().rejected) == (2, 1)
+        assert lane.snapshot().tasks == isolated.snapshot().tasks == ()
     assert gates.began == []
 
 
@@ -432,59 +429,18 @@ async def test_drain_lease_allows_a_fixed_number_of_calls_after_close() -> None:
     async with lanes(BlockedCalls(), settings()) as (context, _):
         part = context.component("part")
         lane = part.lanes.metadata_io
-        lease = lane.drain_lease(inf, 2)
+        lease = DrainingLane(part, lane, 2)
+        assert await lease(lambda: 0) == 0  # a call before the stop does not use the allowance
         part.group.cancel()
         with pytest.raises(LaneClosed):
             await lane.run(lambda: 0)
         with pytest.raises(LaneClosed):
-            lane.drain_lease(inf, 1)
-        assert await lease.run(lambda: 1) == 1
-        with pytest.raises(LaneQueueTimedOut):
-            await lease.run(lambda: 0, deadline=trio.current_time() - 1)
-        assert lease.left == 1  # an expired call does not use the allowance
-        assert await lease.run(lambda: 2) == 2
+            DrainingLane(part, lane, 1)
+        assert await lease(lambda: 1) == 1
+        assert await lease(lambda: 2) == 2
         with pytest.raises(LaneRefusal, match="the drain lease is used up") as caught:
-            await lease.run(lambda: 3)
+            await lease(lambda: 3)
         assert "(allowance=2)" in str(caught.value)
-
-
-@pytest.mark.row("runtime:R85")
-async def test_drain_lease_expires_at_its_deadline_or_shutdown_and_cannot_be_extended() -> None:
-    async with lanes(BlockedCalls(), settings()) as (context, _):
-        part = context.component("part")
-        lane = part.lanes.metadata_io
-        with pytest.raises(LeaseExpired):
-            lane.drain_lease(trio.current_time(), 1)
-        lease: DrainLease = lane.drain_lease(inf, 3)
-        now = trio.current_time()
-        assert lease.tighten(now + 1000)
-        assert not lease.tighten(now + 2000)
-        assert lease.deadline == now + 1000
-        context.runtime.request_shutdown("asked", within=30)
-        assert lease.deadline <= trio.current_time() + 30
-        with trio.fail_after(30, shield=True):  # the end of the shutdown cancels this block
-            assert await lease.run(lambda: 1) == 1
-            lease.tighten(trio.current_time())
-            with pytest.raises(LeaseExpired):
-                await lease.run(lambda: 2)
-            assert lease.left == 2
-
-
-@pytest.mark.row("runtime:R85")
-@pytest.mark.row("runtime:R87")
-async def test_drain_lease_survives_scope_stop_but_not_isolated_lane_shutdown() -> None:
-    async with lanes(BlockedCalls(), settings()) as (context, _):
-        part = context.component("part")
-        lane = part.lanes.isolated("own", ONE)
-        lease = lane.drain_lease(inf, 3)
-        part.group.cancel()
-        with pytest.raises(LaneClosed):
-            await lane.run(lambda: 0)
-        assert await lease.run(lambda: 1) == 1
-        lane.stop_admission()
-        with pytest.raises(LaneClosed):
-            await lease.run(lambda: 2)
-        assert lease.left == 2
 
 
 @pytest.mark.row("runtime:R86")
@@ -539,18 +495,18 @@ async def test_cross_thread_calls_are_rejected_after_the_owning_trio_run_ends() 
     async def owner() -> None:
         async with open_runtime(CONFIG) as context:
             lane = context.lanes.storage_io
-            left.extend([lane, lane.drain_lease(inf, 1), context.lanes.isolated("own", ONE)])
+            left.extend([lane, context.lanes.isolated("own", ONE)])
 
     await trio.to_thread.run_sync(trio.run, owner)
-    lane, lease, isolated = left
-    for each in (lane, lease, isolated):
+    lane, isolated = left
+    for each in (lane, isolated):
         with pytest.raises(LaneRefusal, match="event loop that owns it is not running"):  # from this Trio run
             await each.run(ran.append, 1)
     for each in (lane, isolated):
         with pytest.raises(LaneRefusal, match="event loop that owns it is not running"):
             await trio.to_thread.run_sync(lambda each=each: each.call_from_thread(ran.append, 1))
     assert lane.snapshot().tasks == ()
-    assert (lease.left, ran) == (1, [])
+    assert ran == []
 
 
 @pytest.mark.row("runtime:R86")
@@ -611,9 +567,8 @@ async def test_isolated_lane_shutdown_wakes_waiters_and_can_be_awaited_repeatedl
         gates.release("held")
         second = await lane.shutdown(trio.current_time() + LONG)
         assert (second.completed, second.pending) == (True, 0)
-        for shared in (context.lanes.storage_io, context.lanes.metadata_io, context.lanes.cpu) * 2:
-            with pytest.raises(ContractViolation, match="shared by the whole runtime"):
-                shared.stop_admission()
+        for shared in (context.lanes.storage_io, context.lanes.metadata_io, context.lanes.cpu):
+            assert not hasattr(shared, "stop_admission")
             assert not hasattr(shared, "shutdown")
             assert await shared.run(lambda: 1) == 1
     assert gates.began == ["held"]

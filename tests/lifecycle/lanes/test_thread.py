@@ -51,7 +51,7 @@ async def test_thread_is_stopped_and_joined_with_its_owner() -> None:
         assert await thread.join() == "clean"
         assert await thread.wait() == "cancelled"  # like a service that returns after a stop request
         await eventually(lambda: part.group.over)
-        assert context.lanes.shared.dedicated_threads == 0
+        assert context.lanes.shared.snapshot().dedicated_threads == 0
     report = context.runtime.report
     assert report is not None
     assert report.is_healthy()
@@ -96,7 +96,7 @@ async def test_thread_exception_fails_its_owner() -> None:
             with pytest.raises(ValueError, match="planted"):
                 await thread.join()
             assert thread.outcome == "panicked"
-            assert context.lanes.shared.dedicated_threads == 0
+            assert context.lanes.shared.snapshot().dedicated_threads == 0
     assert caught.group_contains(ValueError, match="planted")
 
 
@@ -149,7 +149,7 @@ async def test_thread_never_starts_in_a_closed_scope_or_after_early_cancellation
         with pytest.raises(GroupClosed):
             start(part)
         await thread.wait()
-        assert context.lanes.shared.dedicated_threads == 0
+        assert context.lanes.shared.snapshot().dedicated_threads == 0
         told = context.component("told")
         told.group.cancel()  # admission stays open
         late = start(told)

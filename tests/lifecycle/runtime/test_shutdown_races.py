@@ -2,17 +2,13 @@
 
 from __future__ import annotations
 
-import threading
-from math import inf
 from typing import TYPE_CHECKING, Literal
 
 import pytest
 import trio
 import trio.testing
 
-from actors.testing import eventually
 from lifecycle import (
-    LanePolicy,
     MetadataReceipt,
     MetadataWriteFailed,
     MetadataWriter,
@@ -72,33 +68,6 @@ def test_system_exit_from_the_report_sink_propagates(kind: type[BaseException]) 
         Runtime.plan(config).build().run(main)
     found = left.value
     assert isinstance(found, kind) or (isinstance(found, BaseExceptionGroup) and found.subgroup(kind) is not None)
-
-
-async def test_shutdown_awaits_a_late_drain_lease_call_on_an_already_checked_lane() -> None:
-    gate = threading.Event()
-    reports: list[ShutdownReport] = []
-    async with open_runtime(RuntimeConfig(signals=False, shutdown_within=60, report_sink=reports.append)) as context:
-        part = context.component("part")
-        lane = part.lanes.isolated("own", LanePolicy(max_concurrency=1))
-        lease = lane.drain_lease(inf, 1)
-        part.group.cancel()
-        shared = context.lanes.shared
-        assert shared.snapshot().blocking_still_running == 0  # a stopped, empty lane is unregistered
-        with trio.CancelScope() as scope:
-            async with trio.open_nursery() as nursery:
-                try:
-                    nursery.start_soon(lease.run, gate.wait)
-                    await eventually(lambda: shared.blocking_still_running == 1, within=30)
-                    scope.cancel()  # abandons the call
-                except BaseException:
-                    gate.set()
-                    raise
-        try:
-            (call,) = shared.running_closures()
-            assert (call.lane, call.state) == ("own", "timed_out_still_running")
-        finally:
-            gate.set()
-    assert reports[0].is_healthy()
 
 
 @pytest.mark.row("runtime:R117")

@@ -85,14 +85,12 @@ async def in_background(function, *args):
 
 
 @pytest.mark.parametrize("body", [Runner, function_runner])
-@pytest.mark.parametrize("how", ["lane", "system's lane", "nursery", "own timeout", "deadline", "lease", "to_thread"])
+@pytest.mark.parametrize("how", ["lane", "system's lane", "nursery", "own timeout", "deadline", "to_thread"])
 async def test_next_message_waits_for_the_thread(mock_clock, gate, body, how):
     async def work(context):
         if how == "nursery":
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(lane(context).run, gate)
-        elif how == "lease":
-            await lane(context).drain_lease(inf, 1).run(gate)
         elif how == "deadline":
             with suppress(LaneTaskTimedOut):
                 await lane(context).run(gate, deadline=trio.current_time() + 0.5)
