@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import logging
-from collections import deque
 from datetime import timedelta
 from math import inf
 from types import MappingProxyType
@@ -13,13 +12,11 @@ import attrs
 import trio
 
 from lifecycle._errors import ContractViolation, OperationalError, TransitionRefused
-from lifecycle._util._callables import synchronous
 from lifecycle._util._durations import to_optional_seconds
-from lifecycle._util._error_observers import report_caught
 from lifecycle._util._logs import get_logger
 
 from ._settings import ServiceSettings
-from ._state import ServiceTransition, next_state
+from ._state import next_state
 from ._tasks import ServiceTasks
 
 if TYPE_CHECKING:
@@ -88,9 +85,6 @@ class ServiceLifecycle:
         self._requested = trio.Event()
         self._component: str | None = None
         self._runtime: RuntimeHandle | None = None
-        self._observer: Callable[[ServiceTransition], object] | None = None
-        self._pending_transitions: deque[ServiceTransition] = deque()
-        self._notifying = False
 
     def __repr__(self) -> str:
         return f"<ServiceLifecycle {self.state}>"
@@ -132,17 +126,6 @@ class ServiceLifecycle:
     def entered(self) -> Mapping[ServiceState, int]:
         """The number of transitions into each state. States never entered are omitted."""
         return MappingProxyType(self._entered)
-
-    def observe(self, observer: Callable[[ServiceTransition], object]) -> None:
-        """Call `observer(transition)` after each transition, in order.
-
-        The observer may cause further transitions, which are delivered after it returns. Its exceptions are logged.
-        Raises `ContractViolation` if there is already an observer or the state is not `starting`.
-        """
-        if self._observer is not None or self.state != "starting":
-            why = f"is already {self.state}" if self._observer is None else "already has an observer"
-            raise ContractViolation(f"The service {why}. Call observe() once, before mark_ready().")
-        self._observer = synchronous(observer, "observer")
 
     # -- startup
 
@@ -236,36 +219,17 @@ class ServiceLifecycle:
         return True
 
     def _step(self, call: ServiceCall, why: str = "") -> bool:
-        transition = ServiceTransition(self._state, next_state(self._state, call), self._clock(), why)
-        if transition.next == transition.previous:
+        previous = self._state
+        self._state = next_state(previous, call)
+        if self._state == previous:
             return False
-        self._state = transition.next
         self._entered[self._state] = self._entered.get(self._state, 0) + 1
         if self._state == "failed":
             self._failure = why
         self.record_progress()
-        level = logging.ERROR if transition.next == "failed" else logging.INFO
-        _log.log(level, "service: %s -> %s%s", transition.previous, transition.next, why and f" ({why})")
-        self._pending_transitions.append(transition)
-        self._notify_observer()
+        level = logging.ERROR if self._state == "failed" else logging.INFO
+        _log.log(level, "service: %s -> %s%s", previous, self._state, why and f" ({why})")
         return True
-
-    def _notify_observer(self) -> None:
-        """Deliver transitions to the observer in order, without reentrancy."""
-        if self._notifying:
-            return
-        self._notifying = True
-        try:
-            while self._pending_transitions:
-                transition = self._pending_transitions.popleft()
-                if self._observer is not None:
-                    try:
-                        self._observer(transition)
-                    except Exception as error:
-                        report_caught(error, "a service observer")
-                        _log.exception("the service observer failed on the transition to %s", transition.next)
-        finally:
-            self._notifying = False
 
     # -- shutdown
 
@@ -283,7 +247,8 @@ class ServiceLifecycle:
             if self._runtime is None:
                 self._freeze(reason, inf if within is None else self._clock() + max(0.0, within))
             else:
-                self._request_of(self._runtime, reason, within)
+                self._runtime.request_shutdown(reason, within)
+                self._follow(self._runtime.deadline)
         assert self._request is not None, "set by the runtime's deadline callback"
         return self._request
 
@@ -293,15 +258,6 @@ class ServiceLifecycle:
             self._runtime.shutdown_after_delay_(reason, self._settings.shutdown_within)
         else:
             self.request_shutdown(reason)
-
-    def _request_of(self, runtime: RuntimeHandle, reason: str, within: float | None) -> None:
-        held, self._notifying = self._notifying, True
-        try:
-            runtime.request_shutdown(reason, within)
-            self._follow(runtime.deadline)
-        finally:
-            self._notifying = held
-        self._notify_observer()
 
     def _freeze(self, reason: str, end: float) -> None:
         self._request = ShutdownRequest(reason, self._clock(), end)

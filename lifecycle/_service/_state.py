@@ -7,9 +7,7 @@ Every state except `stopped` can also move to `failed`.
 
 from __future__ import annotations
 
-from typing import Literal
-
-import attrs
+from typing import Literal, get_args
 
 from lifecycle._errors import TransitionRefused
 
@@ -20,7 +18,7 @@ ServiceCall = Literal[
     "mark_ready", "begin_maintenance", "end_maintenance", "request_shutdown", "mark_stopped", "mark_failed"
 ]
 
-SERVICE_STATES: tuple[ServiceState, ...] = ("starting", "ready", "maintenance", "draining", "stopped", "failed")
+SERVICE_STATES: tuple[ServiceState, ...] = get_args(ServiceState)
 
 
 # Maps a call and the current state to the next state. A missing entry rejects the call.
@@ -41,18 +39,6 @@ _TABLE: dict[ServiceCall, dict[ServiceState, ServiceState]] = {
         "draining": "failed", "stopped": "stopped", "failed": "failed",
     },
 }  # fmt: skip
-
-
-@attrs.frozen
-class ServiceTransition:
-    """A state change. Observers see every one, so each `previous` equals the preceding `next`."""
-
-    previous: ServiceState
-    next: ServiceState
-    at: float
-    """The time of the transition, on Trio's clock."""
-    why: str = ""
-    """The reason for a shutdown or failure."""
 
 
 def next_state(state: ServiceState, call: ServiceCall) -> ServiceState:

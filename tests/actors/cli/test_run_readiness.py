@@ -46,12 +46,16 @@ async def keeps_working(system):
     [(waits_stopped, 15), (waits_stopping, 2), (sleeps_forever, 3), (reports, 16), (keeps_working, 10)],
 )
 async def test_ready_when_startup_has_finished(autojump_clock, topology, seconds):
-    steps, service = [], ServiceLifecycle()
-    service.observe(steps.append)
-    async with open_system() as system:
-        with trio.move_on_after(20):
-            await run_topology(topology, system, service)
-    assert [(step.next, round(step.at)) for step in steps] == [("ready", seconds)]
+    service = ServiceLifecycle()
+    async with open_system() as system, trio.open_nursery() as nursery:
+        nursery.start_soon(run_topology, topology, system, service)
+        await trio.sleep_until(seconds - 0.5)
+        assert service.state == "starting"
+        await trio.sleep_until(seconds + 0.5)
+        assert service.state == "ready"
+        await trio.sleep_until(20)
+        nursery.cancel_scope.cancel()
+    assert service.entered == {"ready": 1}
 
 
 async def waits_in_a_nursery(system):

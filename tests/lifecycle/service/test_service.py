@@ -1,10 +1,12 @@
-"""Service states, shutdown requests, readiness, liveness, atomic startup and observers."""
+"""Service states, shutdown requests, readiness, liveness and atomic startup."""
 
 from __future__ import annotations
 
 import logging
+import re
+from collections import Counter
 from collections.abc import AsyncGenerator, Callable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from itertools import pairwise, product
 from math import inf
 
@@ -28,7 +30,6 @@ from lifecycle import (
     TransitionRefused,
     open_runtime,
 )
-from lifecycle._service._state import ServiceTransition
 from tests.lifecycle._task_functions import until_stopping
 
 QUIET = RuntimeConfig(signals=False, shutdown_within=10)
@@ -159,20 +160,16 @@ def test_draining_and_failure_are_irreversible() -> None:
 
 @pytest.mark.row("runtime:R122")
 @given(st.lists(st.sampled_from(CALLS), max_size=30))
-def test_observer_sees_a_contiguous_sequence_of_transitions(calls: list[str]) -> None:
+def test_each_transition_is_counted_once_and_none_follows_a_terminal_state(calls: list[str]) -> None:
     service = ServiceLifecycle(clock=lambda: 0.0)
-    seen: list[ServiceTransition] = []
-    service.observe(seen.append)
+    way = [service.state]
     for call in calls:
-        try:
+        with suppress(TransitionRefused):
             getattr(service, call)()
-        except TransitionRefused:
-            pass
-    way = [("starting", "starting"), *((step.previous, step.next) for step in seen)]
-    assert all(before[1] == after[0] for before, after in pairwise(way))
-    assert all(step.previous != step.next for step in seen)
-    assert way[-1][1] == service.state
-    assert [step.next for step in seen[:-1] if step.next in ("stopped", "failed")] == []
+        if service.state != way[-1]:
+            way.append(service.state)
+    assert service.entered == Counter(way[1:])
+    assert [state for state in way[:-1] if state in ("stopped", "failed")] == []
 
 
 @pytest.mark.row("runtime:R122")
@@ -587,19 +584,16 @@ async def test_servers_run_until_all_other_tasks_have_finished(
             seen.append((service.state, list(server.diary)))
 
         context.component("deep").component("deeper").group.spawn_service(last)
-        service.observe(lambda step: seen.append((step.next, trio.current_time())))
         await trio.sleep(1)
         service.request_shutdown("pre_stop")
-    assert seen[:2] == [("draining", 1.0), ("draining", ["bind", "serve"])]
-    (stopped, at) = seen[2]  # type: ignore[misc]
-    assert stopped == "stopped"
-    assert 4 <= at <= 4.06
+        assert service.state == "draining"
+    assert seen == [("draining", ["bind", "serve"])]
     assert server.diary == ["bind", "serve", "close", "served", "close"]
     assert (service.state, other.state) == ("stopped", "stopped")
     report = context.runtime.report
     assert report is not None
     assert report.is_healthy()
-    assert trio.current_time() <= 4.12
+    assert 4 <= trio.current_time() <= 4.12
 
 
 async def test_service_cancelled_at_the_work_deadline_is_not_marked_stopped(
@@ -640,70 +634,13 @@ async def test_server_failure_fails_the_service_and_shuts_down_the_runtime(
     assert server.diary[-1] == "close"
 
 
-# -- the observer
-
-
-@pytest.mark.row("runtime:R129")
-def test_an_observer_is_attached_once_and_only_while_the_service_starts() -> None:
-    service = in_state("starting")
-    service.observe(lambda _: None)
-    with pytest.raises(ContractViolation, match=r"Call observe\(\) once") as refused:
-        service.observe(lambda _: None)
-    assert "The service already has an observer" in str(refused.value)
-    for state in STATES[1:]:
-        with pytest.raises(ContractViolation, match=r"Call observe\(\) once") as refused:
-            in_state(state).observe(lambda _: None)
-        assert f"The service is already {state}." in str(refused.value)
-
-
-@pytest.mark.actor_system(unread_failures=InjectedError)
-@pytest.mark.row("runtime:R129")
-async def test_observer_runs_after_the_transition_and_may_reenter(
-    autojump_clock: trio.testing.MockClock, caplog: pytest.LogCaptureFixture
-) -> None:
-    seen: list[tuple[str, str, str, str]] = []
-    async with runtime() as context:
-        service = ServiceLifecycle()
-
-        def observer(step: ServiceTransition) -> None:
-            seen.append((step.previous, step.next, service.state, context.group.state))
-            if step.next == "ready":
-                service.request_shutdown("by the observer")  # notified after this call returns
-                assert len(seen) == 1
-            raise InjectedError
-
-        service.observe(observer)
-        await service.start(context)
-        with caplog.at_level(logging.ERROR, "tenure.lifecycle"):
-            assert service.mark_ready()
-        assert service.state == "draining"
-    assert seen == [
-        ("starting", "ready", "ready", "open"),
-        ("ready", "draining", "draining", "closed"),  # admission closed before the notification
-        ("draining", "stopped", "stopped", "closed"),
-    ]
-    assert caplog.text.count("the service observer failed") == 3
-
-
-@pytest.mark.row("runtime:R129")
-async def test_observer_is_notified_after_all_groups_close(
-    autojump_clock: trio.testing.MockClock,
-) -> None:
-    seen: list[tuple[str, str]] = []
-    async with runtime() as context:
-        service = ServiceLifecycle()
-        service.observe(lambda step: seen.append((step.next, context.group.state)))
-        await service.start(context)
-        service.request_shutdown("pre_stop")
-        assert seen == [("draining", "closed")]
+# -- concurrent transitions
 
 
 @pytest.mark.row("runtime:R129")
 @pytest.mark.parametrize("round_", range(4))
 async def test_one_of_64_racing_tasks_makes_the_terminal_transition(round_: int) -> None:
     service = ServiceLifecycle()
-    seen: list[ServiceTransition] = []
-    service.observe(seen.append)
     won: list[str] = []
 
     async def race(number: int) -> None:
@@ -717,14 +654,13 @@ async def test_one_of_64_racing_tasks_makes_the_terminal_transition(round_: int)
             nursery.start_soon(race, number)
     assert len(won) == 1
     assert service.state == won[0].removeprefix("mark_")
-    assert [(step.previous, step.next) for step in seen] == [("starting", service.state)]
+    assert service.entered == {service.state: 1}
 
 
 @pytest.mark.row("runtime:R129")
-async def test_transitions_from_64_racing_threads_are_serialized() -> None:
+async def test_transitions_from_64_racing_threads_are_serialized(caplog: pytest.LogCaptureFixture) -> None:
+    caplog.set_level(logging.INFO, "tenure.lifecycle")
     service = ServiceLifecycle()
-    seen: list[ServiceTransition] = []
-    service.observe(seen.append)
     service.mark_ready()
     calls = [service.begin_maintenance, service.end_maintenance, service.mark_ready, service.request_shutdown]
     calls = [*calls[:3] * 20, calls[3], service.mark_stopped, service.mark_failed, service.mark_stopped]
@@ -740,11 +676,12 @@ async def test_transitions_from_64_racing_threads_are_serialized() -> None:
     async with trio.open_nursery() as nursery:
         for call in calls:
             nursery.start_soon(lambda call=call: trio.to_thread.run_sync(thread, call, limiter=limiter))
-    assert seen[0].previous == "starting"
-    assert all(before.next == after.previous for before, after in pairwise(seen))
-    assert seen[-1].next == service.state
+    seen = re.findall(r"service: (\w+) -> (\w+)", caplog.text)
+    assert seen[0] == ("starting", "ready")
+    assert all(before[1] == after[0] for before, after in pairwise(seen))
+    assert seen[-1][1] == service.state
     assert service.state in ("stopped", "failed")
-    assert sum(step.next in ("stopped", "failed") for step in seen) == 1
+    assert sum(state in ("stopped", "failed") for _, state in seen) == 1
 
 
 # -- the settings
