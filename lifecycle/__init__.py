@@ -117,9 +117,7 @@ if TYPE_CHECKING:
         MetadataShutdown as MetadataShutdown,
         MetadataSnapshot as MetadataSnapshot,
         MetadataWrite as MetadataWrite,
-        Settled as Settled,
         TargetConflict as TargetConflict,
-        Unobserved as Unobserved,
     )
     from ._metadata._writer import MetadataWriter as MetadataWriter, RunBlocking as RunBlocking
     from ._metrics._collector import metrics_page as metrics_page

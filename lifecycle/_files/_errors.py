@@ -41,12 +41,6 @@ class PersistFailed(OperationalError):
         self.step = step
         self.committed = committed
 
-    @property
-    def disk_full(self) -> bool:
-        """Whether the cause was a full disk or an exceeded quota."""
-        cause = self.__cause__
-        return isinstance(cause, OSError) and cause.errno in (errno.ENOSPC, errno.EDQUOT)
-
     def __str__(self) -> str:
         cause = self.__cause__
         why = f" ({cause.strerror})" if isinstance(cause, OSError) and cause.strerror else ""

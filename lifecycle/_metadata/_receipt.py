@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from math import inf
 from typing import TYPE_CHECKING, final
 
 import trio
@@ -10,13 +9,13 @@ import trio
 from lifecycle._util._callables import synchronous
 
 from ._errors import MetadataCommitUnknown, MetadataWriteFailed
-from ._types import CommitOutcomeUnknown, Durable, Settled, Unobserved
+from ._types import CommitOutcomeUnknown, Durable
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from ._pending_write import PendingWrite
-    from ._types import MetadataObservation, MetadataOutcome
+    from ._types import MetadataOutcome
 
 
 @final
@@ -55,27 +54,12 @@ class MetadataReceipt:
         `MetadataWaitersFull` at the waiter limit. This is a checkpoint; cancellation affects only the wait.
         """
         await self._wait()
-        generation = self.durable_now()
-        assert generation is not None
-        return generation
-
-    def durable_now(self) -> int | None:
-        """Return the durable generation, or None if pending. A failed write raises as in `durable`."""
         outcome = self.outcome
-        if outcome is None or isinstance(outcome, Durable):
-            return None if outcome is None else outcome.generation
+        assert outcome is not None
+        if isinstance(outcome, Durable):
+            return outcome.generation
         error = MetadataCommitUnknown if isinstance(outcome, CommitOutcomeUnknown) else MetadataWriteFailed
         raise error(self.resource, outcome.generation, outcome.step) from outcome.cause
-
-    async def observe(self, until: float = inf) -> MetadataObservation:
-        """Wait for the outcome, no later than `until` on Trio's clock. A failed write is returned, not raised.
-
-        On timeout, returns `Unobserved`; the write continues. Raises `MetadataWaitersFull`. This is a checkpoint.
-        """
-        with trio.CancelScope(deadline=until):
-            await self._wait()
-        outcome = self.outcome
-        return Unobserved(self.generation) if outcome is None else Settled(self.generation, outcome)
 
     def notify(self, callback: Callable[[MetadataOutcome], object]) -> Callable[[], None]:
         """Call `callback` once with the outcome, immediately if it is known. Return an unsubscribe function.

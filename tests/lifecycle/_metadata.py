@@ -6,7 +6,8 @@ import errno
 import os
 from collections import defaultdict
 from collections.abc import AsyncGenerator, Callable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
+from math import inf
 from pathlib import Path
 from threading import Event, Lock
 from typing import Any
@@ -18,10 +19,13 @@ from lifecycle import (
     Budget,
     LoadedMetadata,
     LocalFiles,
+    MetadataCommitUnknown,
+    MetadataOutcome,
     MetadataReceipt,
     MetadataSettings,
     MetadataTargets,
     MetadataWrite,
+    MetadataWriteFailed,
     MetadataWriter,
     PersistFailed,
 )
@@ -172,6 +176,13 @@ class SteppedFiles:
     def sync_directory(self, path: Path) -> None:
         self._wait("sync_directory")
         self.files.sync_directory(path)
+
+
+async def outcome_of(receipt: MetadataReceipt, within: float = inf) -> MetadataOutcome | None:
+    """Wait for the outcome of a write, which may fail. Return None if it is still pending after `within` seconds."""
+    with trio.move_on_after(within), suppress(MetadataWriteFailed, MetadataCommitUnknown):
+        await receipt.durable()
+    return receipt.outcome
 
 
 def names_in(directory: Path) -> list[str]:

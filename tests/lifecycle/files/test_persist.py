@@ -226,7 +226,7 @@ def test_every_io_error_reports_whether_the_target_may_have_changed(
     assert error.step == step
     assert error.committed == ("unknown" if renamed else "no")
     assert error.target == target
-    assert error.disk_full is (code != errno.EIO)
+    assert error.__cause__.errno == code
     assert target.read_bytes() == (b"new content" if renamed else b"old")
     assert [name for name in os.listdir(tmp_path) if name != "meta"] == leftovers(operation, when, tmp_path)
     assert str(target) in str(error)
@@ -251,7 +251,7 @@ def test_cleanup_failure_does_not_mask_the_first_error(tmp_path: Path, operation
     with pytest.raises(PersistFailed) as caught:
         persist(stuck, target, b"new")
     assert caught.value.committed == "no"
-    assert caught.value.disk_full
+    assert caught.value.__cause__.errno == errno.ENOSPC
     (temporary,) = (name for name in os.listdir(tmp_path) if name != "meta")
     assert sweep_temporaries(LAYER, tmp_path).removed == (temporary,)
     assert target.read_bytes() == b"old"
@@ -325,7 +325,8 @@ def test_a_full_disk_keeps_the_old_content(tiny_disk: Path) -> None:
     persist(LAYER, target, b"old" * 1000)
     with pytest.raises(PersistFailed) as caught:
         persist(LAYER, target, b"new" * 30000)
-    assert (caught.value.step, caught.value.committed, caught.value.disk_full) == ("write_temporary", "no", True)
+    assert (caught.value.step, caught.value.committed) == ("write_temporary", "no")
+    assert caught.value.__cause__.errno == errno.ENOSPC
     assert target.read_bytes() == b"old" * 1000
     assert os.listdir(tiny_disk) == ["meta"]
     persist(LAYER, target, b"next" * 1000)

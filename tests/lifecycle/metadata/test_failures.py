@@ -30,7 +30,6 @@ from lifecycle import (
     MetadataWriteFailed,
     OperationalError,
     PersistFailed,
-    Settled,
     read_envelope,
 )
 from tests.lifecycle._metadata import (
@@ -40,6 +39,7 @@ from tests.lifecycle._metadata import (
     commit_unknown,
     disk_full,
     names_in,
+    outcome_of,
     running,
     target,
     write,
@@ -135,7 +135,7 @@ async def fenced_writer(store: Store, nursery: trio.Nursery, durable: bool = Tru
     store.failures[("a", 2)] = commit_unknown
     if durable:
         await accepted(one.submit(write("a", 1))).durable()
-    assert (await accepted(one.submit(write("a", 2))).observe()).requires_reconciliation
+    assert isinstance(await outcome_of(accepted(one.submit(write("a", 2)))), CommitOutcomeUnknown)
     return one
 
 
@@ -252,7 +252,7 @@ async def test_reread_keeps_the_fence_while_writes_are_pending() -> None:
         with pytest.raises(MetadataFenced):
             one.submit(write("a", 3))
         store.let_go("b")
-        assert isinstance((await second.observe()).outcome, FailedBeforeCommit)
+        assert isinstance(await outcome_of(second), FailedBeforeCommit)
         # The later write definitely failed, so it does not resolve the fence.
         assert one.snapshot().resources[0].fenced == 1
         assert await one.clear_fence("a") is None
@@ -316,8 +316,7 @@ async def test_superseded_generation_fails_if_the_failed_write_has_no_successor(
         await store.until_begun("a", 3)
         second = accepted(one.submit(write("a", 2)))
         store.let_go()
-        assert (await second.observe()) == Settled(2, FailedBeforeCommit(3, "write_temporary"))
-        assert not (await second.observe()).requires_reconciliation
+        assert (await outcome_of(second), second.generation) == (FailedBeforeCommit(3, "write_temporary"), 2)
 
 
 async def test_receipts_of_a_busy_resource_settle_despite_persistent_disk_failure() -> None:
@@ -349,7 +348,7 @@ async def test_receipts_and_their_errors_do_not_retain_content() -> None:
     one = writer(Layer())
     async with running(one):
         receipt = accepted(one.submit(write("a", 1)))
-        outcome = (await receipt.observe()).outcome
+        outcome = await outcome_of(receipt)
         assert outcome.cause.__traceback__ is not None
         gc.collect()
         assert seen[0]() is None

@@ -8,6 +8,7 @@ from trio.testing import wait_all_tasks_blocked
 
 from actors import Actor, Backoff, Child, handles, one_for_all, one_for_one
 from actors.metadata_io import MetadataIo
+from lifecycle import Durable
 from lifecycle._util._restarts import note_restart
 from tests.lifecycle._metadata import Store, disk_full, running, target, write, writer
 
@@ -48,7 +49,7 @@ async def test_restarted_actor_keeps_every_confirmed_change(actor_system, strate
     for number in (1, -1, 2, 3, -1, 4):
         supervision.child("collector", collector).tell(number)
     await trio.sleep(10)
-    assert all(receipt.durable_now() for receipt in receipts)
+    assert all(isinstance(receipt.outcome, Durable) for receipt in receipts)
     assert list(store.content("a").data) == [1, 2, 3, 4]
 
 

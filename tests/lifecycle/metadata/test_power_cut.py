@@ -19,7 +19,7 @@ from lifecycle import (
     MetadataWrite,
     MetadataWriter,
 )
-from tests.lifecycle._metadata import accepted, run_inline, running, writer
+from tests.lifecycle._metadata import accepted, outcome_of, run_inline, running, writer
 
 TARGET = Path("/data/state")
 
@@ -98,7 +98,7 @@ async def test_generation_confirmed_by_clear_fence_survives_a_power_cut(at: int)
     fenced = 0
     async with running(one):
         for generation in range(1, 8):
-            outcome = (await recorded.submit(generation).observe()).outcome  # type: ignore[union-attr]
+            outcome = await outcome_of(recorded.submit(generation))
             if isinstance(outcome, CommitOutcomeUnknown):
                 fenced += 1
                 while True:
@@ -128,7 +128,7 @@ async def test_load_fsyncs_the_file_before_reporting_it_durable() -> None:
     )
     recorded = RecordingSubmitter(cut, first)
     async with running(first):
-        await recorded.submit(1).observe()
+        await outcome_of(recorded.submit(1))
     cut.kill()
     second = writer(FileStore(cut.layer()), run_blocking=run_inline)
     loaded = await second.load("state", TARGET)

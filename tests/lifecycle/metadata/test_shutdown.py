@@ -29,15 +29,14 @@ from lifecycle import (
     MetadataWriteFailed,
     MetadataWriter,
     RuntimeConfig,
-    Settled,
     TargetConflict,
-    Unobserved,
     open_runtime,
 )
 from tests.lifecycle._metadata import (
     Store,
     accepted,
     disk_full,
+    outcome_of,
     running,
     target,
     write,
@@ -85,8 +84,7 @@ async def test_timed_out_write_holds_its_budget_and_target_until_the_thread_retu
     async with running(one, other):
         receipt = accepted(one.submit(write("a", 1, b"12345")))
         await store.until_begun("a", 1)
-        assert await receipt.observe(trio.current_time() + 0.3) == Unobserved(1)
-        assert Unobserved(1).requires_reconciliation
+        assert await outcome_of(receipt, within=0.3) is None
         # The lane has timed out, but the thread is still running.
         newer = accepted(one.submit(write("a", 2, b"67")))
         await accepted(one.submit(write("b", 1, b""))).durable()
@@ -117,13 +115,13 @@ async def test_write_that_fails_after_its_timeout_settles_with_the_real_outcome(
     async with running(one):
         receipt = accepted(one.submit(write("a", 1)))
         await store.until_begun("a", 1)
-        assert await receipt.observe(trio.current_time() + 0.3) == Unobserved(1)
+        assert await outcome_of(receipt, within=0.3) is None
         # The abandoned write still occupies the only write slot.
         other = accepted(one.submit(write("b", 1)))
         await wait_all_tasks_blocked()
         assert store.begun == [("a", 1)]
         store.let_go()
-        assert await receipt.observe() == Settled(1, FailedBeforeCommit(1, "write_temporary"))
+        assert await outcome_of(receipt) == FailedBeforeCommit(1, "write_temporary")
         assert await other.durable() == 1
 
 
@@ -146,7 +144,7 @@ async def test_write_abandoned_by_a_runtime_lane_keeps_its_resources(mock_clock)
             mock_clock.rate = 1
             lane = context.lanes.metadata_io
             await eventually(lambda: lane.snapshot().timed_out_still_running == 1, within=LONG)
-            assert await receipt.observe(trio.current_time() + 0.01) == Unobserved(1)
+            assert await outcome_of(receipt, within=0.01) is None
             newer = accepted(one.submit(write("a", 2, b"67")))
             await wait_all_tasks_blocked(0.05)
             snapshot = one.snapshot()
@@ -243,7 +241,7 @@ async def test_withdrawn_write_is_skipped_when_its_thread_starts() -> None:
 
     one = writer(store, run_blocking=gives_up)
     async with running(one):
-        outcome = (await accepted(one.submit(write("a", 1))).observe()).outcome
+        outcome = await outcome_of(accepted(one.submit(write("a", 1))))
         assert outcome == FailedBeforeCommit(1, "never begun")
         kept[0]()
         assert store.begun == []

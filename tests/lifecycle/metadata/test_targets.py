@@ -20,7 +20,6 @@ from lifecycle import (
     MetadataWriter,
     OperationalError,
     RuntimeConfig,
-    Settled,
     TargetConflict,
     open_runtime,
     read_envelope,
@@ -30,6 +29,7 @@ from tests.lifecycle._metadata import (
     accepted,
     commit_unknown,
     disk_full,
+    outcome_of,
     run_inline,
     running,
     target,
@@ -147,7 +147,7 @@ async def test_a_resource_is_retired_only_when_closed_idle_unfenced_and_unchange
         assert one.retire("a") == "work_in_progress"
         store.failures[("a", 1)] = commit_unknown
         store.let_go()
-        await receipt.observe()
+        await outcome_of(receipt)
         assert one.retire("a") == "reconciliation_required"
         del store.failures[("a", 1)]
         store.files[target("a")] = LoadedMetadata(1, b"a 1")
@@ -175,7 +175,7 @@ async def test_retiring_frees_registry_capacity_and_keeps_old_receipts_valid() -
                 store.failures[(f"r{n}", n + 2)] = disk_full
                 await receipt.durable()
                 receipts.append(accepted(one.submit(write(f"r{n}", n + 2))))
-                await receipts[-1].observe()
+                await outcome_of(receipts[-1])
             receipts.append(receipt)
             with pytest.raises(OperationalError, match="Cannot register metadata resource") as full:
                 one.submit(write("one more", 1))
@@ -186,12 +186,11 @@ async def test_retiring_frees_registry_capacity_and_keeps_old_receipts_valid() -
             assert targets.stats().retained == 0
     for receipt in receipts:
         failed = (receipt.resource, receipt.generation) in store.failures
-        observed = await receipt.observe()
-        assert isinstance(observed, Settled)
+        observed = await outcome_of(receipt)
         if failed:
-            assert observed.outcome == FailedBeforeCommit(receipt.generation, "write_temporary")
+            assert observed == FailedBeforeCommit(receipt.generation, "write_temporary")
         else:
-            assert observed.outcome == Durable(receipt.generation)
+            assert observed == Durable(receipt.generation)
             assert await receipt.durable() == receipt.generation
 
 
@@ -235,7 +234,7 @@ async def test_new_writer_inherits_a_fence_and_can_clear_it() -> None:
     store.failures[("a", 1)] = commit_unknown
     one, other = writer(store, targets, name="one"), writer(store, targets, name="other")
     async with running(one, other):
-        await accepted(one.submit(write("a", 1))).observe()
+        await outcome_of(accepted(one.submit(write("a", 1))))
         with pytest.raises(OperationalError, match="Cannot load metadata resource"):
             await other.clear_fence("a")
         one.stop_admission()
@@ -255,7 +254,7 @@ async def test_resources_that_never_become_durable_do_not_leak() -> None:
     one = writer(Broken(), targets, run_blocking=run_inline)
     async with running(one):
         for n in range(100):
-            assert isinstance((await accepted(one.submit(write(f"r{n}", 1))).observe()).outcome, FailedBeforeCommit)
+            assert isinstance(await outcome_of(accepted(one.submit(write(f"r{n}", 1)))), FailedBeforeCommit)
         assert targets.stats().retained == 0
         assert one.snapshot().resources == ()
         assert one._queue.known == {}
@@ -268,7 +267,7 @@ async def test_registry_statistics_distinguish_live_and_idle_resources() -> None
     store.failures[("d", 1)] = commit_unknown
     async with running(one, other):
         for each, name in ((one, "a"), (one, "b"), (other, "c"), (other, "d")):
-            await accepted(each.submit(write(name, 1))).observe()
+            await outcome_of(accepted(each.submit(write(name, 1))))
         one.stop_admission()
         stats = targets.stats()
     assert (stats.capacity, stats.retained, stats.live, stats.idle) == (5, 4, 2, 2)

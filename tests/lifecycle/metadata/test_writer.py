@@ -252,7 +252,7 @@ async def test_waiter_count_is_limited_and_receipt_count_is_not() -> None:
             await receipts[4].durable()
         assert full.value.limit == 4
         with pytest.raises(MetadataWaitersFull):
-            await receipts[4].observe()
+            receipts[4].notify(print)
         store.let_go("a")
         await eventually(lambda: one.snapshot().waiters == 0)
         assert [receipt.outcome for receipt in receipts] == [Durable(9)] * 8
