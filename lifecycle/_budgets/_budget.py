@@ -9,8 +9,6 @@ from typing import TYPE_CHECKING, final
 import trio
 from trio.lowlevel import checkpoint_if_cancelled
 
-from lifecycle._util._durations import to_optional_seconds
-
 from ._errors import BudgetClosed, BudgetRefusal, invalid_amount, invalid_budget
 from ._key import BudgetKey
 from ._limits import BudgetLimits, Rate, Reserve, check_limits, check_name
@@ -79,7 +77,6 @@ class Budget:
         `clock` returns the time in seconds for rates and ages. `key_capacity` is the maximum number of registered keys.
         See `child` for the limits.
         """
-        max_age = to_optional_seconds(max_age)
         limits = BudgetLimits(count, bytes, rate, control_reserve, max_age)
         name = name.strip()
         check_name(name, name)
@@ -104,7 +101,6 @@ class Budget:
 
         Raises `InvalidArgument`, or `BudgetClosed` under a closed key.
         """
-        max_age = to_optional_seconds(max_age)
         limits = BudgetLimits(count, bytes, rate, control_reserve, max_age)
         node = self._new_node(name, limits, 0)
         if node.name in self._node.children:
@@ -127,7 +123,6 @@ class Budget:
         Arguments and errors are those of `child`. Also raises `BudgetRefusal` if the key exists or the tree has no
         room for more keys.
         """
-        max_age = to_optional_seconds(max_age)
         limits = BudgetLimits(count, bytes, rate, control_reserve, max_age)
         tree = self._node.tree
         node = self._new_node(name, limits, tree.generation + 1)

@@ -117,10 +117,9 @@ class Permit:
             free(chain, 0, -more, self.control_)
         self.bytes_ = bytes
 
-    def take_(self) -> Chain:
+    def take_(self) -> None:
         """Transfer ownership of the charge to the caller, leaving the permit spent."""
-        chain, self.chain_ = self.chain_, ()
-        return chain
+        self.chain_ = ()
 
     def _held_chain(self) -> Chain:
         if not self.chain_:

@@ -18,24 +18,10 @@ MEMORY_SOURCES: tuple[MemorySource, ...] = get_args(MemorySource)
 
 @attrs.frozen
 class MemoryLimit:
-    """The memory limit of the process. Raises `ConfigInvalid` unless `bytes` is a positive integer."""
+    """The memory limit of the process, in bytes, and where it was found."""
 
     bytes: int
     source: MemorySource = "configured"
-
-    def __attrs_post_init__(self) -> None:
-        mistakes = tuple(_byte_count_errors(self.bytes, "bytes", minimum=1))
-        if self.source not in MEMORY_SOURCES:
-            mistakes += (f"source must be one of {', '.join(MEMORY_SOURCES)}",)
-        if mistakes:
-            raise ConfigInvalid(mistakes, "memory settings")
-
-    def fraction(self, numerator: int, denominator: int) -> int:
-        """Return a fraction of the limit in bytes, rounded down. Raises `ConfigInvalid` unless 0 < fraction <= 1."""
-        mistakes = tuple(_fraction_errors(numerator, denominator))
-        if mistakes:
-            raise ConfigInvalid(mistakes, "memory settings")
-        return self.bytes * numerator // denominator
 
 
 @attrs.frozen(kw_only=True)
@@ -87,7 +73,7 @@ class MemoryPolicy:
         mistakes = self.mistakes()
         if mistakes:
             raise ConfigInvalid(mistakes, "memory settings")
-        requested = limit.fraction(self.numerator, self.denominator) if self.bytes is None else self.bytes
+        requested = limit.bytes * self.numerator // self.denominator if self.bytes is None else self.bytes
         managed = min(requested, limit.bytes - self.headroom)
         if managed < 1:
             raise OperationalError(

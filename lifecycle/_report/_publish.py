@@ -18,6 +18,9 @@ if TYPE_CHECKING:
 
     from ._report import ShutdownReport
 
+OVERRUN_STATUS = 70
+"""The exit status of a process that outlasts its shutdown deadline."""
+
 _log = get_logger("tenure.lifecycle")
 
 
@@ -59,7 +62,7 @@ def log_overrun(runtime: str, paths: list[str], late: float) -> None:
     )
 
 
-def end_process(status: int) -> NoReturn:
+def end_process() -> NoReturn:
     """Flush logs and standard streams, then exit immediately without cleanup."""
     for handler in logging.getLogger().handlers + _log.logger.handlers:
         with suppress(Exception):
@@ -67,4 +70,4 @@ def end_process(status: int) -> NoReturn:
     for stream in (sys.stdout, sys.stderr):
         with suppress(Exception):
             stream.flush()
-    os._exit(status)
+    os._exit(OVERRUN_STATUS)

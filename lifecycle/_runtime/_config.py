@@ -9,8 +9,7 @@ import attrs
 
 from lifecycle._errors import ConfigInvalid
 from lifecycle._lanes._policy import LaneSettings
-from lifecycle._machine._detection import detect_memory_limit
-from lifecycle._machine._memory import MemoryLimit, MemoryPolicy
+from lifecycle._machine._memory import MemoryPolicy
 from lifecycle._report._report import ShutdownReport
 from lifecycle._tasks._deadline import cleanup_reserve
 from lifecycle._util._callables import is_async
@@ -63,15 +62,12 @@ class RuntimeConfig:
     on_overrun: OnOverrun | None = None
     """The response to tasks that outlast the shutdown deadline, after the report is published.
 
-    `exit` terminates the process; `wait` keeps waiting and logs reminders. None means `exit` for `Runtime.run` and
-    `wait` for `open_runtime`.
+    `exit` terminates the process with status 70; `wait` keeps waiting and logs reminders. None means `exit` for
+    `Runtime.run` and `wait` for `open_runtime`.
 
     With `signals`, a watchdog thread exits the process if the event loop is blocked past the deadline. An explicit
     `wait` disables the watchdog.
     """
-
-    overrun_status: int = 70
-    """Exit status of a process ended by `on_overrun="exit"`; 1 to 255."""
 
     report_sink: Callable[[ShutdownReport], None] | None = None
     """Called once with the report, before the process may be ended. Exceptions from it are logged. If the event
@@ -91,9 +87,6 @@ class RuntimeConfig:
 
     memory: MemoryPolicy = WHOLE_MEMORY
     """The part of the memory limit given to the root budget."""
-
-    detect_memory: Callable[[], MemoryLimit] = detect_memory_limit
-    """The function that `build` calls once if `memory_limit` is None."""
 
     budget_keys: int = 4096
     """Maximum registered budget keys."""
@@ -157,13 +150,12 @@ def _validation_errors(config: RuntimeConfig) -> Iterator[str]:
         yield 'on_poison must be "shutdown" or "degrade"'
     if values["on_overrun"] not in ("exit", "wait", None):
         yield 'on_overrun must be "exit", "wait" or None'
-    yield from _overrun_status_errors(values["overrun_status"])
     if sink is not None and not callable(sink):
         yield f"report_sink must be a function that takes the report, not {_kind(sink)}"
     if is_async(sink):
         yield "report_sink must be a synchronous function, not an async one"
     yield from _lane_errors(values["parallelism"], values["lanes"])
-    yield from _memory_errors(values["memory_limit"], values["memory"], values["detect_memory"])
+    yield from _memory_errors(values["memory_limit"], values["memory"])
     for field in ("budget_keys", "metadata_targets"):
         yield from _count_errors(field, values[field], 1)
 
@@ -177,15 +169,13 @@ def _lane_errors(parallelism: object, lanes: object) -> Iterator[str]:
         yield f"lanes must be LaneSettings or None, not {_kind(lanes)}"
 
 
-def _memory_errors(limit: object, policy: object, detect: object) -> Iterator[str]:
+def _memory_errors(limit: object, policy: object) -> Iterator[str]:
     if limit is not None:
         yield from _count_errors("memory_limit", limit, 1)
     if isinstance(policy, MemoryPolicy):
         yield from (f"memory: {mistake}" for mistake in policy.mistakes())
     else:
         yield f"memory must be a MemoryPolicy, not {_kind(policy)}"
-    if not callable(detect):
-        yield f"detect_memory must be a function that returns a MemoryLimit, not {_kind(detect)}"
 
 
 def _count_errors(field: str, count: object, minimum: int) -> Iterator[str]:
@@ -198,13 +188,6 @@ def _count_errors(field: str, count: object, minimum: int) -> Iterator[str]:
 def _seconds_errors(field: str, seconds: object) -> Iterator[str]:
     if not is_number(seconds, 0):
         yield f"{field} must be a finite number of seconds, at least 0, not {describe_number(seconds)}"
-
-
-def _overrun_status_errors(status: object) -> Iterator[str]:
-    if not is_integer(status):
-        yield f"overrun_status must be an integer, not {_kind(status)}"
-    elif not 1 <= status <= 255:
-        yield f"overrun_status must be from 1 to 255, not {status} (0 means success)"
 
 
 def _kind(value: object) -> str:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, final
 import trio
 
 from lifecycle._lanes._policy import LaneSettings
-from lifecycle._machine._detection import available_parallelism
+from lifecycle._machine._detection import available_parallelism, detect_memory_limit
 from lifecycle._machine._memory import MemoryLimit
 
 if TYPE_CHECKING:
@@ -27,7 +27,7 @@ class RuntimeResources:
 
     def __init__(self, config: RuntimeConfig, /) -> None:
         limit = config.memory_limit
-        self.memory: MemoryLimit = config.detect_memory() if limit is None else MemoryLimit(limit)
+        self.memory: MemoryLimit = detect_memory_limit() if limit is None else MemoryLimit(limit)
         """The process memory limit and its source."""
         self.managed: int = config.memory.managed(self.memory)
         """The size of the root budget in bytes."""

@@ -74,7 +74,7 @@ class Runtime:
         If `main` raises, all tasks are cancelled and the exception propagates once they finish. Unhandled task
         exceptions are raised in one flat exception group. Both carry a `report` attribute.
 
-        If tasks outlast the deadline, they are reported and the process exits with `overrun_status`, unless
+        If tasks outlast the deadline, they are reported and the process exits with status 70, unless
         `on_overrun` is "wait". Raises `AlreadyInTrio` inside Trio and `ContractViolation` on a second call.
         """
         if trio.lowlevel.in_trio_run():

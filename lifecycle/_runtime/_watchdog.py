@@ -39,7 +39,7 @@ from typing import TYPE_CHECKING, NoReturn, Self, final
 
 import trio
 
-from lifecycle._report._publish import end_process
+from lifecycle._report._publish import OVERRUN_STATUS, end_process
 from lifecycle._tasks._stack import thread_frames
 from lifecycle._util._thread_limit import on_thread_limit
 
@@ -69,15 +69,12 @@ class DeadlineWatchdog:
 
     Enter it in the main thread, inside `trio.open_signal_receiver` for SIGINT and SIGTERM. The deadline is `within`
     seconds after the first signal, or the time of a second request. `GRACE` seconds later the watchdog prints the main
-    thread's stack, passes it to `on_expiry` in another thread, and exits with `status`.
+    thread's stack, passes it to `on_expiry` in another thread, and exits with `OVERRUN_STATUS`.
     """
 
-    def __init__(
-        self, name: str, within: float, status: int = 70, on_expiry: Callable[[tuple[str, ...]], object] | None = None
-    ) -> None:
+    def __init__(self, name: str, within: float, on_expiry: Callable[[tuple[str, ...]], object] | None = None) -> None:
         self._name = name
         self._within = within
-        self._status = status
         self._on_expiry = on_expiry
         self._deadline = inf
         self._requested_at = inf
@@ -224,20 +221,20 @@ class DeadlineWatchdog:
             reporter.start()
             reporter.join(OUTPUT_TIMEOUT)
         finally:  # Exit even if no thread can be started.
-            os._exit(self._status)
+            os._exit(OVERRUN_STATUS)
 
     def _report(self) -> None:
         stack = thread_frames(self._loop_thread)
         cause = "after a second signal" if self._requests.second_at < inf else "by its shutdown deadline"
         heading = (
-            f"{self._name} did not stop {cause}; exiting with status {self._status}. "
+            f"{self._name} did not stop {cause}; exiting with status {OVERRUN_STATUS}. "
             "Event loop stack (most recent call last):"
         )
         with suppress(OSError):
             os.write(_STDERR, "\n  ".join([heading, *stack]).encode(errors="backslashreplace") + b"\n")
         if self._on_expiry is not None:
             self._on_expiry(stack)
-        end_process(self._status)
+        end_process()
 
 
 os.register_at_fork(

@@ -112,14 +112,6 @@ class ShutdownDeadline:
         self._move(end - cleanup_reserve(within), end)
         return first
 
-    def tighten(self, work: float, end: float) -> bool:
-        """Move each deadline to the given time if that is earlier. Return whether either moved.
-
-        This sets no reason, so a subtree can have a deadline before it is asked to stop.
-        """
-        _refuse_nan(work, end)
-        return self._move(work, end)
-
     def follow(self, other: ShutdownDeadline) -> bool:
         """Tighten to the current deadlines of `other`, inheriting a `kill`. Return whether either moved."""
         if other._killed and other._work < self._work:

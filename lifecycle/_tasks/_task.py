@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Generic, Literal, TypeVar, TypeVarTuple, final
+from typing import TYPE_CHECKING, Generic, Literal, TypeVar, TypeVarTuple, final, get_args
 
 import trio
 
@@ -27,9 +27,7 @@ TaskKind = Literal[
 ]
 """A task label for diagnostics and metrics. It does not affect scheduling or cancellation."""
 
-TASK_KINDS: tuple[TaskKind, ...] = (
-    "service", "worker", "operation", "scheduled_driver", "scheduled_run", "blocking", "actor", "shutdown", "other",
-)  # fmt: skip
+TASK_KINDS: tuple[TaskKind, ...] = get_args(TaskKind)
 
 
 def enclosing_tasks() -> Iterator[trio.lowlevel.Task]:

@@ -9,7 +9,7 @@ import pytest
 import trio
 
 from examples.maintenance import PERIOD, plan_compaction, show_schedule
-from lifecycle import RuntimeConfig, open_runtime
+from lifecycle import open_runtime
 from tests._subprocess import collect, start
 from tests.examples.programs import example
 
@@ -63,7 +63,7 @@ async def test_missed_tick_policies_differ_in_skipped_and_pending_runs(autojump_
 
 def test_report_shows_the_stack_of_a_stuck_call() -> None:
     status, output, errors = until_busy("--stuck")
-    assert status == RuntimeConfig().overrun_status
+    assert status == 70
     assert "shutdown of maintenance: NOT HEALTHY, overrun in 3." in errors
     assert "blocking calls that have not returned: 1" in errors
     where = r"read in lane storage_io: timed out still running, [\d.]+ s\n +.*maintenance\.py:\d+ in Disk\.read$"

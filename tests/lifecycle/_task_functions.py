@@ -9,7 +9,7 @@ from contextlib import asynccontextmanager
 import trio
 
 from actors.testing import eventually
-from lifecycle import RuntimeConfig, ServiceContext, ShutdownReport, open_runtime
+from lifecycle import RuntimeConfig, ServiceContext, ShutdownDeadline, ShutdownReport, open_runtime
 
 LONG = 60.0
 """Timeout in seconds when waiting for a thread."""
@@ -64,3 +64,10 @@ def report_of(context: ServiceContext) -> ShutdownReport:
     report = context.runtime.report
     assert report is not None
     return report
+
+
+def ending_at(end: float) -> ShutdownDeadline:
+    """Return the deadline of another tree, which a deadline can follow without being frozen itself."""
+    deadline = ShutdownDeadline()
+    deadline.freeze(0.0, end, "another shutdown")
+    return deadline

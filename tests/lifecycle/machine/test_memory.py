@@ -22,7 +22,6 @@ from lifecycle import (
 from lifecycle._errors import MEMORY_VARIABLE
 from lifecycle._machine._detection import detect_memory_limit
 from lifecycle._machine._machine import LocalMachine
-from lifecycle._machine._memory import MemorySource
 from tests.lifecycle._machine import FakeMachine, machine_with_cgroups, mount
 
 if TYPE_CHECKING:
@@ -413,24 +412,3 @@ def test_memory_fraction_is_exact_and_respects_headroom(limit: int, share: list[
     assert 1 <= managed <= limit - headroom
     assert managed * share[1] <= limit * share[0]
     assert managed == limit - headroom or (managed + 1) * share[1] > limit * share[0]
-
-
-@pytest.mark.parametrize("source", ["configured", "environment", "cgroup_v2", "cgroup_v1", "physical"])
-def test_memory_limit_reports_its_source(source: MemorySource) -> None:
-    limit = MemoryLimit(10, source)
-    assert (limit.bytes, limit.source) == (10, source)
-    assert limit.fraction(1, 3) == 3
-
-
-@pytest.mark.parametrize("value", [0, -1, 1.0, True, None, "12"])
-def test_invalid_byte_limit_is_rejected(value: Any) -> None:
-    with pytest.raises(ConfigInvalid, match="bytes must be"):
-        MemoryLimit(value)
-
-
-def test_invalid_limit_source_and_zero_share_are_rejected() -> None:
-    with pytest.raises(ConfigInvalid, match="source must be one of"):
-        MemoryLimit(1, "hearsay")  # type: ignore[arg-type]
-    for share in ((0, 1), (2, 1), (1, 0)):
-        with pytest.raises(ConfigInvalid, match="fraction"):
-            MemoryLimit(1).fraction(*share)

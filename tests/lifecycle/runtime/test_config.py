@@ -34,8 +34,6 @@ def test_the_defaults_are_valid() -> None:
     [
         {"shutdown_within": 0},
         {"shutdown_within": 0.001},
-        {"overrun_status": 1},
-        {"overrun_status": 255},
         {"on_poison": "degrade"},
         {"on_overrun": "exit"},
         {"on_overrun": "wait"},
@@ -60,10 +58,6 @@ def test_boundary_values_are_accepted(changes: dict[str, Any]) -> None:
         ({"signals": 1}, "signals"),
         ({"on_poison": "ignore"}, "on_poison"),
         ({"on_overrun": "kill"}, "on_overrun"),
-        ({"overrun_status": 0}, "overrun_status"),
-        ({"overrun_status": 256}, "overrun_status"),
-        ({"overrun_status": True}, "overrun_status"),
-        ({"overrun_status": 7.0}, "overrun_status"),
         ({"report_sink": "stdout"}, "report_sink"),
     ],
 )
@@ -82,7 +76,6 @@ def test_all_invalid_config_fields_are_reported_together() -> None:
         "signals": "yes",
         "on_poison": "x",
         "on_overrun": "x",
-        "overrun_status": 0,
         "report_sink": 3,
     }
     with pytest.raises(ConfigInvalid) as caught:
@@ -109,11 +102,10 @@ def test_error_hierarchies_are_disjoint_and_messages_omit_config_values() -> Non
         "signals": secret,
         "on_poison": secret,
         "on_overrun": secret,
-        "overrun_status": secret,
         "report_sink": secret,
     }
     violation = ConfigInvalid(RuntimeConfig(**wrong).mistakes())
-    assert len(violation.mistakes) == 7
+    assert len(violation.mistakes) == 6
     assert secret not in str(violation)
     assert secret not in repr(violation)
     operational = GroupPoisoned("/a", ValueError(secret))

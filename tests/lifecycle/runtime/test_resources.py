@@ -37,6 +37,12 @@ class Detector:
         return MemoryLimit(1 << 20, "physical")
 
 
+@pytest.fixture
+def detector(monkeypatch: pytest.MonkeyPatch) -> Detector:
+    monkeypatch.setattr("lifecycle._runtime._resources.detect_memory_limit", detector := Detector())
+    return detector
+
+
 async def nothing(context: ServiceContext) -> None:
     pass
 
@@ -72,7 +78,6 @@ def test_runtime_lanes_are_sized_from_parallelism(parallelism: int, capacity: in
         ({"memory_limit": 0}, "memory_limit must be at least 1, not 0"),
         ({"memory": MemoryPolicy.fraction(2, 1)}, "memory: a fraction must be"),
         ({"memory": "all"}, "memory must be a MemoryPolicy, not str"),
-        ({"detect_memory": 7}, "detect_memory must be a function that returns a MemoryLimit, not int"),
         ({"budget_keys": 0}, "budget_keys must be at least 1"),
         ({"metadata_targets": -1}, "metadata_targets must be at least 1"),
     ],
@@ -94,27 +99,25 @@ def test_boundary_resource_config_is_accepted(capacity: int) -> None:
 
 
 @pytest.mark.row("runtime:R3")
-def test_a_plan_detects_nothing_and_starts_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
-    detector = Detector()
+def test_a_plan_detects_nothing_and_starts_nothing(monkeypatch: pytest.MonkeyPatch, detector: Detector) -> None:
     begun: list[str] = []
-    monkeypatch.setattr(trio, "run", lambda *_, **__: begun.append("trio"))
-    monkeypatch.setattr(threading.Thread, "start", lambda _: begun.append("thread"))
-    with pytest.raises(ConfigInvalid) as caught:
-        Runtime.plan(attrs.evolve(QUIET, name="", parallelism=0, detect_memory=detector))
-    assert len(caught.value.mistakes) == 2
-    plan = Runtime.plan(attrs.evolve(QUIET, detect_memory=detector))
-    assert (detector.calls, begun) == (0, [])
-    runtime = plan.build()
-    assert (detector.calls, begun) == (1, [])
-    monkeypatch.undo()
+    with monkeypatch.context() as patches:
+        patches.setattr(trio, "run", lambda *_, **__: begun.append("trio"))
+        patches.setattr(threading.Thread, "start", lambda _: begun.append("thread"))
+        with pytest.raises(ConfigInvalid) as caught:
+            Runtime.plan(attrs.evolve(QUIET, name="", parallelism=0))
+        assert len(caught.value.mistakes) == 2
+        plan = Runtime.plan(QUIET)
+        assert (detector.calls, begun) == (0, [])
+        runtime = plan.build()
+        assert (detector.calls, begun) == (1, [])
     runtime.run(nothing)
     assert detector.calls == 1
 
 
 @pytest.mark.row("runtime:R4")
-def test_build_detects_memory_once_unless_a_limit_is_given() -> None:
-    detector = Detector()
-    plan = Runtime.plan(attrs.evolve(QUIET, detect_memory=detector, memory=MemoryPolicy.whole(headroom=24)))
+def test_build_detects_memory_once_unless_a_limit_is_given(detector: Detector) -> None:
+    plan = Runtime.plan(attrs.evolve(QUIET, memory=MemoryPolicy.whole(headroom=24)))
     seen: list[tuple[MemoryLimit, int | None]] = []
 
     async def look(context: ServiceContext) -> None:
@@ -130,9 +133,8 @@ def test_build_detects_memory_once_unless_a_limit_is_given() -> None:
     assert seen == [detected, detected, (MemoryLimit(1000, "configured"), 976)]
 
 
-async def test_open_runtime_detects_memory_once() -> None:
-    detector = Detector()
-    async with open_runtime(attrs.evolve(QUIET, detect_memory=detector)) as context:
+async def test_open_runtime_detects_memory_once(detector: Detector) -> None:
+    async with open_runtime(QUIET) as context:
         assert context.budget.path == "process"
         assert context.component("part").component("leaf").budget.path == "process"
     assert detector.calls == 1

@@ -27,7 +27,7 @@ from lifecycle import (
     open_runtime,
 )
 from tests._scale import scaled
-from tests.lifecycle._task_functions import fail, ignore_cancel, report_of, until_stopping
+from tests.lifecycle._task_functions import ending_at, fail, ignore_cancel, report_of, until_stopping
 
 QUIET = RuntimeConfig(signals=False, on_overrun="wait", shutdown_within=10)
 
@@ -49,7 +49,7 @@ async def test_tightening_the_deadline_does_not_request_shutdown(
 ) -> None:
     async with open_runtime(QUIET) as context:
         begun = trio.current_time()
-        context.runtime.deadline.tighten(begun + 60, begun + 120)
+        context.runtime.deadline.follow(ending_at(begun + 120))
         await trio.sleep(1)
         assert context.runtime.ready
         assert not context.stopping.is_set()

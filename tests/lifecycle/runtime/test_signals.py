@@ -58,10 +58,7 @@ def test_a_second_signal_ends_draining_and_cleanup_at_once(program, signum: sign
     assert report.totals().timed_out >= 1
 
 
-@pytest.mark.parametrize("status", [70, 3])
-def test_an_overrun_publishes_the_report_and_ends_the_process_with_its_status(
-    program, status: int, tmp_path: Path
-) -> None:
+def test_an_overrun_publishes_the_report_and_ends_the_process_with_status_70(program, tmp_path: Path) -> None:
     target = tmp_path / "report.json"
     child = program(
         f"""
@@ -72,11 +69,11 @@ def test_an_overrun_publishes_the_report_and_ends_the_process_with_its_status(
             print("not flushed by the program")
         def sink(report):
             open({str(target)!r}, "w").write(report.to_json())
-        run(main, shutdown_within=0.3, overrun_status={status}, report_sink=sink)
+        run(main, shutdown_within=0.3, report_sink=sink)
         """
     )
     found, out, err = child.finish()
-    assert found == status
+    assert found == 70
     assert out == "not flushed by the program\n"
     assert "shutdown of shop: NOT HEALTHY, overrun" in err
     assert "/part/ignore_cancel" in err

@@ -23,7 +23,7 @@ async def stuck(context):
     one.execute("begin exclusive")
     two.set_trace_callback(lambda _: say("blocked"))  # called from inside the statement that blocks
     two.execute("begin exclusive")
-run(stuck, shutdown_within={within}, overrun_status=9, report_sink=lambda report: say(report.to_json()))
+run(stuck, shutdown_within={within}, report_sink=lambda report: say(report.to_json()))
 """
 
 
@@ -35,7 +35,7 @@ def test_blocked_process_exits_at_the_deadline_or_second_signal(program, tmp_pat
         child.signal(number)
         time.sleep(0.5)  # Pending signals are delivered in the order of their numbers.
     status, out, err = child.finish()
-    assert status == 9
+    assert status == 70
     assert " in stuck" in err
     report = ShutdownReport.from_json(out)
     assert (report.outcome, report.reason, report.is_healthy()) == ("overrun", "signal", False)

@@ -30,7 +30,7 @@ from lifecycle import (
     TransitionRefused,
     open_runtime,
 )
-from tests.lifecycle._task_functions import until_stopping
+from tests.lifecycle._task_functions import ending_at, until_stopping
 
 QUIET = RuntimeConfig(signals=False, shutdown_within=10)
 
@@ -281,7 +281,7 @@ async def test_late_stopping_group_records_a_request_that_keeps_the_deadline(
         owned = context.group.child("actor", owner)
         service = ServiceLifecycle()
         await service.start(ServiceContext(owned, context.runtime))
-        context.runtime.deadline.tighten(1.0, 2.0)
+        context.runtime.deadline.follow(ending_at(2.0))
         assert service.request_shutdown("internal") == ShutdownRequest("internal", at=0.0, end=2.0)
         owned.close()
 
@@ -305,7 +305,7 @@ async def test_earlier_deadline_limits_the_shutdown_request(
     async with runtime() as context:
         service = ServiceLifecycle()
         await service.start(context)
-        context.runtime.deadline.tighten(1.0, 2.0)
+        context.runtime.deadline.follow(ending_at(2.0))
         assert service.shutdown_request is None
         assert service.request_shutdown("internal") == ShutdownRequest("internal", at=0.0, end=2.0)
 

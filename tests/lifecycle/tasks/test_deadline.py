@@ -8,11 +8,12 @@ import pytest
 from hypothesis import given, strategies as st
 
 from lifecycle import ContractViolation, ShutdownDeadline
+from tests.lifecycle._task_functions import ending_at
 
 times = st.floats(min_value=0, max_value=1e6)
 calls = st.one_of(
     st.tuples(st.just("freeze"), times, st.one_of(times, st.just(inf))),
-    st.tuples(st.just("tighten"), times, times),
+    st.tuples(st.just("follow"), times, st.none()),
     st.tuples(st.just("kill"), times, st.none()),
     st.tuples(st.just("expire"), times, st.none()),
 )
@@ -23,9 +24,8 @@ def apply(deadline: ShutdownDeadline, call: tuple[str, float, float | None]) -> 
     if name == "freeze":
         assert second is not None
         deadline.freeze(first, second, name)
-    elif name == "tighten":
-        assert second is not None
-        deadline.tighten(first, second)
+    elif name == "follow":
+        deadline.follow(ending_at(first))
     elif name == "kill":
         deadline.kill(first)
     else:
@@ -115,10 +115,10 @@ def test_expire_sets_both_deadlines_to_now() -> None:
 
 def test_deadline_can_be_set_before_a_stop_request() -> None:
     deadline = ShutdownDeadline()
-    assert deadline.tighten(4.0, 5.0)
-    assert (deadline.work, deadline.end, deadline.frozen) == (4.0, 5.0, False)
+    assert deadline.follow(ending_at(5.0))
+    assert (deadline.work, deadline.end, deadline.frozen) == (4.5, 5.0, False)
     assert deadline.freeze(0.0, 30.0, "pre_stop")
-    assert (deadline.work, deadline.end, deadline.reason) == (4.0, 5.0, "pre_stop")
+    assert (deadline.work, deadline.end, deadline.reason) == (4.5, 5.0, "pre_stop")
 
 
 def test_subscribers_are_called_only_when_the_deadline_changes() -> None:
@@ -148,7 +148,6 @@ def test_a_subscriber_may_move_the_deadline_again() -> None:
         lambda d: d.freeze(nan, 1.0, "x"),
         lambda d: d.freeze(0.0, nan, "x"),
         lambda d: d.freeze(-inf, inf, "x"),
-        lambda d: d.tighten(nan, 1.0),
         lambda d: d.kill(nan),
         lambda d: d.expire(nan),
     ],
