@@ -20,7 +20,6 @@ from ._resource_sections import SHUTDOWN_REASONS
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
 
-    from lifecycle._lanes._snapshot import LaneSnapshot
     from lifecycle._metrics._collector import Sample
 
     from ._diagnostics import DiagnosticsSnapshot
@@ -41,6 +40,13 @@ BUDGET_EVENTS = (
 SCHEDULE_STATES = ("running", "paused", "other")
 RUN_RESULTS = ("completed", "failed", "timed_out", "cancelled", "rejected")
 WRITE_RESULTS = ("submitted", "coalesced", "written", "failed")
+
+_LOAD_GAUGES = {
+    "tenure_blocking_queued": "queued",
+    "tenure_blocking_running": "blocking_still_running",
+    "tenure_blocking_timed_out_still_running": "timed_out_still_running",
+}
+"""The field of `LaneSnapshot`, and of `LanesSection`, that each gauge shows."""
 
 _KIND = {"kind": TASK_KINDS}
 _LANE = {"lane": LANES}
@@ -153,20 +159,16 @@ def _lanes(lanes: LanesSection) -> Iterator[Sample]:
     shared = [lane for lane in lanes.entries if lane.lane in LANES]
     for lane in shared:
         label = (lane.lane,)
-        yield from _load(label, [lane])
+        for name, field in _LOAD_GAUGES.items():
+            yield name, label, getattr(lane, field)
         for result in LANE_RESULTS:
             yield "tenure_blocking_calls", (*label, result), getattr(lane, result)
         yield "tenure_blocking_queue_seconds", label, lane.queue_waits
         yield "tenure_blocking_run_seconds", label, lane.run_times
     # Isolated lanes can disappear, so export only their combined gauges and no counters.
-    yield from _load(("isolated",), [lane for lane in (*lanes.entries, *lanes.isolated) if lane not in shared])
-
-
-def _load(label: tuple[str, ...], lanes: list[LaneSnapshot]) -> Iterator[Sample]:
-    yield "tenure_blocking_queued", label, sum(lane.queued for lane in lanes)
-    yield "tenure_blocking_running", label, sum(lane.blocking_still_running for lane in lanes)
-    late = sum(lane.timed_out_still_running for lane in lanes)
-    yield "tenure_blocking_timed_out_still_running", label, late
+    # The snapshot lists only some of them, but its totals include all.
+    for name, field in _LOAD_GAUGES.items():
+        yield name, ("isolated",), getattr(lanes, field) - sum(getattr(lane, field) for lane in shared)
 
 
 def _budgets(budgets: BudgetsSection) -> Iterator[Sample]:

@@ -86,6 +86,7 @@ def lanes_section(source: LanesSource, options: DiagnosticsOptions) -> LanesSect
         headroom=found.headroom,
         dedicated_threads=found.dedicated_threads,
         queued=sum(lane.queued for lane in every),
+        blocking_still_running=found.blocking_still_running,
         timed_out_still_running=sum(lane.timed_out_still_running for lane in every),
         entries=tuple(shown[: len(found.lanes)]),
         isolated=tuple(

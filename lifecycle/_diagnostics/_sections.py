@@ -116,6 +116,8 @@ class LanesSection:
     dedicated_threads: int
     queued: int
     """Calls waiting for a slot, including those in isolated lanes."""
+    blocking_still_running: int
+    """Calls that have started and have not returned, including those in isolated lanes."""
     timed_out_still_running: int
     """Calls still running after their caller stopped waiting, including those in isolated lanes."""
     entries: tuple[LaneSnapshot, ...]

@@ -222,16 +222,12 @@ class Operation:
         self._abort_all()
         return False
 
-    async def close_and_wait(
-        self, owner: TaskGroup, graceful: float | timedelta, confirmation: float | timedelta
-    ) -> OperationEnd:
+    async def close_and_wait(self, owner: TaskGroup, graceful: float, confirmation: float) -> OperationEnd:
         """Reject new tasks, wait until `graceful`, abort the remaining tasks, and wait until `confirmation`.
 
         Both times are on Trio's clock, and `confirmation` bounds both waits. Raises `ContractViolation`, changing
         nothing, if `owner` is not the operation's group. This is a checkpoint; cancellation affects only the wait.
         """
-        graceful = to_seconds(graceful)
-        confirmation = to_seconds(confirmation)
         self._check_owner(owner)
         self.close_admission()
         if await self._wait_idle(min(graceful, confirmation)):

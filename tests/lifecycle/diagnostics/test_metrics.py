@@ -22,6 +22,7 @@ from lifecycle import (
     DiagnosticsSources,
     FixedRate,
     Histogram,
+    LanePolicy,
     MetadataWriter,
     MetricsUnavailable,
     OperationalError,
@@ -36,6 +37,7 @@ from lifecycle._diagnostics._diagnostics import diagnose
 from lifecycle._diagnostics._metrics import METRICS
 from tests._scale import scaled
 from tests.lifecycle._metadata import Store
+from tests.lifecycle._task_functions import BlockedCall
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -133,18 +135,20 @@ async def test_metric_values_match_the_snapshot() -> None:
     assert found["tenure_blocking_capacity", ()] == 8
 
 
-async def test_transient_lanes_are_aggregated_and_export_only_current_usage() -> None:
-    async with open_runtime() as context:
-        for name in ("one", "two"):
-            context.lanes.isolated(name, context.lanes.storage_io.policy)
-        whole = diagnose(context)
-        assert whole.lanes is not None
-        busy = [attrs.evolve(lane, queued=2, blocking_still_running=3) for lane in whole.lanes.isolated]
-        stranger = attrs.evolve(busy[0], lane="other", queued=10)
-        lanes = attrs.evolve(whole.lanes, entries=(*whole.lanes.entries, stranger), isolated=tuple(busy))
-        found = parsed(RuntimeMetrics(lambda: attrs.evolve(whole, lanes=lanes)))
-    assert found["tenure_blocking_queued", (("lane", "isolated"),)] == 14
-    assert found["tenure_blocking_running", (("lane", "isolated"),)] == 9
+async def test_transient_lanes_are_aggregated_and_export_only_current_usage(gate: BlockedCall) -> None:
+    count = DiagnosticsOptions().max_isolated + 2  # more than a snapshot lists
+    async with open_runtime() as context, trio.open_nursery() as nursery:
+        nursery.start_soon(context.lanes.cpu.run, gate)
+        for number in range(count):
+            lane = context.lanes.isolated(f"lane-{number}", LanePolicy(max_concurrency=1))
+            for _ in range(3):
+                nursery.start_soon(lane.run, gate)
+        await trio.testing.wait_all_tasks_blocked()
+        found = parsed(RuntimeMetrics(context.diagnostics))
+        gate.go.set()
+    assert found["tenure_blocking_queued", (("lane", "isolated"),)] == 2 * count
+    assert found["tenure_blocking_running", (("lane", "isolated"),)] == count
+    assert found["tenure_blocking_running", (("lane", "cpu"),)] == 1
     assert {dict(labels)["lane"] for name, labels in found if name == "tenure_blocking_calls_total"} == {
         "storage_io",
         "metadata_io",
