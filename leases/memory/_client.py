@@ -30,7 +30,7 @@ from ._simulated import SimulatedStore
 from ._watch import MemoryWatch
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Sequence
+    from collections.abc import Collection, Sequence
     from types import TracebackType
     from typing import Self
 
@@ -44,10 +44,6 @@ if TYPE_CHECKING:
     from ._engine import Engine
     from ._faults import MemoryFaults
     from ._server import MemoryServer
-
-
-QUOTA_HEADROOM = 8 * 1024**2
-"""Free bytes required before writers may skip per-write quota checks."""
 
 
 class MemoryClient(StoreBase):
@@ -149,20 +145,6 @@ class MemoryClient(StoreBase):
         """Whether `commit_now` is currently available."""
         return self._network.is_healthy and self._server.running
 
-    def holds_now(self, compares: Sequence[Compare]) -> bool:
-        """Return whether all `compares` hold and there is space for several thousand small writes."""
-        self._server.now()
-        engine = self._server.engine
-        return engine.has_space(QUOTA_HEADROOM) and engine.transact("commit", compares, (), ()).succeeded
-
-    def before_next(self, call: Callable[[], None]) -> None:
-        """Run `call` once before the next read or write of the store. It must not block or raise."""
-        self._server.before_next(call)
-
-    def catch_up(self) -> bool:
-        """Run the pending `before_next` callbacks and return whether there were any."""
-        return self._server.catch_up()
-
     def _transaction(
         self,
         operation: TransactionCall,
@@ -247,7 +229,6 @@ class MemoryClient(StoreBase):
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        self._server.catch_up()
         self._network.close()
         await trio.lowlevel.cancel_shielded_checkpoint()  # Cancellation must not replace the body's exception.
 
@@ -270,7 +251,6 @@ class MemoryClient(StoreBase):
         patience = to_seconds(patience)
         check_duration("lasting", lasting)
         check_duration("patience", patience)
-        self._server.catch_up()
         self._network.partition(lasting=lasting, patience=patience)
 
     def heal(self) -> None:

@@ -114,10 +114,6 @@ class Engine:
         self._space.compact(revision)
         self._full = self._full and self._space.size >= self._quota
 
-    def has_space(self, size: int) -> bool:
-        """Return whether `size` more bytes fit in the quota."""
-        return not self._full and self._space.size + size <= self._quota
-
     # Leases
 
     def grant(self, ttl: int, lease_id: int, now: float) -> LeaseGrant:

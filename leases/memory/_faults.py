@@ -16,7 +16,7 @@ from lifecycle._util._error_observers import report_outage
 from .._errors import ArgumentRefused
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Iterable
 
 Operation = Literal[
     "status",
@@ -114,8 +114,6 @@ class MemoryFaults:
         self._rates: dict[tuple[Operation, FaultKind], _Rate] = {}
         self._randoms: dict[str, Random] = {}
         self._injected: deque[InjectedFault] = deque(maxlen=_MAX_HISTORY)
-        # Set by the client. Writes that were accepted but deferred must not meet a fault that is planned later.
-        self._flush: Callable[[], object] = lambda: None
 
     def next(
         self,
@@ -135,7 +133,6 @@ class MemoryFaults:
         _check(operation, kind, (delay, delay))
         if error is not None and kind != "error":
             raise ArgumentRefused("fault", f"`error` is only valid for the fault kind 'error' (got {kind!r})")
-        self._flush()
         planted = self._scripted.setdefault(operation, deque())
         planted.extend([StoreFault(kind, delay, error)] * times)
 
@@ -155,7 +152,6 @@ class MemoryFaults:
         _check(operation, kind, delay)
         if not 0.0 <= probability <= 1.0:
             raise ArgumentRefused("probability", f"{probability} is not between 0 and 1")
-        self._flush()
         self._rates[operation, kind] = _Rate(kind, probability, delay)
 
     def clear(self) -> None:

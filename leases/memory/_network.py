@@ -42,7 +42,6 @@ class SimulatedNetwork:
         self.label: str = f"{server.uid} ({name})"
         self.closed: bool = False
         self.faults: MemoryFaults = faults
-        faults._flush = server.catch_up  # pyright: ignore[reportPrivateUsage]
         self._partition_end: float = -inf
         self._patience: float = 0.0
         self._partitions: int = 0

@@ -67,10 +67,11 @@ class MemoryPayloads:
         """The store's TTL and size limits."""
         return self._limits
 
-    # Synchronous access
+    # Values
 
-    def put_now(self, lease_id: int, values: Mapping[str, Parts]) -> None:
-        """Store values atomically, like `put` but without a checkpoint."""
+    async def put(self, lease_id: int, values: Mapping[str, Parts]) -> None:
+        """Store values atomically. Raises `LeaseNotFound`, `StoreFull`, `ValueTooLarge` or `LeaseContractViolation`."""
+        await trio.lowlevel.checkpoint()
         held = self._held(lease_id)
         if held is None:
             raise LeaseNotFound(self._uid, lease_id)
@@ -87,14 +88,20 @@ class MemoryPayloads:
         held.update(ready)
         self._size += added
 
+    async def get(self, lease_id: int, names: Collection[str]) -> dict[str, Parts]:
+        """Return values by name, omitting missing and expired ones."""
+        await trio.lowlevel.checkpoint()
+        return self.get_now(lease_id, names)
+
     def get_now(self, lease_id: int, names: Collection[str]) -> dict[str, Parts]:
         """Return values like `get`, without a checkpoint."""
         held = self._held(lease_id)
         check_names(names, self._limits)
         return {} if held is None else {name: held[name] for name in names if name in held}
 
-    def delete_now(self, lease_id: int, names: Collection[str]) -> int:
-        """Delete values like `delete`, without a checkpoint."""
+    async def delete(self, lease_id: int, names: Collection[str]) -> int:
+        """Delete values and return how many existed."""
+        await trio.lowlevel.checkpoint()
         held = self._held(lease_id)
         check_names(names, self._limits)
         deleted = 0
@@ -105,23 +112,6 @@ class MemoryPayloads:
                     deleted += 1
                     self._size -= _cost(name, parts)
         return deleted
-
-    # Values
-
-    async def put(self, lease_id: int, values: Mapping[str, Parts]) -> None:
-        """Store values atomically. Raises `LeaseNotFound`, `StoreFull`, `ValueTooLarge` or `LeaseContractViolation`."""
-        await trio.lowlevel.checkpoint()
-        self.put_now(lease_id, values)
-
-    async def get(self, lease_id: int, names: Collection[str]) -> dict[str, Parts]:
-        """Return values by name, omitting missing and expired ones."""
-        await trio.lowlevel.checkpoint()
-        return self.get_now(lease_id, names)
-
-    async def delete(self, lease_id: int, names: Collection[str]) -> int:
-        """Delete values and return how many existed."""
-        await trio.lowlevel.checkpoint()
-        return self.delete_now(lease_id, names)
 
     async def usage(self, lease_id: int, prefix: str = "") -> PayloadUsage:
         """Return the count and size of a lease's values under `prefix`. For diagnostics: it may scan all names."""

@@ -70,16 +70,8 @@ class PayloadStore(LeaseStore, Protocol):
 
 @runtime_checkable
 class InstantPayloads(Protocol):
-    """Synchronous versions of the `PayloadStore` methods, with the same errors. Test for support with `isinstance`."""
-
-    def put_now(self, lease_id: int, values: Mapping[str, Parts]) -> None:
-        """Store values like `put`, without a checkpoint."""
-        ...
+    """A `PayloadStore` that can also read synchronously, with the same errors. Test for support with `isinstance`."""
 
     def get_now(self, lease_id: int, names: Collection[str]) -> dict[str, Parts]:
         """Return values like `get`, without a checkpoint."""
-        ...
-
-    def delete_now(self, lease_id: int, names: Collection[str]) -> int:
-        """Delete values like `delete`, without a checkpoint."""
         ...

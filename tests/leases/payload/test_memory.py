@@ -29,16 +29,16 @@ async def test_a_lease_ends_exactly_when_its_time_is_over() -> None:
     await trio.sleep(0.5)
     assert payloads.get_now(lease_id, ["a"]) == {}
     with pytest.raises(LeaseNotFound):
-        payloads.put_now(lease_id, {"a": (b"1",)})
+        await payloads.put(lease_id, {"a": (b"1",)})
 
 
-async def test_sync_methods_match_async_methods() -> None:
+async def test_sync_read_matches_async_read() -> None:
     payloads = MemoryPayloads()
     assert isinstance(payloads, InstantPayloads)
     lease_id = (await payloads.grant(5)).id
-    payloads.put_now(lease_id, {"a": (b"1",), "b": (b"2",)})
+    await payloads.put(lease_id, {"a": (b"1",), "b": (b"2",)})
     assert await payloads.get(lease_id, ["a", "b"]) == payloads.get_now(lease_id, ["a", "b"])
-    assert payloads.delete_now(lease_id, ["a", "x"]) == 1
+    assert await payloads.delete(lease_id, ["a", "x"]) == 1
     assert list(await payloads.names(lease_id)) == ["b"]
 
 
@@ -79,7 +79,7 @@ async def test_context_exit_closes_the_store_and_keeps_its_data() -> None:
     payloads = MemoryPayloads()
     async with payloads:
         lease_id = (await payloads.grant(5)).id
-        payloads.put_now(lease_id, {"a": (b"1",)})
+        await payloads.put(lease_id, {"a": (b"1",)})
     with pytest.raises(StoreClosed):
         payloads.get_now(lease_id, ["a"])
     async with payloads:

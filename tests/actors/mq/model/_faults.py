@@ -33,7 +33,7 @@ PAYLOAD_ERRORS = tuple(INJECTED)
 CONTROL_ERRORS = tuple(kind for kind in INJECTED if kind not in (leases.StoreSilent, leases.PayloadsFull))
 
 _AMBIGUOUS = (leases.OutcomeUnknown, leases.StoreSilent, leases.StoreFull, leases.ServerError)
-_ALLOCATIONS = ("put", "put_now", "create", "commit", "transact", "grant")
+_ALLOCATIONS = ("put", "create", "commit", "transact", "grant")
 _WRITES = (*_ALLOCATIONS, "delete", "delete_prefix", "revoke")
 
 
@@ -173,15 +173,6 @@ class InstantControl(RemoteControl):
     def commit_now(self, *args):
         return None if self.is_faulty else self.store.commit_now(*args)
 
-    def holds_now(self, compares):
-        return self.store.holds_now(compares)
-
-    def before_next(self, call):
-        self.store.before_next(call)
-
-    def catch_up(self):
-        return self.store.catch_up()
-
 
 class RemotePayloads(_Proxy):
     """A payload store that has no synchronous fast path, like Redis."""
@@ -196,14 +187,8 @@ class RemotePayloads(_Proxy):
 class InstantPayloads(RemotePayloads):
     """An embedded payload store."""
 
-    def put_now(self, *args):
-        return self._call_now("put_now", args)
-
     def get_now(self, *args):
         return self._call_now("get_now", args)
-
-    def delete_now(self, *args):
-        return self._call_now("delete_now", args)
 
     def _call_now(self, name, args):
         if error := self.draw_error(name):

@@ -68,7 +68,7 @@ async def test_lost_bundle_produces_dead_letters(shared: SharedStores, a: Proces
         await producer.put_many(messages(20))
         await producer.put(b"after")
         lease = lease_of_payloads(producer)
-        assert shared.memory.delete_now(lease, await shared.payload_names(producer)) == 1
+        assert await shared.memory.delete(lease, await shared.payload_names(producer)) == 1
         async with b.kv.consumer("frames") as frames, b.kv.consumer("frames", dead_letters=True) as dead:
             assert await consume(frames, 1) == [b"after"]
             for letter in await take(dead, 20):
