@@ -36,9 +36,6 @@ class LeaseTable:
         self._heap: list[tuple[float, int, int, Lease]] = []
         self._serial: int = 0
 
-    def __len__(self) -> int:
-        return len(self._leases)
-
     def __iter__(self) -> Iterator[Lease]:
         return iter(self._leases.values())
 

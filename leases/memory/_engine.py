@@ -44,60 +44,33 @@ class Engine:
         self._random = random
         self._quota = quota
         self._full = False
-        self._space = MemoryKeyspace(name, retention)
-        self._leases = LeaseTable()
+        self.keyspace: MemoryKeyspace = MemoryKeyspace(name, retention)
+        self.leases: LeaseTable = LeaseTable()
         self._cursors = CursorIndex()
 
     # Expiry
 
     def advance(self, now: float) -> None:
         """Expire due leases in order, each in its own revision."""
-        while (lease := self._leases.due(now)) is not None:
+        while (lease := self.leases.due(now)) is not None:
             self._end(lease)
-
-    def next_expiry(self) -> float:
-        """Return the earliest expiry time, or infinity if there are no leases."""
-        return self._leases.next_expiry()
-
-    def renew_all(self, now: float) -> None:
-        """Reset every lease to its full TTL, as etcd does after a restart."""
-        self._leases.renew_all(now)
 
     # Keys
 
     @property
     def revision(self) -> int:
         """The revision of the last change."""
-        return self._space.revision
-
-    @property
-    def compacted(self) -> int:
-        """The oldest readable revision, or 0 before the first compaction."""
-        return self._space.compacted
-
-    @property
-    def size(self) -> int:
-        """The size of all retained keys and values, which counts toward the quota."""
-        return self._space.size
-
-    @property
-    def keys(self) -> int:
-        return len(self._space)
-
-    @property
-    def leases(self) -> tuple[int, ...]:
-        """The IDs of the live leases."""
-        return tuple(lease.id for lease in self._leases)
+        return self.keyspace.revision
 
     def get(self, key: str, revision: int = 0) -> KeyValue | None:
         """Return a key at `revision` (0 for the latest), or None. Raises `Compacted` or `RevisionNotReached`."""
-        self._space.check_revision(revision)
-        return self._space.get(key, revision)
+        self.keyspace.check_revision(revision)
+        return self.keyspace.get(key, revision)
 
     def page(self, prefix: str, *, limit: int, after: str, keys_only: bool, revision: int) -> Page:
         """Return a page of keys at a revision. Raises `Compacted` or `RevisionNotReached`."""
-        self._space.check_revision(revision)
-        return self._space.page(prefix, limit=limit, after=after, keys_only=keys_only, revision=revision)
+        self.keyspace.check_revision(revision)
+        return self.keyspace.page(prefix, limit=limit, after=after, keys_only=keys_only, revision=revision)
 
     def transact(
         self, operation: str, compares: Sequence[Compare], then: Sequence[Action], otherwise: Sequence[Action]
@@ -111,8 +84,8 @@ class Engine:
 
     def compact(self, revision: int) -> None:
         """Discard history before `revision`. Raises `RevisionNotReached`, or `Compacted` if already done."""
-        self._space.compact(revision)
-        self._full = self._full and self._space.size >= self._quota
+        self.keyspace.compact(revision)
+        self._full = self._full and self.keyspace.size >= self._quota
 
     # Leases
 
@@ -120,16 +93,16 @@ class Engine:
         """Create a lease. Raises `LeaseExists` or `StoreFull`."""
         if self._full:
             raise StoreFull(self._name, "grant")
-        if lease_id and self._leases.get(lease_id) is not None:
+        if lease_id and self.leases.get(lease_id) is not None:
             raise LeaseExists(self._name, lease_id)
-        while not lease_id or self._leases.get(lease_id) is not None:
+        while not lease_id or self.leases.get(lease_id) is not None:
             lease_id = self._random.getrandbits(63)
-        lease = self._leases.add(lease_id, ttl, now)
+        lease = self.leases.add(lease_id, ttl, now)
         return LeaseGrant(lease.id, lease.ttl)
 
     def keep_alive(self, lease_ids: Collection[int], now: float) -> dict[int, float]:
         """Renew leases and return each one's TTL in seconds, or 0 if it does not exist."""
-        return {lease_id: float(self._leases.renew(lease_id, now)) for lease_id in lease_ids}
+        return {lease_id: float(self.leases.renew(lease_id, now)) for lease_id in lease_ids}
 
     def time_to_live(self, lease_id: int, now: float, *, keys: bool) -> LeaseInfo:
         """Return a lease's granted and remaining TTL. Raises `LeaseNotFound`."""
@@ -145,7 +118,7 @@ class Engine:
 
     def watch(self, prefix: str, after: int, wake: Callable[[], None]) -> WatchCursor:
         """Create a cursor that calls `wake` when it becomes readable. Raises `Compacted` or `RevisionNotReached`."""
-        cursor = WatchCursor(self._space, self._name, prefix, after, wake)
+        cursor = WatchCursor(self.keyspace, self._name, prefix, after, wake)
         self._cursors.add(cursor)
         return cursor
 
@@ -155,7 +128,7 @@ class Engine:
     # Helpers
 
     def _evaluate(self, compares: Sequence[Compare]) -> bool:
-        items = self._space.items
+        items = self.keyspace.items
         for compare in compares:
             item, field = items.get(compare.key), compare.field
             if item is None and field == "value":
@@ -172,7 +145,7 @@ class Engine:
                 if action.lease != NO_LEASE:
                     self._lease(action.lease)
                 added += len(action.key) + len(action.value)
-        if added and (self._full or self._space.size + added > self._quota):
+        if added and (self._full or self.keyspace.size + added > self._quota):
             self._full = True
             raise StoreFull(self._name, operation)
 
@@ -184,21 +157,21 @@ class Engine:
             case Delete(key):
                 return self._delete(key)
             case DeletePrefix(prefix):
-                return sum([self._delete(key) for key in self._space.names(prefix)])
+                return sum([self._delete(key) for key in self.keyspace.names(prefix)])
             case Get(key):
-                return self._space.get(key)
+                return self.keyspace.get(key)
             case List(prefix, limit, keys_only):
-                return self._space.page(prefix, limit=limit, keys_only=keys_only)
+                return self.keyspace.page(prefix, limit=limit, keys_only=keys_only)
 
     def _delete(self, key: str) -> int:
-        item = self._space.delete(key)
+        item = self.keyspace.delete(key)
         if item is None:
             return 0
         self._unbind(item)
         return 1
 
     def _put(self, put: Put) -> None:
-        previous = self._space.put(put.key, put.value, put.lease)
+        previous = self.keyspace.put(put.key, put.value, put.lease)
         if previous is not None:
             if previous.lease == put.lease:
                 return
@@ -207,13 +180,13 @@ class Engine:
             self._lease(put.lease).keys.add(put.key)
 
     def _unbind(self, item: KeyValue) -> None:
-        lease = self._leases.get(item.lease)
+        lease = self.leases.get(item.lease)
         if lease is not None:
             lease.keys.discard(item.key)
 
     def _end(self, lease: Lease) -> None:
         """Remove a lease and delete the keys that are still attached to it."""
-        self._leases.remove(lease.id)
+        self.leases.remove(lease.id)
         for key in sorted(lease.keys):
             self._delete(key)
         self._commit()
@@ -223,14 +196,14 @@ class Engine:
 
         Watches are notified last, because listeners may create further revisions.
         """
-        changes, revision = self._space.commit(), self._space.revision
+        changes, revision = self.keyspace.commit(), self.keyspace.revision
         if changes:
-            self._full = self._full and self._space.size >= self._quota
+            self._full = self._full and self.keyspace.size >= self._quota
             self._cursors.offer(revision, changes)
         return revision
 
     def _lease(self, lease_id: int) -> Lease:
-        lease = self._leases.get(lease_id)
+        lease = self.leases.get(lease_id)
         if lease is None:
             raise LeaseNotFound(self._name, lease_id)
         return lease

@@ -34,9 +34,6 @@ class KeyIndex:
         self._new: dict[str, None] = {}  # not in _sorted yet
         self._gone: set[str] = set()  # Removed but still in _sorted. A key added again is also in _new.
 
-    def __len__(self) -> int:
-        return len(self._sorted) + len(self._new) - len(self._gone)
-
     def add(self, name: str) -> None:
         """Add a key, which must be absent."""
         self._new[name] = None
@@ -91,9 +88,6 @@ class VersionHistory:
         self._indexed: int = 0  # The number of oldest versions that are in _by_key.
         self._by_key: dict[str, list[_Version]] = {}
         self._names = KeyIndex()
-
-    def __len__(self) -> int:
-        return len(self._versions)
 
     def add(self, item: KeyValue, until: int) -> None:
         """Record a version that was superseded at revision `until`."""
@@ -185,9 +179,6 @@ class MemoryKeyspace:
         self._first: int = 2
 
     # Reads
-
-    def __len__(self) -> int:
-        return len(self.items)
 
     def check_revision(self, revision: int) -> None:
         """Raise `RevisionNotReached` or `Compacted` if `revision` is unreadable. 0 means the latest."""

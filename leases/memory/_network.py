@@ -46,7 +46,7 @@ class SimulatedNetwork:
         self._patience: float = 0.0
         self._partitions: int = 0
         self._healed = trio.Event()
-        self._watches: dict[MemoryWatch, None] = {}
+        self.watches: dict[MemoryWatch, None] = {}
 
     async def call(self, call: SimulatedRequest[_Result]) -> _Result:
         """Execute a request. Raises its own error, `StoreClosed`, `StoreUnavailable` or `OutcomeUnknown`."""
@@ -122,14 +122,8 @@ class SimulatedNetwork:
         self._healed.set()
 
     def lose_watches(self, problem: str) -> None:
-        for watch in tuple(self._watches):
+        for watch in tuple(self.watches):
             watch.lose(problem)
-
-    def add_watch(self, watch: MemoryWatch) -> None:
-        self._watches[watch] = None
-
-    def drop_watch(self, watch: MemoryWatch) -> None:
-        self._watches.pop(watch, None)
 
     # Request delivery
 

@@ -99,11 +99,11 @@ class MemoryStore(MemoryClient):
         return MemoryState(
             self._server.running,
             engine.revision,
-            engine.compacted,
-            engine.keys,
-            engine.leases,
-            self._server.watches,
-            engine.size,
+            engine.keyspace.compacted,
+            len(engine.keyspace.items),
+            tuple(lease.id for lease in engine.leases),
+            len(self._server.watches),
+            engine.keyspace.size,
         )
 
     def _faults_of(self, name: str) -> MemoryFaults:

@@ -82,8 +82,8 @@ class MemoryWatch:
         if self._problem is None and self._cursor is not None:
             self._problem = problem
             self._server.engine.unwatch(self._cursor)
-            self._server.drop_watch(self)
-            self._network.drop_watch(self)
+            self._server.watches.pop(self, None)
+            self._network.watches.pop(self, None)
             self._woken.set()
 
     def wake_by(self, time: float) -> None:
@@ -93,8 +93,8 @@ class MemoryWatch:
 
     def _open(self, now: float) -> None:
         self._cursor = self._server.engine.watch(self._prefix, self._after, self._wake)
-        self._server.add_watch(self)
-        self._network.add_watch(self)
+        self._server.watches[self] = None
+        self._network.watches[self] = None
 
     def _read(self) -> Batch | None:
         self._network.check_open()

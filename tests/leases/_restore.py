@@ -19,7 +19,7 @@ class MemoryBackup:
         engine = store._server.engine
         # The copy has no watches, and draws new lease IDs.
         self._engine = deepcopy(engine, {id(engine._cursors): CursorIndex(), id(engine._random): engine._random})
-        self._engine._leases.get = self._engine._leases._leases.get  # deepcopy does not rebind built-in methods
+        self._engine.leases.get = self._engine.leases._leases.get  # deepcopy does not rebind built-in methods
         self._lost_revision = 0
 
     def restore(self, aftermath):

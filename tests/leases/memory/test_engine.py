@@ -216,7 +216,7 @@ class Run:
 
     def wait(self, span: float) -> None:
         ends = [lease.expires for lease in self.model.leases.values()]
-        assert self.engine.next_expiry() == min(ends, default=float("inf"))
+        assert self.engine.leases.next_expiry() == min(ends, default=float("inf"))
         self.time += span
         self.model.advance(self.time)
         self.engine.advance(self.time)
@@ -224,10 +224,10 @@ class Run:
             info = self.engine.time_to_live(lease_id, self.time, keys=True)
             bound = sorted(key for key, item in self.model.now.items() if item.lease == lease_id)
             assert (info.ttl, info.remaining, info.keys) == (lease.ttl, lease.expires - self.time, tuple(bound))
-        assert sorted(self.engine.leases) == sorted(self.model.leases)
+        assert sorted(lease.id for lease in self.engine.leases) == sorted(self.model.leases)
 
     def start(self) -> None:
-        self.engine.renew_all(self.time)
+        self.engine.leases.renew_all(self.time)
         for lease in self.model.leases.values():
             lease.expires = self.time + lease.ttl
 
@@ -327,15 +327,15 @@ def test_history_is_bounded_and_consistent(kept: int, writes: list[tuple[str, bo
             item.key: item for item in store.page("", limit=0, after="", keys_only=False, revision=0).items
         }
     last = store.revision
-    assert store.compacted <= max(last - kept + 1, 0)  # at least `kept` revisions are readable
-    assert last - store.compacted <= kept + kept // 8 + 1 or not store.compacted  # with little excess
-    for revision in range(max(store.compacted, 1), last + 1):
+    assert store.keyspace.compacted <= max(last - kept + 1, 0)  # at least `kept` revisions are readable
+    assert last - store.keyspace.compacted <= kept + kept // 8 + 1 or not store.keyspace.compacted  # with little excess
+    for revision in range(max(store.keyspace.compacted, 1), last + 1):
         shown = store.page("", limit=0, after="", keys_only=False, revision=revision)
         assert {item.key: item for item in shown.items} == states[revision]
-    if store.compacted:
+    if store.keyspace.compacted:
         with pytest.raises(Compacted) as caught:
-            store.get("a", store.compacted - 1)
-        assert caught.value.oldest == store.compacted
+            store.get("a", store.keyspace.compacted - 1)
+        assert caught.value.oldest == store.keyspace.compacted
 
 
 def test_old_versions_respect_the_size_limit() -> None:
@@ -344,9 +344,9 @@ def test_old_versions_respect_the_size_limit() -> None:
     for _ in range(200):
         put(store, "key", b"x" * 997)
         put(store, "other", b"")
-        sizes.append(store.size)
+        sizes.append(store.keyspace.size)
     assert max(sizes) <= 10_000 + 2 * 1000 + 5
-    assert store.revision - store.compacted > 10  # compaction does not run on every write
+    assert store.revision - store.keyspace.compacted > 10  # compaction does not run on every write
 
 
 def test_compaction_removes_a_deleted_keys_history() -> None:
@@ -354,9 +354,9 @@ def test_compaction_removes_a_deleted_keys_history() -> None:
     for number in range(100):
         put(store, f"key/{number}", b"value")
     store.transact("delete", (), (DeletePrefix("key/"),), ())
-    assert (store.keys, store.size) == (0, sum(len(f"key/{n}value") for n in range(100)))
+    assert (len(store.keyspace.items), store.keyspace.size) == (0, sum(len(f"key/{n}value") for n in range(100)))
     store.compact(store.revision)
-    assert store.size == 0
+    assert store.keyspace.size == 0
     assert store.page("", limit=0, after="", keys_only=False, revision=0).items == ()
 
 
@@ -366,10 +366,10 @@ def test_keys_that_come_and_go_leave_nothing_behind() -> None:
         put(store, f"key/{number}", b"value")
         store.transact("delete", (), (Delete(f"key/{number}"),), ())
     kept = 100 + 100 // 8 + 1
-    assert len(store._space._history) <= kept
-    assert len(store._space._log) <= kept
+    assert len(store.keyspace._history._versions) <= kept
+    assert len(store.keyspace._log) <= kept
     store.compact(store.revision)
-    assert len(store._space._history) == 0
+    assert len(store.keyspace._history._versions) == 0
 
 
 @given(st.lists(st.tuples(st.sampled_from(["add", "remove", "look"]), st.integers(0, 199)), max_size=300))
@@ -499,10 +499,10 @@ def test_regranted_lease_has_its_own_expiry() -> None:
     store.revoke(7)
     store.grant(9, 7, 0.0)
     store.advance(5.0)
-    assert store.leases == (7,)
-    assert store.next_expiry() == 9.0
+    assert tuple(lease.id for lease in store.leases) == (7,)
+    assert store.leases.next_expiry() == 9.0
     store.advance(9.0)
-    assert store.leases == ()
+    assert tuple(lease.id for lease in store.leases) == ()
 
 
 def test_regranted_lease_can_have_the_same_expiry() -> None:
@@ -512,9 +512,9 @@ def test_regranted_lease_can_have_the_same_expiry() -> None:
         store.revoke(7)
     store.grant(3, 7, 0.0)
     store.advance(2.0)
-    assert store.leases == (7,)
+    assert tuple(lease.id for lease in store.leases) == (7,)
     store.advance(3.0)
-    assert store.leases == ()
+    assert tuple(lease.id for lease in store.leases) == ()
 
 
 def test_leases_expire_in_order_with_one_revision_each() -> None:
