@@ -24,19 +24,23 @@ TransactionCall = Literal["put", "create", "delete", "delete_prefix", "count", "
 class StoreBase(ABC):
     """A base class that implements the transactional `CoordinationStore` methods.
 
-    A backend provides `uid`, `limits` and `_transact`, and may override the rest. `_transact` receives the name of the
-    public operation for error messages and concurrency limits, and must validate the whole transaction.
+    A backend provides `_transact`, and may override the rest. `_transact` receives the name of the public operation
+    for error messages and concurrency limits, and must validate the whole transaction.
     """
 
-    @property
-    @abstractmethod
-    def uid(self) -> str:
-        """The store's unique identifier, which scopes lease IDs and contains no secrets."""
+    def __init__(self, uid: str, limits: StoreLimits) -> None:
+        self._uid = uid
+        self._limits = limits
 
     @property
-    @abstractmethod
+    def uid(self) -> str:
+        """The store's unique identifier, which scopes lease IDs and contains no secrets."""
+        return self._uid
+
+    @property
     def limits(self) -> StoreLimits:
         """The store's TTL and size limits."""
+        return self._limits
 
     @abstractmethod
     async def _transact(

@@ -83,7 +83,7 @@ class EtcdStore(StoreBase):
 
     Entering makes a linearizable read, which raises `StoreUnavailable` (within the URL's `timeout`), `NotAStore`,
     `CertificateRefused`, `LoginRefused` or `PermissionRefused`. Leaving closes all connections and threads. The store
-    can be entered again.
+    can be entered again. Its `uid` is `EtcdUrl.uid`.
 
     Args:
         url: The cluster and key prefix; see `EtcdUrl`.
@@ -95,9 +95,8 @@ class EtcdStore(StoreBase):
         self, url: str | EtcdUrl, *, limits: StoreLimits | None = None, settings: CallSettings | None = None
     ) -> None:
         self.url: EtcdUrl = EtcdUrl.parse(url) if isinstance(url, str) else url
-        self._limits: StoreLimits = limits or ETCD_LIMITS
+        super().__init__(self.url.uid, limits or ETCD_LIMITS)
         self._settings: CallSettings = attrs.evolve(settings or CallSettings(), timeout=self.url.timeout)
-        self._uid: str = self.url.uid
         self._namespace: Namespace = Namespace(self.url.prefix)
         self._calls: RpcClient | None = None
         self._clusters: ClusterIdTracker = ClusterIdTracker()
@@ -105,16 +104,6 @@ class EtcdStore(StoreBase):
 
     def __repr__(self) -> str:
         return f"<EtcdStore {self.url}, {'closed' if self._calls is None else 'open'}>"
-
-    @property
-    def uid(self) -> str:
-        """The cluster's identifier: its sorted endpoints. It omits the prefix because leases are cluster-wide."""
-        return self._uid  # Cached because it is needed for every record read.
-
-    @property
-    def limits(self) -> StoreLimits:
-        """The store's TTL and size limits."""
-        return self._limits
 
     # Keys
 

@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from leases._store._base import TransactionCall
     from leases._store._protocol import CoordinationStore
     from leases._store._transaction import Action, Compare, Get, List, TransactionResult
-    from leases._store._values import KeyValue, LeaseGrant, LeaseInfo, Page, StoreLimits
+    from leases._store._values import KeyValue, LeaseGrant, LeaseInfo, Page
     from lifecycle._util._environment import StoreConnection
 
     from ..payload import MemoryPayloads
@@ -51,23 +51,15 @@ class MemoryClient(StoreBase):
 
     It has its own watches, faults and partitions. Each call takes effect atomically after its first checkpoint, so
     cancellation there has no effect. Calls block only because of a fault or partition. `async with client` is optional;
-    it closes the client on exit and can be entered again.
+    it closes the client on exit and can be entered again. All clients of a store have the same `uid`, which restarts do
+    not change.
     """
 
     def __init__(self, server: MemoryServer, name: str, faults: MemoryFaults) -> None:
+        super().__init__(server.uid, server.limits)
         self._server = server
         self._name = name
         self._network = SimulatedNetwork(server, name, faults)
-
-    @property
-    def uid(self) -> str:
-        """The store's identifier, shared by all its clients and unchanged by restarts."""
-        return self._server.uid
-
-    @property
-    def limits(self) -> StoreLimits:
-        """The store's TTL and size limits."""
-        return self._server.limits
 
     @property
     def name(self) -> str:
