@@ -18,11 +18,6 @@ class Endpoint:
         """`host:port`, as in a URL."""
         return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
 
-    @property
-    def url(self) -> str:
-        """`http://host:port`, or `https:`; no path."""
-        return f"{'https' if self.tls else 'http'}://{self.authority}"
-
     def __str__(self) -> str:
         return self.authority
 

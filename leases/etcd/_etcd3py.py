@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import socket
 from contextlib import suppress
-from typing import TYPE_CHECKING, TypeVar, TypeVarTuple, cast
+from typing import TYPE_CHECKING, Any, TypeVar, TypeVarTuple, cast
 
 import attrs
 import trio
@@ -13,23 +13,19 @@ import trio
 from lifecycle._util._thread_limit import on_thread_limit
 
 from .._errors import Etcd3PyMissing, NotSent
-from .._net._endpoint import TlsFiles
 from ._gateway import Gateway
-from ._http import MAX_RESPONSE_SIZE, PooledConnection
+from ._http import PooledConnection
 from ._protocol import HttpStatusError, SentUnanswered
 
 if TYPE_CHECKING:
     import ssl
-    from collections.abc import Callable, Mapping
+    from collections.abc import Callable
 
     from .._net._endpoint import Endpoint
     from ._etcd3py_session import Etcd3PySession
-    from ._protocol import CallKind
 
 T = TypeVar("T")
 Ts = TypeVarTuple("Ts")
-
-_THREADS: dict[CallKind, int] = {"write": 16, "commit": 8, "read": 16, "keepalive": 8, "admin": 2}
 
 
 class Etcd3Py(Gateway):
@@ -38,52 +34,14 @@ class Etcd3Py(Gateway):
     A timeout or cancellation shuts down the connection, which frees the thread, so a hung server cannot exhaust the
     threads. Only the import of etcd3-py cannot be interrupted.
 
-    Args:
-        tls: Certificate files for TLS endpoints. Certificates are always verified.
-        limits: Thread limits by call kind. Each kind has its own queue.
-        streams: Maximum open streaming responses. Each uses a thread while it is being read.
-        connect: The connection timeout in seconds.
-        idle: Seconds after which an idle connection is discarded.
-        max_response_size: Maximum response size in bytes.
+    It takes the arguments of `Gateway`, except `dial`. A connection uses at most one thread, so the limits on
+    connections and streams also bound the threads.
     """
 
-    def __init__(
-        self,
-        *,
-        tls: TlsFiles | None = None,
-        limits: Mapping[CallKind, int] | None = None,
-        streams: int = 1024,
-        connect: float = 2.0,
-        idle: float = 30.0,
-        max_response_size: int = MAX_RESPONSE_SIZE,
-    ) -> None:
-        threads = _THREADS | dict(limits or {})
-        super().__init__(
-            tls=tls,
-            connect=connect,
-            connections=sum(threads.values()),
-            streams=streams,
-            idle=idle,
-            max_response_size=max_response_size,
-        )
-        self._threads: dict[CallKind, trio.CapacityLimiter] = {
-            kind: trio.CapacityLimiter(limit) for kind, limit in threads.items()
-        }
+    def __init__(self, **options: Any) -> None:
+        super().__init__(**options)
         self._session: type[Etcd3PySession] | None = None
         self._importing: trio.CapacityLimiter = trio.CapacityLimiter(1)
-
-    async def call(
-        self, endpoint: Endpoint, path: str, body: bytes, *, kind: CallKind, token: str | None, deadline: float
-    ) -> bytes:
-        threads = self._threads[kind]
-        with trio.CancelScope(deadline=deadline) as waiting:
-            await threads.acquire()
-        if waiting.cancelled_caught:
-            raise NotSent("timed out waiting for a worker thread")
-        try:
-            return await super().call(endpoint, path, body, kind=kind, token=token, deadline=deadline)
-        finally:
-            threads.release()
 
     async def load(self) -> None:
         """Import etcd3-py now instead of during the first call. Raises `Etcd3PyMissing`."""
@@ -102,9 +60,7 @@ class Etcd3Py(Gateway):
         session = await self._session_class()
         with trio.move_on_after(self._dialer.limit):
             stream = cast("trio.SocketStream", await self._dialer(attrs.evolve(endpoint, tls=False)))
-            connection = _ThreadedConnection(
-                stream, session(await _blocking_socket(stream), endpoint, self._max_response_size)
-            )
+            connection = _ThreadedConnection(stream, session(await _blocking_socket(stream), endpoint))
             self._open.add(connection)
             try:
                 if endpoint.tls:

@@ -12,7 +12,7 @@ import trio
 from .._errors import NotSent
 from .._net._dial import StoreDialer
 from .._net._endpoint import TlsFiles
-from ._http import MAX_RESPONSE_SIZE, H11Connection
+from ._http import H11Connection
 from ._protocol import SentUnanswered
 
 if TYPE_CHECKING:
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
     from .._net._endpoint import Endpoint
     from ._http import PooledConnection
-    from ._protocol import CallKind, ResponseStream
+    from ._protocol import CallKind
 
 _PRESUME_DEAD_AFTER = 0.5  # Seconds without a response before a connection is presumed dead.
 
@@ -59,7 +59,6 @@ class Gateway:
         streams: Maximum open streaming responses in total. Others wait until their deadline.
         connect: The connection timeout in seconds.
         idle: Seconds after which an idle connection is discarded.
-        max_response_size: Maximum response size in bytes.
         dial: A connection factory to use instead of TCP and TLS.
     """
 
@@ -71,7 +70,6 @@ class Gateway:
         streams: int = 1024,
         connect: float = 2.0,
         idle: float = 30.0,
-        max_response_size: int = MAX_RESPONSE_SIZE,
         dial: Callable[[Endpoint], Awaitable[trio.abc.Stream]] | None = None,
     ) -> None:
         self._dialer: StoreDialer = StoreDialer(tls or TlsFiles(), connect)
@@ -79,7 +77,6 @@ class Gateway:
         self._connections: int = connections
         self._streams: trio.Semaphore = trio.Semaphore(streams)
         self._idle: float = idle
-        self._max_response_size: int = max_response_size
         self._pools: dict[Endpoint, _EndpointPool] = {}
         self._open: set[PooledConnection] = set()
         self._closed: bool = False
@@ -116,7 +113,7 @@ class Gateway:
     @asynccontextmanager
     async def stream(
         self, endpoint: Endpoint, path: str, body: bytes, *, token: str | None, deadline: float
-    ) -> AsyncGenerator[ResponseStream, None]:
+    ) -> AsyncGenerator[PooledConnection, None]:
         with trio.CancelScope(deadline=deadline) as waiting:
             await self._streams.acquire()
         if waiting.cancelled_caught:
@@ -168,7 +165,7 @@ class Gateway:
 
     async def _new_connection(self, endpoint: Endpoint) -> PooledConnection:
         """Open a connection and track it for `aclose`."""
-        connection = H11Connection(await self._dial(endpoint), endpoint, max_response_size=self._max_response_size)
+        connection = H11Connection(await self._dial(endpoint), endpoint)
         self._open.add(connection)
         return connection
 

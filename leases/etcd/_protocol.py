@@ -15,6 +15,7 @@ if TYPE_CHECKING:
 
     from .._errors import StoreError
     from .._net._endpoint import Endpoint
+    from ._http import PooledConnection
 
 CallKind = Literal["write", "commit", "read", "keepalive", "admin"]
 """The category of a request.
@@ -22,6 +23,9 @@ CallKind = Literal["write", "commit", "read", "keepalive", "admin"]
 Each has its own concurrency limit, so a renewal never waits behind a put. A *commit* is a batched write. Only reads and
 keepalives are always safe to retry.
 """
+
+CONCURRENCY: Final[dict[CallKind, int]] = {"write": 16, "commit": 8, "read": 16, "keepalive": 8, "admin": 2}
+"""The maximum calls of each kind in flight. Others wait."""
 
 WATCH_PATH: Final = "/v3/watch"
 
@@ -65,17 +69,6 @@ class ResponseTooLarge(SentUnanswered):
         self.limit = limit
 
 
-class ResponseStream(Protocol):
-    """The body of a streaming response."""
-
-    async def receive(self) -> bytes:
-        """Return the next bytes of the body, or empty bytes at its end.
-
-        Raises `SentUnanswered` if the connection breaks. Cancellation loses nothing.
-        """
-        ...
-
-
 class Transport(Protocol):
     """An HTTP client for etcd endpoints.
 
@@ -92,8 +85,8 @@ class Transport(Protocol):
 
     def stream(
         self, endpoint: Endpoint, path: str, body: bytes, *, token: str | None, deadline: float
-    ) -> AbstractAsyncContextManager[ResponseStream]:
-        """POST `body` on a dedicated connection and yield the response stream.
+    ) -> AbstractAsyncContextManager[PooledConnection]:
+        """POST `body` on a dedicated connection and yield it, to `receive` the body of the response.
 
         `deadline` applies only to the headers. Leaving the block closes the connection.
         """

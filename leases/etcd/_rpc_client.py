@@ -13,7 +13,6 @@ import attrs
 import trio
 
 from lifecycle._util._backoff import backoff_delay
-from lifecycle._util._durations import to_seconds
 from lifecycle._util._rate_limited_log import RateLimitedLog
 
 from .._errors import (
@@ -29,19 +28,22 @@ from .._net._credentials import Credentials
 from .._net._limiter import CallLimiter
 from ._authenticator import Authenticator
 from ._error_mapping import error_of
-from ._protocol import HttpStatusError, ResponseTooLarge, SentUnanswered
+from ._protocol import CONCURRENCY, HttpStatusError, ResponseTooLarge, SentUnanswered
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Mapping, Sequence
 
     from .._errors import LeasesError, StoreError
     from .._net._endpoint import Endpoint
-    from ._protocol import CallKind, ResponseStream, Transport
+    from ._http import PooledConnection
+    from ._protocol import CallKind, Transport
 
 _AUTHENTICATE = "/v3/auth/authenticate"
 _MIN_WAIT_FOR_FAILURE = 0.5  # Minimum wait, in seconds, for a caller's timeout to count as an endpoint failure.
 _MAX_RELOGINS = 3  # Logins per call. Any user or role change makes etcd reject writes in flight.
 _LOGIN_TIMEOUTS = 6  # A login may take this many call timeouts.
+_ROUNDS = 3  # Maximum attempts per endpoint, where retrying is safe.
+_FIRST_PAUSE = 0.05  # Seconds between the first two rounds. The pause doubles each round, with jitter.
 _IDEMPOTENT: frozenset[CallKind] = frozenset({"read", "keepalive"})
 
 _Retryable = NotSent | SentUnanswered | StoreUnavailable | NotAStore
@@ -60,39 +62,18 @@ MAX_BACKOFF = 5.0
 
 @attrs.frozen
 class CallSettings:
-    """Timeouts and concurrency limits for etcd requests. Times are in seconds.
+    """Timeouts for etcd requests, in seconds.
 
     Attributes:
         timeout: The timeout of one call, including retries. Waiting behind other calls does not count while the server
             keeps replying to them.
         attempt: The timeout of one read attempt if there are other endpoints, capped at half the remaining time.
         beat: The corresponding timeout of one keepalive attempt.
-        writes, commits, reads, keepalives, admins: The maximum calls of each kind in flight. Others wait.
-        rounds: Maximum attempts per endpoint, where retrying is safe.
-        pause: The initial backoff delay between rounds. It doubles each round, with jitter.
     """
 
-    timeout: float = attrs.field(default=5.0, converter=to_seconds)
-    attempt: float = attrs.field(default=2.0, converter=to_seconds)
-    beat: float = attrs.field(default=1.5, converter=to_seconds)
-    writes: int = 16
-    commits: int = 8
-    reads: int = 16
-    keepalives: int = 8
-    admins: int = 2
-    rounds: int = 3
-    pause: float = attrs.field(default=0.05, converter=to_seconds)
-
-
-def concurrency(settings: CallSettings) -> dict[CallKind, int]:
-    """Return the concurrency limit for each kind of call."""
-    return {
-        "write": settings.writes,
-        "commit": settings.commits,
-        "read": settings.reads,
-        "keepalive": settings.keepalives,
-        "admin": settings.admins,
-    }
+    timeout: float = 5.0
+    attempt: float = 2.0
+    beat: float = 1.5
 
 
 @attrs.frozen
@@ -142,7 +123,7 @@ class RpcClient:
         self._transport: Transport = transport
         self._rng: random.Random = random.Random(seed)
         self._selector: EndpointSelector = EndpointSelector(endpoints, self._rng)
-        self._slots = {kind: CallLimiter(store, limit) for kind, limit in concurrency(self.settings).items()}
+        self._slots = {kind: CallLimiter(store, limit) for kind, limit in CONCURRENCY.items()}
         self._log: RateLimitedLog = RateLimitedLog("tenure.leases.etcd", store=store)
         self._failed_endpoints: dict[Endpoint, None] = {}
 
@@ -183,7 +164,7 @@ class RpcClient:
     @asynccontextmanager
     async def stream(
         self, endpoint: Endpoint, path: str, body: bytes, *, operation: str
-    ) -> AsyncGenerator[ResponseStream, None]:
+    ) -> AsyncGenerator[PooledConnection, None]:
         """Open a streaming response within the `attempt` timeout.
 
         Opening raises store errors, and reading raises `SentUnanswered`.
@@ -229,7 +210,7 @@ class RpcClient:
     async def _call_with_failover(self, call: _RpcRequest, deadline: float) -> bytes:
         """Try each endpoint in turn while retrying is safe."""
         failures: dict[Endpoint, _Retryable] = {}
-        for number in range(self.settings.rounds):
+        for number in range(_ROUNDS):
             if number:
                 await self._back_off(number, deadline)
             for endpoint in self.endpoints():
@@ -300,7 +281,7 @@ class RpcClient:
 
     async def _open(
         self, stack: AsyncExitStack, endpoint: Endpoint, path: str, body: bytes, operation: str, deadline: float
-    ) -> ResponseStream:
+    ) -> PooledConnection:
         """Open a stream on `stack`, retrying once after an expired token."""
         renewed, login = False, self.login
         while True:
@@ -351,7 +332,7 @@ class RpcClient:
         return now + min(most, max(deadline - now, 0.0) / 2)
 
     async def _back_off(self, number: int, deadline: float) -> None:
-        delay = backoff_delay(number, self.settings.pause) * self._rng.uniform(0.5, 1.5)
+        delay = backoff_delay(number, _FIRST_PAUSE) * self._rng.uniform(0.5, 1.5)
         await trio.sleep_until(min(trio.current_time() + delay, deadline))
 
     def _error(self, answer: HttpStatusError, operation: str, *, write: bool) -> LeasesError:
@@ -403,10 +384,6 @@ class EndpointSelector:
         """Return all endpoints in the order in which to try them."""
         turned = self.endpoints[self._preferred :] + self.endpoints[: self._preferred]
         return sorted(turned, key=lambda endpoint: max(self._states[endpoint].until - now, 0.0))
-
-    def down(self, now: float) -> tuple[Endpoint, ...]:
-        """Return the endpoints that are in backoff."""
-        return tuple(endpoint for endpoint in self.endpoints if self._states[endpoint].until > now)
 
     def failed(self, endpoint: Endpoint, now: float) -> None:
         """Record an endpoint's failure and start its backoff."""

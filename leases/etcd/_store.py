@@ -7,7 +7,6 @@ from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, TypeVar
 from urllib.parse import quote
 
-import attrs
 import msgspec
 import trio
 
@@ -42,7 +41,7 @@ from .._errors import (
 )
 from ._error_mapping import EXISTS, NOT_FOUND, out_of_range
 from ._keepalive import keep_alive
-from ._rpc_client import CallSettings, RpcClient, concurrency
+from ._rpc_client import CallSettings, RpcClient
 from ._transport import open_transport
 from ._url import EtcdUrl
 from ._watch import ClusterIdTracker, WatchRange, open_watch
@@ -88,15 +87,11 @@ class EtcdStore(StoreBase):
     Args:
         url: The cluster and key prefix; see `EtcdUrl`.
         limits: Limits that match a server with a custom `--max-request-bytes` or `--max-txn-ops`.
-        settings: Concurrency and retry settings.
     """
 
-    def __init__(
-        self, url: str | EtcdUrl, *, limits: StoreLimits | None = None, settings: CallSettings | None = None
-    ) -> None:
+    def __init__(self, url: str | EtcdUrl, *, limits: StoreLimits | None = None) -> None:
         self.url: EtcdUrl = EtcdUrl.parse(url) if isinstance(url, str) else url
         super().__init__(self.url.uid, limits or ETCD_LIMITS)
-        self._settings: CallSettings = attrs.evolve(settings or CallSettings(), timeout=self.url.timeout)
         self._namespace: Namespace = Namespace(self.url.prefix)
         self._calls: RpcClient | None = None
         self._clusters: ClusterIdTracker = ClusterIdTracker()
@@ -291,10 +286,10 @@ class EtcdStore(StoreBase):
     async def __aenter__(self) -> Self:
         if self._calls is None:
             self._calls = RpcClient(
-                await open_transport(self.url, concurrency(self._settings)),
+                await open_transport(self.url),
                 self.url.endpoints,
                 store=self.uid,
-                settings=self._settings,
+                settings=CallSettings(timeout=self.url.timeout),
                 credentials=self.url.credentials,
             )
         try:

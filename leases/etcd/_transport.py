@@ -8,31 +8,33 @@ import attrs
 
 from .._errors import Etcd3PyMissing
 from ._gateway import Gateway
+from ._protocol import CONCURRENCY
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
     from contextlib import AbstractAsyncContextManager
 
     from .._net._endpoint import Endpoint
-    from ._protocol import CallKind, ResponseStream, Transport
+    from ._http import PooledConnection
+    from ._protocol import CallKind, Transport
     from ._url import EtcdUrl
 
 NATIVE_KINDS: frozenset[CallKind] = frozenset({"keepalive", "commit"})
 """Frequent requests, which use the native transport to save CPU (see `benchmarks/README.md`)."""
 
 
-async def open_transport(url: EtcdUrl, limits: Mapping[CallKind, int]) -> Transport:
+async def open_transport(url: EtcdUrl) -> Transport:
     """Return the transport that the URL selects, by default the hybrid, or the native one without etcd3-py.
 
-    Its imports are complete and it has capacity for `limits`, so no call spends its timeout waiting for either.
+    Its imports are complete and it has capacity for `CONCURRENCY`, so no call spends its timeout waiting for either.
     Raises `Etcd3PyMissing` only for `rpc=etcd3py`.
     """
-    native = Gateway(tls=url.tls, connections=sum(limits.values()))
+    connections = sum(CONCURRENCY.values())
+    native = Gateway(tls=url.tls, connections=connections)
     if url.rpc == "gateway":
         return native
     from ._etcd3py import Etcd3Py
 
-    threads = Etcd3Py(tls=url.tls, limits=limits)
+    threads = Etcd3Py(tls=url.tls, connections=connections)
     try:
         await threads.load()
     except Etcd3PyMissing:
@@ -57,7 +59,7 @@ class HybridTransport:
 
     def stream(
         self, endpoint: Endpoint, path: str, body: bytes, *, token: str | None, deadline: float
-    ) -> AbstractAsyncContextManager[ResponseStream]:
+    ) -> AbstractAsyncContextManager[PooledConnection]:
         return self.native.stream(endpoint, path, body, token=token, deadline=deadline)
 
     async def reset(self, endpoint: Endpoint) -> None:

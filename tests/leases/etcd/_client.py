@@ -24,7 +24,8 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
     from contextlib import AbstractAsyncContextManager
 
-    from leases.etcd._protocol import CallKind, ResponseStream
+    from leases.etcd._http import PooledConnection
+    from leases.etcd._protocol import CallKind
 
 SOON = 5.0
 
@@ -48,7 +49,7 @@ class Client:
         deadline = trio.current_time() + within
         return await self.transport.call(self.endpoint, path, body, kind=kind, token=token, deadline=deadline)
 
-    def stream(self, body: bytes = b"{}", *, within: float = SOON) -> AbstractAsyncContextManager[ResponseStream]:
+    def stream(self, body: bytes = b"{}", *, within: float = SOON) -> AbstractAsyncContextManager[PooledConnection]:
         deadline = trio.current_time() + within
         return self.transport.stream(self.endpoint, "/v3/watch", body, token=None, deadline=deadline)
 

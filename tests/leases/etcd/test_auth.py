@@ -18,7 +18,7 @@ from leases._net._endpoint import Endpoint
 from leases.etcd._authenticator import REJECTION_CACHE_SECONDS
 from leases.etcd._gateway import Gateway
 from leases.etcd._protocol import HttpStatusError, SentUnanswered
-from leases.etcd._rpc_client import RpcClient
+from leases.etcd._rpc_client import _ROUNDS, RpcClient
 from leases.etcd._watch import ClusterIdTracker, WatchRange, open_watch
 from tests.leases._etcd import EtcdServer
 from tests.leases._etcd_queries import EtcdFailed
@@ -285,7 +285,7 @@ async def test_login_timeout_is_not_a_rejection(variable: str, autojump_clock: t
     for kind in ("read", "write"):
         with pytest.raises(_errors.StoreUnavailable):
             await ask(calls, kind)
-    assert transport.attempts == 2 * calls.settings.rounds  # login retries do not multiply with call retries
+    assert transport.attempts == 2 * _ROUNDS  # login retries do not multiply with call retries
     transport.login_fails = None
     assert await ask(calls) == b"ok"
 

@@ -114,21 +114,9 @@ async def test_partially_sent_request(clock: trio.testing.MockClock) -> None:
             clock.jump(60)
 
 
-async def test_call_kinds_do_not_block_each_other(clock: trio.testing.MockClock) -> None:
-    peer = Peer(sending(None, then=answer(b"ok")))
-    async with talking(peer, Etcd3Py(limits={"write": 1})) as client, trio.open_nursery() as nursery:
-        nursery.start_soon(partial(client.fails, kind="write", within=60))
-        await eventually(lambda: peer.requests)
-        assert await client.call(kind="keepalive") == b"ok"
-        error = await client.fails(kind="write", within=0.1)
-        assert isinstance(error, NotSent)
-        assert "waiting for a worker thread" in error.problem
-        clock.jump(60)
-
-
 async def test_cancelled_calls_keep_no_thread_and_no_connection() -> None:
     peer = Peer(sending())
-    async with talking(peer, Etcd3Py(limits={"read": 3})) as client:
+    async with talking(peer, Etcd3Py(connections=3)) as client:
         for _ in range(5):
             async with trio.open_nursery() as nursery:
                 for body in (b"{}", b"{}", LARGE):
@@ -276,7 +264,7 @@ async def test_calls_and_a_watch_of_a_real_server(server: EtcdServer) -> None:
 
 
 async def test_a_server_that_hangs_takes_no_thread_from_other_calls() -> None:
-    transport = Etcd3Py(limits={"keepalive": 2})
+    transport = Etcd3Py(connections=2)
     with EtcdServer() as server:
         async with client(at(server), transport) as talker:
             granted = json.loads(await talker.call("/v3/lease/grant", b'{"TTL":60}', kind="write"))

@@ -19,7 +19,7 @@ from leases import _errors
 from leases._errors import NotSent
 from leases._net._endpoint import Endpoint
 from leases.etcd._gateway import Gateway
-from leases.etcd._protocol import HttpStatusError, ResponseTooLarge, SentUnanswered
+from leases.etcd._protocol import CONCURRENCY, HttpStatusError, ResponseTooLarge, SentUnanswered
 from leases.etcd._rpc_client import MAX_BACKOFF, CallSettings, EndpointSelector, RpcClient
 from tests._clocks import real_time
 from tests.leases._etcd import EtcdCluster, EtcdServer
@@ -29,7 +29,8 @@ from ._fake_server import b64, refusal
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
 
-    from leases.etcd._protocol import CallKind, ResponseStream
+    from leases.etcd._http import PooledConnection
+    from leases.etcd._protocol import CallKind
 
 A, B, C = (Endpoint(name, 2379) for name in ("a.test", "b.test", "c.test"))
 
@@ -73,7 +74,7 @@ class ScriptedTransport:
     @asynccontextmanager
     async def stream(
         self, endpoint: Endpoint, path: str, body: bytes, *, token: str | None, deadline: float
-    ) -> AsyncGenerator[ResponseStream, None]:
+    ) -> AsyncGenerator[PooledConnection, None]:
         answer = await self.call(endpoint, path, body, kind="read", token=token, deadline=deadline)
 
         class One:
@@ -238,9 +239,10 @@ async def test_caller_timeout_puts_a_hung_endpoint_in_backoff(
     assert calls.endpoints()[0] == B
 
 
-async def test_call_kinds_do_not_block_each_other(autojump_clock: trio.testing.MockClock) -> None:
+async def test_call_kinds_do_not_block_each_other(autojump_clock, monkeypatch) -> None:
     transport = ScriptedTransport(a=None)
-    calls = calls_over(transport, writes=3, timeout=4)
+    monkeypatch.setitem(CONCURRENCY, "write", 3)
+    calls = calls_over(transport, timeout=4)
     errors: list[Exception] = []
 
     async def write() -> None:
@@ -264,21 +266,23 @@ async def test_call_kinds_do_not_block_each_other(autojump_clock: trio.testing.M
     assert await ask(calls, "write") == b"ok"  # all slots are free again
 
 
-async def test_queueing_does_not_count_against_the_timeout(autojump_clock: trio.testing.MockClock) -> None:
+async def test_queueing_does_not_count_against_the_timeout(autojump_clock, monkeypatch) -> None:
     async def slow() -> bytes:
         await trio.sleep(3)
         return b"ok"
 
-    calls = calls_over(ScriptedTransport(a=slow), writes=2, timeout=4)
+    monkeypatch.setitem(CONCURRENCY, "write", 2)
+    calls = calls_over(ScriptedTransport(a=slow), timeout=4)
     async with trio.open_nursery() as nursery:
         for _ in range(20):
             nursery.start_soon(ask, calls, "write")
     assert trio.current_time() == pytest.approx(30)
 
 
-async def test_canceled_call_frees_its_slot(autojump_clock: trio.testing.MockClock) -> None:
+async def test_canceled_call_frees_its_slot(autojump_clock, monkeypatch) -> None:
     transport = ScriptedTransport(a=None)
-    calls = calls_over(transport, reads=1)
+    monkeypatch.setitem(CONCURRENCY, "read", 1)
+    calls = calls_over(transport)
     for _ in range(3):
         with trio.move_on_after(0.1):
             await ask(calls)
@@ -386,6 +390,10 @@ async def test_a_stream_is_opened_or_refused(autojump_clock: object) -> None:
 # -- the rotation
 
 
+def in_backoff(rotation, now):
+    return [endpoint for endpoint, health in rotation._states.items() if health.until > now]
+
+
 @hypothesis.given(st.lists(st.tuples(st.sampled_from("abc"), st.booleans(), st.floats(0, 3)), max_size=60))
 def test_endpoint_selector_invariants(events: list[tuple[str, bool, float]]) -> None:
     ends = {"a": A, "b": B, "c": C}
@@ -394,14 +402,14 @@ def test_endpoint_selector_invariants(events: list[tuple[str, bool, float]]) -> 
         now += wait
         if good:
             rotation.succeeded(ends[name])
-            assert ends[name] not in rotation.down(now)
+            assert ends[name] not in in_backoff(rotation, now)
         else:
             rotation.failed(ends[name], now)
-            assert ends[name] in rotation.down(now)
-            assert ends[name] not in rotation.down(now + MAX_BACKOFF)
+            assert ends[name] in in_backoff(rotation, now)
+            assert ends[name] not in in_backoff(rotation, now + MAX_BACKOFF)
         order = rotation.order(now)
         assert sorted(order, key=str) == [A, B, C]
-        down = rotation.down(now)
+        down = in_backoff(rotation, now)
         assert [end in down for end in order] == sorted(end in down for end in order)  # healthy endpoints come first
         if not good and len(down) < 3:
             assert rotation.order(now)[0] != ends[name]
@@ -413,10 +421,10 @@ def test_concurrent_failures_count_once() -> None:
     rotation = EndpointSelector((A, B), random.Random(0))
     for _ in range(16):
         rotation.failed(A, 0.0)
-    assert A not in rotation.down(0.2)
+    assert A not in in_backoff(rotation, 0.2)
     for number in range(1, 10):
         rotation.failed(A, number * 10.0)
-    assert A in rotation.down(92.4)
+    assert A in in_backoff(rotation, 92.4)
 
 
 # -- real servers

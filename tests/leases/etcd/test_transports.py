@@ -154,9 +154,11 @@ async def test_garbage_after_valid_responses_is_not_a_wrong_server(transport: Tr
         assert not error.reused
 
 
-async def test_response_size_is_bounded(transport: Transport) -> None:
+async def test_response_size_is_bounded(transport: Transport, monkeypatch: pytest.MonkeyPatch) -> None:
+    for module in ("_http", "_etcd3py_session"):
+        monkeypatch.setattr(f"leases.etcd.{module}.MAX_RESPONSE_SIZE", 100)
     long = [answer(b"x" * 101), chunked(b"x" * 60, b"x" * 41), b"HTTP/1.0 200 OK\r\n\r\n" + b"x" * 101]
-    async with talking(Peer(sending(*long, answer(b"x" * 100))), transport(max_response_size=100)) as client:
+    async with talking(Peer(sending(*long, answer(b"x" * 100))), transport()) as client:
         for _ in long:
             error = await client.fails()
             assert isinstance(error, ResponseTooLarge)

@@ -37,7 +37,7 @@ def test_all_components_are_parsed() -> None:
 def test_tls_defaults_to_the_system_trust_store() -> None:
     assert EtcdUrl.parse("etcd://h?tls=true").tls == TlsFiles()
     assert EtcdUrl.parse("etcd://h?tls=false").tls is None
-    assert EtcdUrl.parse("etcd://h?tls=true").endpoints[0].url == "https://h:2379"
+    assert EtcdUrl.parse("etcd://h?tls=true").endpoints[0] == Endpoint("h", 2379, tls=True)
 
 
 def test_uid_identifies_the_cluster() -> None:
