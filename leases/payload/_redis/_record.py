@@ -128,32 +128,11 @@ def split_chunks(parts: Parts) -> Iterator[Parts]:
         yield tuple(gathered)
 
 
-def restore_parts(record: ValueDescriptor, pieces: Sequence[bytes]) -> Parts:
-    """Rebuild a value's parts from its chunks. Raises `UnreadablePayload` if the total size is wrong."""
-    there = sum(map(len, pieces))
-    if there != record.size:
-        raise UnreadablePayload(f"it has {there} bytes instead of {record.size}")
-    if len(pieces) == 1:
-        return tuple([pieces[0][start:end] for start, end in pairwise(accumulate(record.sizes, initial=0))])
-    return tuple(_split_parts(record.sizes, pieces))
-
-
-def _split_parts(sizes: Sequence[int], pieces: Sequence[bytes]) -> Iterator[bytes]:
-    """Yield each part, copied unless it is exactly one chunk, so that it does not pin other parts' memory."""
-    left = iter(pieces)
-    piece, rest = b"", memoryview(b"")
-    for size in sizes:
-        gathered: list[memoryview] = []
-        while size > 0:
-            if not rest:
-                piece = next(left)
-                if len(piece) == size and not gathered:
-                    break
-                rest = memoryview(piece)
-            gathered.append(rest[:size])
-            size -= len(gathered[-1])
-            rest = rest[len(gathered[-1]) :]
-        yield piece if size else b"".join(gathered)
+def restore_parts(record: ValueDescriptor, content: bytes) -> Parts:
+    """Split inline content into its parts. Raises `UnreadablePayload` if its size is wrong."""
+    if len(content) != record.size:
+        raise UnreadablePayload(f"it has {len(content)} bytes instead of {record.size}")
+    return tuple([content[start:end] for start, end in pairwise(accumulate(record.sizes, initial=0))])
 
 
 class PartAssembler:

@@ -52,7 +52,7 @@ _MAX_BATCH_ITEMS = 1000  # Leases or names per command.
 _MAX_READ_ATTEMPTS = 5  # For a large value that is overwritten while being read.
 
 _Item = TypeVar("_Item")
-_Found: TypeAlias = "tuple[ValueDescriptor, Sequence[bytes] | None]"
+_Found: TypeAlias = "tuple[ValueDescriptor, bytes | None]"
 
 
 class RedisPayloads:
@@ -180,17 +180,18 @@ class RedisPayloads:
         found: dict[str, _Found] = {}
         for name, described, content in zip(names, answer[::2], answer[1::2], strict=False):
             if described:
-                found[name] = self._read(lease_id, name, described), None if content is None else [content]
+                found[name] = self._read(lease_id, name, described), content
         return found
 
     async def _parts(
-        self, calls: RedisClient, lease_id: int, name: str, record: ValueDescriptor, content: Sequence[bytes] | None
+        self, calls: RedisClient, lease_id: int, name: str, record: ValueDescriptor, content: bytes | None
     ) -> Parts | None:
         """Read a value, retrying if it is overwritten. Return None if it was deleted."""
         for _ in range(_MAX_READ_ATTEMPTS):
             if record.pieces:
-                content = await self._pieces(calls, lease_id, name, record)
-            if content is not None:
+                if (parts := await self._pieces(calls, lease_id, name, record)) is not None:
+                    return parts
+            elif content is not None:
                 try:
                     return restore_parts(record, content)
                 except UnreadablePayload as error:
@@ -203,9 +204,7 @@ class RedisPayloads:
             record, content = now
         raise RecordDamaged(self.uid, _display_key(lease_id, name), "a part of its content is missing")
 
-    async def _pieces(
-        self, calls: RedisClient, lease_id: int, name: str, record: ValueDescriptor
-    ) -> Sequence[bytes] | None:
+    async def _pieces(self, calls: RedisClient, lease_id: int, name: str, record: ValueDescriptor) -> Parts | None:
         """Read a chunked value, or return None if a chunk is missing."""
         if record.size > record.pieces * CHUNK_SIZE:
             return None
@@ -215,7 +214,7 @@ class RedisPayloads:
             if piece is None:
                 return None
             assembler.feed(piece)
-        return [part for part in assembler.parts if part] if assembler.received == record.size else None
+        return tuple(assembler.parts) if assembler.received == record.size else None
 
     def _read(self, lease_id: int, name: str, written: bytes) -> ValueDescriptor:
         try:
