@@ -6,7 +6,7 @@ Registration verifies a lease with an initial renewal, the probe.
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from datetime import timedelta
 from random import Random
 from typing import TYPE_CHECKING, final
@@ -48,6 +48,9 @@ if TYPE_CHECKING:
     from ._snapshot import LeaseManagerSnapshot
 
 MAX_ID_ATTEMPTS = 3
+PROBE_ATTEMPTS = 3
+PROBE_TIMEOUT = 10.0  # Seconds for all those attempts, capped at half the TTL.
+START_TIMEOUT = 1.0  # Seconds for which `grant` and `register` wait for `run` to start.
 
 
 @final
@@ -84,8 +87,8 @@ class LeaseManager:
         self._log = KeepaliveLog(name)
         jitter = new_random(seed)
         self._registry = Registry(self.settings, jitter, name=name, on_lost=self._lost)
-        self._releases = _ReleaseBridge(self._registry)
-        self._probes = LeaseProber(self.settings, self._registry.timing, self._clock)
+        self._token: trio.lowlevel.TrioToken | None = None
+        self._probes = LeaseProber(self._registry.timing, self._clock)
         self._keepalive = RenewalLoop(self._registry, self._clock, self._log, look_every=self.settings.look_every)
         self.leftovers: CleanupQueue = CleanupQueue()
         """Pending cleanups, including those of claims and memberships that use this manager."""
@@ -112,7 +115,7 @@ class LeaseManager:
             raise LeaseContractViolation(
                 f"Lease manager {self.name!r} is already running. Call run() from one task only."
             )
-        self._releases.attach()
+        self._token = trio.lowlevel.current_trio_token()
         self._started.set()
         try:
             async with trio.open_nursery() as nursery:
@@ -201,7 +204,7 @@ class LeaseManager:
     async def _wait_running(self) -> None:
         """Wait briefly for `run`, which may be starting or restarting. Always a checkpoint."""
         if not self._closed and not self.running:
-            with trio.move_on_after(self.settings.start_within):
+            with trio.move_on_after(START_TIMEOUT):
                 await self._started.wait()
         else:
             await trio.lowlevel.checkpoint()
@@ -255,7 +258,7 @@ class LeaseManager:
         if len(handle_state.entry.contributions) == 1:
             handle_state.entry.task_name = trio.lowlevel.current_task().name
             self._keepalive.wake()  # The new lease may be due before the next wake-up.
-        return LeaseHandle(handle_state, self._registry, self._clock, self._releases.put)
+        return LeaseHandle(handle_state, self._registry, self._clock, self._release)
 
     async def _grant_with_random_id(self, store: LeaseStore, ttl: int) -> LeaseGrant:
         for attempt in range(1, MAX_ID_ATTEMPTS + 1):
@@ -270,45 +273,29 @@ class LeaseManager:
                 raise
         raise AssertionError("unreachable: the last attempt returns or raises")
 
-    def _lost(self, entry: LeaseEntry, reason: LossReason) -> None:
-        self._log.lost(entry, reason, self._clock() - entry.sent_at)
-
-
-@final
-class _ReleaseBridge:
-    """A bridge that passes handle releases from any thread or finalizer to Trio, without I/O."""
-
-    def __init__(self, registry: Registry) -> None:
-        self._registry = registry
-        self._token: trio.lowlevel.TrioToken | None = None
-
-    def attach(self) -> None:
-        """Bind to the current Trio run."""
-        self._token = trio.lowlevel.current_trio_token()
-
-    def put(self, handle_state: HandleState) -> None:
-        """Release a handle and schedule its removal in the Trio thread."""
+    def _release(self, handle_state: HandleState) -> None:
+        """Release a handle from any thread or finalizer, without I/O, and schedule its removal in the Trio thread."""
         self._registry.release(handle_state)
         if self._token is not None:
-            try:
+            with suppress(trio.RunFinishedError):  # The run is over, so renewals have already stopped.
                 self._token.run_sync_soon(self._registry.collect, idempotent=True)
-            except trio.RunFinishedError:
-                pass  # The run is over, so renewals have already stopped.
+
+    def _lost(self, entry: LeaseEntry, reason: LossReason) -> None:
+        self._log.lost(entry, reason, self._clock() - entry.sent_at)
 
 
 @final
 class LeaseProber:
     """A manager's probes, serialized per lease so that concurrent registrations need only one."""
 
-    def __init__(self, settings: KeepaliveSettings, timing: RenewalTiming, clock: LeaseClock) -> None:
-        self._settings = settings
+    def __init__(self, timing: RenewalTiming, clock: LeaseClock) -> None:
         self._timing = timing
         self._clock = clock
         self._in_flight: dict[tuple[str, int], trio.Event] = {}
 
     def timeout(self, ttl: int) -> float:
         """Return the registration timeout in seconds."""
-        return min(ttl / 2, self._settings.probe_within)
+        return min(ttl / 2, PROBE_TIMEOUT)
 
     @asynccontextmanager
     async def exclusive(self, uid: str, lease_id: int) -> AsyncGenerator[None, None]:
@@ -332,8 +319,8 @@ class LeaseProber:
         Raises `LeaseNotFound`, a permanent store error, or `StoreUnavailable` after all attempts fail.
         """
         last: StoreError = StoreUnavailable(backend.uid, "keep_alive", "timed out before the first attempt")
-        limit = min(self._timing.limit(ttl), self.timeout(ttl) / self._settings.probe_attempts)
-        for attempt in range(1, self._settings.probe_attempts + 1):
+        limit = min(self._timing.limit(ttl), self.timeout(ttl) / PROBE_ATTEMPTS)
+        for attempt in range(1, PROBE_ATTEMPTS + 1):
             if attempt > 1:
                 await trio.sleep(self._timing.retry(attempt - 1, ttl))
             sent_at = self._clock()
@@ -349,5 +336,5 @@ class LeaseProber:
                 raise
             except StoreError as error:
                 last = error
-        problem = f"lease {lease_id} could not be renewed in {self._settings.probe_attempts} attempts"
+        problem = f"lease {lease_id} could not be renewed in {PROBE_ATTEMPTS} attempts"
         raise StoreUnavailable(backend.uid, "keep_alive", problem) from last

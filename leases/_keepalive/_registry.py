@@ -297,7 +297,6 @@ class Registry:
             effective_ttl,
             sent_at + effective_ttl - self.timing.margin(effective_ttl),
         )
-        entry.early = self.timing.early(effective_ttl)
         self._entries[entry.key] = entry
         state.leases += 1
         state.deadlines.add(entry)
@@ -309,9 +308,7 @@ class Registry:
     def _extend_deadline(self, entry: LeaseEntry, sent_at: float, ttl: float) -> None:
         effective_ttl = min(float(entry.ttl), ttl)
         entry.sent_at = sent_at
-        if effective_ttl != entry.effective_ttl:
-            entry.effective_ttl = effective_ttl
-            entry.early = self.timing.early(effective_ttl)
+        entry.effective_ttl = effective_ttl
         entry.deadline = sent_at + effective_ttl - self.timing.margin(effective_ttl)
         entry.state.deadlines.moved(entry)
 
@@ -408,9 +405,6 @@ class RenewalScheduler:
         self.in_flight: int = 0
         self.calls: int = 0
 
-    def __len__(self) -> int:
-        return len(self._backends)
-
     def get(self, uid: str) -> BackendState:
         """Return a backend's state, creating it if necessary."""
         state = self._backends.get(uid)
@@ -449,26 +443,24 @@ class RenewalScheduler:
 
     def next_time(self, now: float) -> float:
         """Return the earliest time at which a request can be sent."""
-        soonest = inf
+        return max(self._first_ready()[0], now)
+
+    def take(self, now: float) -> Renewal | None:
+        """Return a request for the backend that has waited longest, or None if none is due."""
+        ready_at, state = self._first_ready()
+        return None if state is None or ready_at > now + TIMER_TOLERANCE else self._renewal(state, now)
+
+    def _first_ready(self) -> tuple[float, BackendState | None]:
+        """Return the earliest time at which a backend with capacity has a request to send, and that backend."""
+        soonest, found = inf, None
         if self.in_flight < self._settings.concurrency:
             for state in self._backends.values():
                 first = state.waiting.first()
                 if first is not None and self._has_capacity(state):
-                    soonest = min(soonest, max(first.due, state.not_before, now))
-        return soonest
-
-    def take(self, now: float) -> Renewal | None:
-        """Return a request for the backend that has waited longest, or None if none is due."""
-        if self.in_flight >= self._settings.concurrency:
-            return None
-        found, since = None, inf
-        for state in self._backends.values():
-            first = state.waiting.first()
-            if first is not None and self._has_capacity(state):
-                ready = max(first.due, state.not_before)
-                if ready <= now + TIMER_TOLERANCE and ready < since:
-                    found, since = state, ready
-        return None if found is None else self._renewal(found, now)
+                    ready_at = max(first.due, state.not_before)
+                    if ready_at < soonest:
+                        soonest, found = ready_at, state
+        return soonest, found
 
     def _has_capacity(self, state: BackendState) -> bool:
         if not state.failures:
@@ -481,7 +473,7 @@ class RenewalScheduler:
         shortest = inf
         while len(entries) < state.batch:
             entry = state.waiting.first()
-            if entry is None or entry.due - entry.early > now + TIMER_TOLERANCE:
+            if entry is None or entry.due - self._timing.early(entry.effective_ttl) > now + TIMER_TOLERANCE:
                 break
             state.waiting.pop()
             entry.in_flight = True

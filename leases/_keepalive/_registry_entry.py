@@ -39,14 +39,6 @@ class DueHeap:
         self._stamps = 0
         self._waiting = 0
 
-    def __len__(self) -> int:
-        return self._waiting
-
-    @property
-    def nodes(self) -> int:
-        """The heap size, including stale nodes."""
-        return len(self._heap)
-
     def put(self, entry: LeaseEntry, due: float) -> None:
         """Schedule or reschedule a lease."""
         if not entry.stamp:
@@ -93,14 +85,6 @@ class DeadlineHeap:
         self._heap: list[tuple[float, int, LeaseEntry]] = []
         self._number = 0
         self._live = 0
-
-    def __len__(self) -> int:
-        return self._live
-
-    @property
-    def nodes(self) -> int:
-        """The heap size, including stale nodes."""
-        return len(self._heap)
 
     def add(self, entry: LeaseEntry) -> None:
         self._live += 1
@@ -229,7 +213,6 @@ class LeaseEntry:
     failures: int = 0
     calls: int = 0
     # Scheduling state
-    early: float = 0.0
     due: float = inf
     stamp: int = 0  # Identifies its current node in `DueHeap`, and is 0 if it is not scheduled.
     heap_deadline: float = inf  # The key of its node in `DeadlineHeap`, which is never later than `deadline`.

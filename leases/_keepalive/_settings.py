@@ -18,6 +18,10 @@ if TYPE_CHECKING:
 MIN_RETRY_DELAY = 0.05
 """Lower bound, in seconds, on the backoff cap for short TTLs."""
 
+_FIRST_RETRY_DELAY = 0.2
+_MAX_RETRY_DELAY = 5.0
+"""The backoff delay in seconds doubles up to this, a tenth of the TTL, or a third of the time left."""
+
 
 @attrs.frozen
 class KeepaliveSettings:
@@ -30,16 +34,11 @@ class KeepaliveSettings:
         call_timeout: The request timeout, capped at a quarter of the shortest TTL in the batch.
         margin: The fraction of the TTL by which the local deadline precedes expiry in the store.
         least_margin: The minimum margin in seconds.
-        first_retry: The initial backoff delay, which doubles. A failing backend gets one request at a time.
-        last_retry: The maximum backoff delay, also capped at a tenth of the TTL and a third of the time left.
-        retry_jitter: Random variation, as a fraction of the backoff delay.
+        retry_jitter: Random variation, as a fraction of the backoff delay after a failure.
         concurrency: Maximum requests in flight; failing backends can use half. Keep it above `per_backend` times the
             number of backends, or simultaneous hangs can delay renewals by `call_timeout` and lose short leases.
-        per_backend: Maximum requests in flight per backend.
+        per_backend: Maximum requests in flight per backend. A failing backend gets one at a time.
         max_handles: Maximum number of handles.
-        probe_attempts: Attempts to verify a lease in `register`.
-        probe_within: The timeout for all those attempts, capped at half the TTL.
-        start_within: The time that `grant` and `register` wait for `run` to start.
         look_every: The interval between checks for a system suspend.
     """
 
@@ -49,34 +48,26 @@ class KeepaliveSettings:
     call_timeout: float = attrs.field(default=3.0, converter=to_seconds)
     margin: float = 0.1
     least_margin: float = attrs.field(default=0.2, converter=to_seconds)
-    first_retry: float = attrs.field(default=0.2, converter=to_seconds)
-    last_retry: float = attrs.field(default=5.0, converter=to_seconds)
     retry_jitter: float = 0.2
     concurrency: int = 32
     per_backend: int = 2
     max_handles: int = 100_000
-    probe_attempts: int = 3
-    probe_within: float = attrs.field(default=10.0, converter=to_seconds)
-    start_within: float = attrs.field(default=1.0, converter=to_seconds)
     look_every: float = attrs.field(default=1.0, converter=to_seconds)
 
     def __attrs_post_init__(self) -> None:
         for field in attrs.fields(KeepaliveSettings):
-            value: object = getattr(self, field.name)
-            whole = isinstance(field.default, int)
-            if not is_number(value) or (whole and not is_integer(value)):
-                expected = "an integer" if whole else "a finite number"
-                raise ArgumentRefused(f"keepalive setting {field.name}", f"must be {expected} (got {value!r})")
-            if value < (1 if whole else 0):
-                raise ArgumentRefused(
-                    f"keepalive setting {field.name}", f"must be at least {int(whole)} (got {value!r})"
-                )
-        for name in ("cadence", "call_timeout", "first_retry", "probe_within", "look_every"):
+            value = getattr(self, field.name)
+            if isinstance(field.default, int):
+                self._check(field.name, is_number(value) and is_integer(value), "must be an integer")
+                self._check(field.name, value >= 1, "must be at least 1")
+            else:
+                self._check(field.name, is_number(value), "must be a finite number")
+                self._check(field.name, value >= 0, "must be at least 0")
+        for name in ("cadence", "call_timeout", "look_every"):
             self._check(name, getattr(self, name) > 0, "must be greater than 0")
         self._check("cadence", self.cadence <= 0.5, "must be at most 0.5 to tolerate one failed renewal")
         for name in ("jitter", "margin", "retry_jitter"):
             self._check(name, getattr(self, name) <= 0.4, "must be at most 0.4")
-        self._check("last_retry", self.last_retry >= self.first_retry, "must be at least first_retry")
         self._check("concurrency", self.concurrency > self.per_backend, "must be greater than per_backend")
 
     def _check(self, name: str, holds: bool, problem: str) -> None:
@@ -114,7 +105,6 @@ class RenewalTiming:
 
     def retry(self, failures: int, ttl: float, left: float = inf) -> float:
         """Return the backoff delay after `failures` consecutive failures. It shrinks as the deadline nears."""
-        settings = self._settings
-        longest = max(MIN_RETRY_DELAY, min(settings.last_retry, ttl / 10, left / 3))
-        delay = backoff_delay(failures, settings.first_retry, longest)
-        return delay * (1 + settings.retry_jitter * (2 * self._random() - 1))
+        longest = max(MIN_RETRY_DELAY, min(_MAX_RETRY_DELAY, ttl / 10, left / 3))
+        delay = backoff_delay(failures, _FIRST_RETRY_DELAY, longest)
+        return delay * (1 + self._settings.retry_jitter * (2 * self._random() - 1))

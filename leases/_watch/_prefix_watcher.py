@@ -65,6 +65,7 @@ T = TypeVar("T")
 
 WARN_AFTER_FAILURES = 3  # Consecutive failures before a warning is logged.
 
+RETRY_AFTER_REFUSAL = 30.0  # Seconds to wait after an authentication, permission or certificate error.
 PAUSED_AFTER = 0.25  # Seconds by which an idle timeout is late if the process was paused or blocked.
 
 
@@ -170,7 +171,7 @@ class PrefixWatcher:
                 return
             self._warn(error, "the store rejected the request")
             mark_handled(error)
-            await trio.sleep(settings.refused_delay(rng))
+            await trio.sleep(RETRY_AFTER_REFUSAL * rng.uniform(0.5, 1.5))
         except StoreError as error:
             self.failure = error
             self._following = False

@@ -38,7 +38,6 @@ class HubSettings:
         call_limit: The request timeout.
         retry_first: The initial backoff delay. It doubles per failure, with 50% jitter.
         retry_most: The maximum backoff delay, before jitter.
-        retry_refused: The delay after an authentication, permission or certificate error.
     """
 
     quiet: float = attrs.field(default=5.0, validator=_check_seconds, converter=to_seconds)
@@ -48,7 +47,6 @@ class HubSettings:
     call_limit: float = attrs.field(default=5.0, validator=_check_seconds, converter=to_seconds)
     retry_first: float = attrs.field(default=0.05, validator=_check_seconds, converter=to_seconds)
     retry_most: float = attrs.field(default=2.0, validator=_check_seconds, converter=to_seconds)
-    retry_refused: float = attrs.field(default=30.0, validator=_check_seconds, converter=to_seconds)
 
     @property
     def fresh_for(self) -> float:
@@ -63,7 +61,3 @@ class HubSettings:
         """Return the backoff delay after `failures` consecutive failures, counted from 1."""
         base = backoff_delay(failures, self.retry_first, self.retry_most)
         return base * rng.uniform(0.5, 1.5)
-
-    def refused_delay(self, rng: random.Random) -> float:
-        """Return the retry delay after a permanent error."""
-        return self.retry_refused * rng.uniform(0.5, 1.5)

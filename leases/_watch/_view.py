@@ -63,9 +63,6 @@ class ChangeQueue(Generic[T]):
         self._closed = False
         self._readers = trio.lowlevel.ParkingLot()
 
-    def __len__(self) -> int:
-        return len(self._waiting) + self._resync_pending
-
     def add(self, changes: Sequence[T]) -> bool:
         """Queue changes. On overflow, replace the contents with `Resynced` and return False."""
         fits = self._resync_pending or len(self._waiting) + len(changes) <= self._size

@@ -594,7 +594,7 @@ def test_suspend_meter_counts_from_its_creation(monkeypatch: pytest.MonkeyPatch)
     "wrong",
     [{"cadence": 0.0}, {"cadence": 0.6}, {"cadence": "a"}, {"jitter": -0.1}, {"jitter": 0.5}, {"margin": 0.5},
      {"batch": 0}, {"batch": 1.5}, {"batch": True}, {"call_timeout": 0.0}, {"call_timeout": float("inf")},
-     {"first_retry": 6.0}, {"concurrency": 2}, {"per_backend": 0}, {"max_handles": 0}, {"start_within": -1.0},
+     {"concurrency": 2}, {"per_backend": 0}, {"max_handles": 0}, {"least_margin": -1.0},
      {"look_every": float("nan")}],
 )  # fmt: skip
 def test_invalid_setting_is_rejected(wrong: dict[str, float]) -> None:

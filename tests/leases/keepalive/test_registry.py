@@ -346,13 +346,13 @@ def test_the_heaps_stay_small() -> None:
     kept = [add(leases, backend, n) for n in range(1, 11)]
     for number in range(11, 5011):
         leases.release(add(leases, backend, number))
-        assert kept[0].entry.state.deadlines.nodes <= 2 * 11 + REBUILD_SLACK
-        assert kept[0].entry.state.waiting.nodes <= 2 * 11 + REBUILD_SLACK
+        assert len(kept[0].entry.state.deadlines._heap) <= 2 * 11 + REBUILD_SLACK
+        assert len(kept[0].entry.state.waiting._heap) <= 2 * 11 + REBUILD_SLACK
     for turn in range(1000):  # a shorter answer each time, and a failure each time
         now = 30.0 + turn / 1000
         leases.confirm(kept[0].entry, now, 90.0 - turn / 100, now)
-        assert kept[0].entry.state.deadlines.nodes <= 2 * 11 + REBUILD_SLACK
-        assert kept[0].entry.state.waiting.nodes <= 2 * 11 + REBUILD_SLACK
+        assert len(kept[0].entry.state.deadlines._heap) <= 2 * 11 + REBUILD_SLACK
+        assert len(kept[0].entry.state.waiting._heap) <= 2 * 11 + REBUILD_SLACK
     assert len(leases) == 10
 
 

@@ -221,8 +221,8 @@ class RegistrySimulation:
             assert len(flying) <= SETTINGS.per_backend
             assert all(len(renewal.entries) <= SETTINGS.batch for renewal in flying)
         for line in self.registry._scheduler._backends.values():
-            assert line.deadlines.nodes <= 2 * line.leases + REBUILD_SLACK
-            assert len(line.deadlines) == line.leases
+            assert len(line.deadlines._heap) <= 2 * line.leases + REBUILD_SLACK
+            assert line.deadlines._live == line.leases
 
 
 leases = st.tuples(st.integers(0, 1), st.integers(1, 6))
@@ -282,7 +282,7 @@ def test_lease_is_valid_until_a_loss_is_reported(
     calls = [store.calls for store in world.stores]
     world.run(world.now + 200)
     assert [store.calls for store in world.stores] == calls, "a lease was renewed after its last release"
-    assert len(world.registry._scheduler) == 0
+    assert not world.registry._scheduler._backends
 
 
 @given(
