@@ -78,9 +78,7 @@ class Roster:
         """Apply key changes and return the resulting events in order."""
         events: list[MemberEvent] = []
         for change in changes:
-            self._remove_record(change.key, events, settle=not isinstance(change, Changed))
-            if isinstance(change, Changed):
-                self._add_record(change.item, events)
+            self._set_record(change.key, change.item if isinstance(change, Changed) else None, events)
         return events
 
     def replace(self, items: Mapping[str, KeyValue], *, anew: bool = False) -> list[MemberEvent]:
@@ -90,32 +88,26 @@ class Roster:
         """
         events: list[MemberEvent] = []
         for key in [key for key in (*self._records, *self._unreadable) if anew or key not in items]:
-            self._remove_record(key, events, settle=True)
+            self._set_record(key, None, events)
         for item in sorted(items.values(), key=lambda item: item.create_revision):
             known = self._records.get(item.key)
             if known is None or (known.revision, known.incarnation) != (item.mod_revision, item.create_revision):
-                self._remove_record(item.key, events, settle=False)
-                self._add_record(item, events)
+                self._set_record(item.key, item, events)
         return events
 
-    def _add_record(self, item: KeyValue, events: list[MemberEvent]) -> None:
-        try:
-            member = unpack_member(self._store, self._cluster, item)
-        except (NewerFormat, RecordDamaged) as error:
-            self._unreadable[item.key] = error
-            self._update_current(item.key, events)
-            return
-        self._records[item.key] = member
-        self._by_name.setdefault(member.name, {})[item.key] = member
-        self._update_current(item.key, events)
-
-    def _remove_record(self, key: str, events: list[MemberEvent], *, settle: bool) -> None:
+    def _set_record(self, key: str, item: KeyValue | None, events: list[MemberEvent]) -> None:
+        """Replace the record at `key`, or remove it if `item` is None, and append any events."""
         self._unreadable.pop(key, None)
-        member = self._records.pop(key, None)
-        if member is not None:
-            self._by_name[member.name].pop(key)
-        if settle:
-            self._update_current(key, events)
+        if (previous := self._records.pop(key, None)) is not None:
+            del self._by_name[previous.name][key]
+        if item is not None:
+            try:
+                member = self._records[key] = unpack_member(self._store, self._cluster, item)
+            except (NewerFormat, RecordDamaged) as error:
+                self._unreadable[key] = error
+            else:
+                self._by_name.setdefault(member.name, {})[key] = member
+        self._update_current(key, events)
 
     def _update_current(self, key: str, events: list[MemberEvent]) -> None:
         """Recompute the current member for this key's name and append any events."""

@@ -22,7 +22,7 @@ from lifecycle._util._parse import normalize_url
 from lifecycle._util._redact import has_password_option, redact
 
 from ._logins import LOGINS
-from ._servers import Server, split_servers
+from ._servers import split_servers
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -56,8 +56,6 @@ class PostgresUrl:
 
     uid: str
     timeout: float
-    servers: tuple[Server, ...]
-    """Those of the URL and the environment. A service file may add more."""
     _parameters: dict[str, str] = attrs.field(repr=False, alias="parameters")
     _credentials: Credentials | None = attrs.field(alias="credentials")
     listen: bool | None = None
@@ -80,8 +78,8 @@ class PostgresUrl:
             if sum(map(bool, (file, variable, parameters.get("password")))) > 1:
                 raise ValueError("give only one of a password, password-file= and password-env=")
             credentials = Credentials("", file or None, variable or None) if file or variable else None
-            servers = split_servers(parameters)
-            return cls(_uid(url, parameters), timeout, servers, parameters, credentials, listen, next_url)
+            split_servers(parameters)  # This reports an invalid list before the first connection.
+            return cls(_uid(url, parameters), timeout, parameters, credentials, listen, next_url)
         except ValueError as error:
             problem = error.problem if isinstance(error, StoreUrlInvalid) else str(error)
         raise StoreUrlInvalid(shown, problem)

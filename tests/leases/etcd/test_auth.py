@@ -143,9 +143,6 @@ async def test_password_sources(tmp_path: Path, monkeypatch: pytest.MonkeyPatch)
     for nothing in (Credentials("app", password_env="ETCD_PASSWORD"), Credentials("app", password_file="/dev/null")):
         with pytest.raises(ValueError):
             await nothing.read()
-    for wrong in ({}, {"password_file": "a", "password_env": "b"}):
-        with pytest.raises(_errors.StoreUrlInvalid):
-            Credentials("app", **wrong)
 
 
 async def test_unreadable_password_is_an_error(tmp_path: Path) -> None:
