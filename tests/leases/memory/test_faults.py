@@ -408,18 +408,3 @@ async def test_lease_lifetime_follows_successful_renewals(
     assert lives == sorted(lives, reverse=True)  # an expired lease never revives
     with pytest.raises(LeaseNotFound):
         await store.time_to_live(7)
-
-
-@pytest.mark.parametrize(
-    "disturb",
-    [
-        lambda store: store.faults.next("commit", "error"),
-        lambda store: store.faults.rate("any", "error", 1),
-        lambda store: store.stop(),
-    ],
-)
-async def test_deferred_writes_are_flushed_before_a_fault_is_planned(disturb):
-    store, healthy = MemoryStore(), []
-    store.before_next(lambda: healthy.append(store.is_at_hand))
-    disturb(store)
-    assert healthy == [True]

@@ -11,6 +11,7 @@ from psycopg.conninfo import make_conninfo
 from actors import InvalidSetting
 from actors.entities._stores._open import entity_backend_of, open_entity_store
 from leases import StoreUrlInvalid
+from leases._sql.postgres._servers import split_servers
 from leases._sql.postgres._url import PostgresUrl
 
 
@@ -26,7 +27,7 @@ from leases._sql.postgres._url import PostgresUrl
 def test_postgres_spellings(url):
     parsed = PostgresUrl.parse(url)
     parameters = parsed.parameters()
-    assert (entity_backend_of(url), parsed.servers) == ("postgres", ({"host": "db", "port": "5433"},))
+    assert (entity_backend_of(url), split_servers(parameters)) == ("postgres", ({"host": "db", "port": "5433"},))
     assert [parameters[name] for name in ("user", "password", "dbname")] == ["shop", "hunter2", "carts"]
     assert "hunter" not in repr(parsed)
 
