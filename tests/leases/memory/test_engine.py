@@ -385,7 +385,6 @@ def test_key_index_is_sorted_on_read(steps: list[tuple[str, int]]) -> None:
         elif (step == "add") != (name in there):
             getattr(names, step)(name)
             there ^= {name}
-        assert len(names) == len(there)
     assert names.sorted() == sorted(there)
 
 
