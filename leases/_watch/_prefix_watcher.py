@@ -43,7 +43,7 @@ from leases._errors import (
     StoreError,
     StoreUnavailable,
 )
-from leases.memory._watch import MemoryWatch
+from leases._store._direct_watch import DirectStream
 from lifecycle._util._exceptions import mark_handled
 
 from ._prefix_cache import PrefixCache, PrefixListing
@@ -217,7 +217,7 @@ class PrefixWatcher:
                 self._confirm(now)
                 if self._shared.is_local:
                     await self._receive_local(stream, scope)
-                elif isinstance(stream, MemoryWatch):
+                elif isinstance(stream, DirectStream):
                     await self._listen(stream)
                 else:
                     await self._receive(stream, scope)
@@ -237,8 +237,8 @@ class PrefixWatcher:
             scope.deadline = float("inf")
             self._apply(batch)
 
-    async def _listen(self, stream: MemoryWatch) -> None:
-        """Apply changes that an in-process stream delivers directly, until the idle timeout or the next audit."""
+    async def _listen(self, stream: DirectStream) -> None:
+        """Apply changes from a `DirectStream` until the idle timeout or the next audit."""
         stream.on_batch(self._apply)
         quiet = self._shared.settings.silence(self._shared.rng)
         while trio.current_time() < (until := min(self._confirmed + quiet, self._audit_at)):
@@ -253,7 +253,7 @@ class PrefixWatcher:
             if self._confirmed >= self._audit_at:
                 scope.cancel()
 
-        if isinstance(stream, MemoryWatch):
+        if isinstance(stream, DirectStream):
             stream.on_batch(apply)
         self._local_stream = stream
         try:

@@ -9,6 +9,7 @@ import trio
 import trio.testing
 
 from leases import NO_LEASE, Batch, Changed, Delete, HubSettings, Put, WatchLost
+from leases._store._direct_watch import DirectStream
 from leases.memory import MemoryStore
 from leases.memory._cursor import WatchCursor
 from tests.leases._simulated_processes import simulated_process
@@ -31,6 +32,7 @@ class BatchRecorder:
 
     async def run(self, store: MemoryClient, prefix: str = "", after: int = 1) -> None:
         async with store.watch(prefix, after=after) as watch:
+            assert isinstance(watch, DirectStream)
             watch.on_batch(self.listen)
             try:
                 while True:
