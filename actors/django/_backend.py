@@ -34,7 +34,8 @@ class TaskBackend(BaseTaskBackend):
     Each of its `QUEUES` is a job named `django.QUEUE`, which `manage.py tenure_worker` serves. Its `OPTIONS` are:
 
     * `app`: the dotted path of the `App` that gets these jobs. The default is one named `django`, on Django's database.
-    * `queues`: for each queue, options of `App.job`. By default a task is not retried, and its result stays for a week.
+    * `queues`: for each queue, options of `App.job` other than `loop` and `pause_on`. By default a task is not retried,
+      and its result stays for a week.
 
     `QUEUES` defaults to `["default"]`. If it is empty, a task may use any queue name, and the names that are not in
     `queues` share the queue `default`. A project with one `App` and no tasks can leave out `TASKS`. A worker runs only

@@ -61,7 +61,7 @@ class RunningApp(Client):
         self.queues: JobQueues = queues
         self.jobs: JobStore | None = jobs
         """The job table, or None if jobs are channel messages."""
-        self.has_table = jobs is not None
+        self.has_table: bool = jobs is not None
         self.entities: Entities | None = None
         self.feeds: dict[str, Any] = {}
         """The `TopicFeed` of each topic."""
