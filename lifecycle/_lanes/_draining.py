@@ -61,8 +61,8 @@ class DrainingLane:
             raise LaneRefusal(
                 lane.name,
                 call.name,
-                f"Lane {lane.name!r} did not run {call.name!r}: the drain lease is used up "
-                f"(allowance={self._allowance}). Request a larger allowance.",
+                f"Lane {lane.name!r} did not run {call.name!r}: {self._group.path!r} has stopped, and has used up "
+                f"its last {self._allowance} calls. Make this call before the shutdown.",
             )
         self._left -= 1
         try:

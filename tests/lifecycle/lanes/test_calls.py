@@ -404,13 +404,13 @@ async def test_drain_lease_allowance_is_shared_and_refunded_for_unstarted_calls(
         nursery.start_soon(gives_up)
         nursery.start_soon(lease, id, 1)
         await eventually(lambda: lane.snapshot().queued == 2, within=LONG)
-        with pytest.raises(LaneRefusal, match="the drain lease is used up"):
+        with pytest.raises(LaneRefusal, match="used up its last 2 calls"):
             await lease(id, 2)
         scope.cancel()
         await trio.testing.wait_all_tasks_blocked()
         gate.go.set()
         assert await lease(len, "abc") == 3
-        with pytest.raises(LaneRefusal, match="the drain lease is used up"):
+        with pytest.raises(LaneRefusal, match="used up its last 2 calls"):
             await lease(id, 4)
 
 

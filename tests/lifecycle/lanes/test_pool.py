@@ -438,9 +438,8 @@ async def test_drain_lease_allows_a_fixed_number_of_calls_after_close() -> None:
             DrainingLane(part, lane, 1)
         assert await lease(lambda: 1) == 1
         assert await lease(lambda: 2) == 2
-        with pytest.raises(LaneRefusal, match="the drain lease is used up") as caught:
+        with pytest.raises(LaneRefusal, match="'/part' has stopped, and has used up its last 2 calls"):
             await lease(lambda: 3)
-        assert "(allowance=2)" in str(caught.value)
 
 
 @pytest.mark.row("runtime:R86")
