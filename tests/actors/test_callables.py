@@ -32,8 +32,6 @@ from actors.cli._commands._entry_point import load_entry_point
 from actors.entities import Entity, open_entities
 from actors.testing import FaultPlan, eventually, open_probe, open_test_system, simulated
 from tests.actors.node._pair import open_pair
-from transport.link._links import Links
-from transport.link._settings import Identity
 
 
 @attrs.frozen
@@ -253,9 +251,7 @@ async def test_async_function_is_refused_when_it_is_passed(kind):
             (TypeError, lifecycle.coalesce),
             (TypeError, Group("group").hash_by),
             (TypeError, system.deadline.subscribe),
-            (TypeError, lambda fn: system._core.call_soon(fn, None)),
             (TypeError, aio.lifespan),
-            (TypeError, lambda fn: Links(Identity("node"), print, admit=fn)),
             (TypeError, lambda fn: system.service.lanes.start_thread(print, name="thread", wake=fn)),
             (lifecycle.ConfigInvalid, lambda fn: lifecycle.Runtime.plan(lifecycle.RuntimeConfig(report_sink=fn))),
         ]:

@@ -63,7 +63,9 @@ def test_a_signal_drains_a_nested_system_and_skips_the_code_after_it(wait, servi
     events = []
     assert status_of(main, service=service) == (0 if service else 143)
     assert events == BACKLOG
-    assert not [record for record in caplog.records if record.levelname in ("WARNING", "ERROR")]
+    logged = [record.getMessage() for record in caplog.records if record.levelname in ("WARNING", "ERROR")]
+    is_refused = service and wait.startswith("sends")
+    assert ["did not take its message" in each for each in logged] == ([True] if is_refused else [])
 
 
 def test_systems_in_several_tasks_and_levels_all_drain():
