@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections import deque
 from typing import TYPE_CHECKING, Final, final
 
-from actors.mq._channel._keys import DEAD, PAGE_SIZE, producer_of
-from actors.mq._channel._limits import PrefixScan
+from actors.mq._channel._keys import DEAD, producer_of
+from actors.mq._channel._limits import PrefixScan, oldest_keys
 from actors.mq._channel._records import DeadLetterInfo, PayloadRef
 from actors.mq._consumer._backlog import Backlog, BacklogLimits
 from actors.mq._consumer._log_reader import decode
@@ -58,7 +58,7 @@ class MessageReader:
             _log.error("Cannot read sub-channel %s of channel %s: %s", self._sub, self._member.name, error)
             return False
         if self._sub == DEAD:
-            await self._list_letters()
+            self._letters.extend(key for _, key in await oldest_keys(self._control, self._prefix))
         return True
 
     async def next_page(self) -> list[StoredMessage] | None:
@@ -129,15 +129,6 @@ class MessageReader:
         progress = batches.record_batch(record, True)
         progress.is_closed = True  # Nothing is delivered, so the high-water mark must not advance.
         self._unread.extend((one, due_time(one)) for one in batches.items_of(progress, record, True))
-
-    async def _list_letters(self) -> None:
-        found, more = list[KeyValue](), True
-        while more:
-            after = found[-1].key if found else ""
-            page = await self._control.range(self._prefix, limit=PAGE_SIZE, after=after, keys_only=True)
-            found += page.items
-            more = page.more
-        self._letters.extend(item.key for item in sorted(found, key=lambda item: item.create_revision))
 
     async def _forget_departed(self) -> None:
         """Delete the offsets of producers that have left, as a consumer would. A live one may still need its own."""
