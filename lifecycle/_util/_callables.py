@@ -6,6 +6,7 @@ Only `is_async` is certain. Code that relies on `wraps_async` must also handle t
 from __future__ import annotations
 
 import inspect
+import sys
 from functools import partial, partialmethod
 from types import CoroutineType, FunctionType, MethodType
 from typing import TYPE_CHECKING, Any, Final, ParamSpec, TypeVar, cast, get_origin
@@ -75,6 +76,15 @@ def name_of(fn: Any, *, qualified: bool = False) -> str:
     while not isinstance(name := getattr(fn, attribute, None), str):
         fn = fn.func if issubclass(fn.__class__, partial) else fn.__class__
     return name
+
+
+def read_signature(fn: Callable[..., object]) -> inspect.Signature:
+    """Return the signature of `fn` without evaluating its annotations, which may name later classes."""
+    if sys.version_info >= (3, 14):
+        from annotationlib import Format
+
+        return inspect.signature(fn, annotation_format=Format.FORWARDREF)
+    return inspect.signature(fn)
 
 
 def own_signature(fn: Callable[..., object], *, follow_wrapped: bool = False) -> inspect.Signature:

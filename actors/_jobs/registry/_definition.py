@@ -23,7 +23,7 @@ from actors._errors import DoNotRetry, InvalidSetting
 from actors._jobs._retry import MAX_DELAY
 from actors._supervision._backoff import Backoff
 from actors._workers._failures import VALID_PAUSE_ON, PauseOn, is_pause_on
-from lifecycle._util._callables import call_target, layers, own_signature, wraps_async
+from lifecycle._util._callables import call_target, layers, own_signature, read_signature, wraps_async
 from lifecycle._util._durations import to_optional_seconds
 from lifecycle._util._validation import is_integer, is_number
 from transport.wire._values import UnknownFields, ValueCodec, shown_value
@@ -271,9 +271,7 @@ class Registry:
 def _signature(function: Callable[..., object]) -> inspect.Signature:
     """Return the signature, even if an annotation names a type that is not defined, as the result's may."""
     if sys.version_info >= (3, 14):
-        import annotationlib
-
-        return inspect.signature(function, annotation_format=annotationlib.Format.FORWARDREF)
+        return read_signature(function)
     return own_signature(function, follow_wrapped=True)
 
 

@@ -12,9 +12,9 @@ import trio
 from actors._model.core._message import Request
 from actors._model.core._raises import check_raises, declare
 from lifecycle._util._annotations import base_arguments, evaluate_if_possible, runtime_class
-from lifecycle._util._callables import name_of
+from lifecycle._util._callables import name_of, read_signature
 
-from ._message_class import Call, derive, fields_of, read_signature
+from ._message_class import Call, derive, fields_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine

@@ -13,10 +13,10 @@ import trio
 
 from actors._model.core._raises import declare
 from lifecycle._util._annotations import alternatives
-from lifecycle._util._callables import layers
+from lifecycle._util._callables import layers, read_signature
 
 from ._decorator import Method, defined_in, methods_of
-from ._message_class import Call, is_optional, read_signature
+from ._message_class import Call, is_optional
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence

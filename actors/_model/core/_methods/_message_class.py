@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import inspect
-import sys
 from collections.abc import Awaitable, Coroutine
 from contextlib import suppress
 from types import GenericAlias, new_class
@@ -30,7 +29,7 @@ from actors._model.core._reply import DeferredReply
 from lifecycle._util._annotations import DEFINED_IN, base_arguments, evaluate, runtime_class, union_members
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
+    from collections.abc import Mapping, Sequence
 
 A_contra = TypeVar("A_contra", contravariant=True)
 
@@ -97,15 +96,6 @@ class Call(Generic[A_contra]):
 def is_call(message_type: object) -> bool:
     """Return whether a message class, which may have type arguments, was derived from a method."""
     return DEFINED_IN in vars(runtime_class(message_type) or object)
-
-
-def read_signature(fn: Callable[..., object]) -> inspect.Signature:
-    """Return the signature of `fn` without evaluating its annotations, which may name later classes."""
-    if sys.version_info >= (3, 14):
-        from annotationlib import Format
-
-        return inspect.signature(fn, annotation_format=Format.FORWARDREF)
-    return inspect.signature(fn)
 
 
 def fields_of(name: str, signature: inspect.Signature, options: Mapping[str, object]) -> list[inspect.Parameter]:
