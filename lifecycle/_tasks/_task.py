@@ -30,9 +30,9 @@ TaskKind = Literal[
 TASK_KINDS: tuple[TaskKind, ...] = get_args(TaskKind)
 
 
-def enclosing_tasks() -> Iterator[trio.lowlevel.Task]:
-    """Yield the current task and its ancestors. None of them can end while the current task waits."""
-    task = trio.lowlevel.current_task()
+def enclosing_tasks(task: trio.lowlevel.Task | None = None) -> Iterator[trio.lowlevel.Task]:
+    """Yield `task`, by default the current one, and its ancestors. None of them can end while that task waits."""
+    task = task or trio.lowlevel.current_task()
     yield task
     while task.parent_nursery is not None:
         task = task.parent_nursery.parent_task

@@ -35,10 +35,11 @@ def module_of(frame: FrameType) -> str:
 
 def is_library(frame: FrameType) -> bool:
     """Return whether `frame` belongs to Tenure, Trio or the standard library."""
-    return _package_of(frame) in _LIBRARIES
+    return package_of(frame) in _LIBRARIES
 
 
-def _package_of(frame: FrameType) -> str:
+def package_of(frame: FrameType) -> str:
+    """Return the name of the top-level package whose code runs in `frame`."""
     return module_of(frame).partition(".")[0]
 
 
@@ -49,7 +50,7 @@ def application_frame(frames: Iterable[tuple[FrameType, int]]) -> tuple[FrameTyp
     found = [(frame, line) for frame, line in found if not frame.f_code.co_filename.startswith("<")] or found
     for frame, line in reversed(found):
         # The application may be installed like its libraries. It is then the package that Tenure has called.
-        if _package_of(frame) == _package_of(found[0][0]) or "-packages" not in frame.f_code.co_filename:
+        if package_of(frame) == package_of(found[0][0]) or "-packages" not in frame.f_code.co_filename:
             return frame, line
     return None
 

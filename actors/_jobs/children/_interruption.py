@@ -26,7 +26,7 @@ import sys
 from functools import partial
 from typing import TYPE_CHECKING, Any, Never, final
 
-from lifecycle._util._tracebacks import TENURE, is_library, module_of
+from lifecycle._util._tracebacks import TENURE, is_library, module_of, package_of
 
 if TYPE_CHECKING:
     from types import CodeType, FrameType
@@ -58,7 +58,7 @@ class Interruption:
         # Tenure's frames around the job pass the error to the hooks, and `contextlib` to the managers of its caller.
         are_own, is_inside = [True], False
         for each in reversed(frames):
-            is_inside = is_inside or _package_of(each) not in TENURE
+            is_inside = is_inside or package_of(each) not in TENURE
             are_own.append(self._is_own(each) if is_inside and module_of(each) != "contextlib" else are_own[-1])
         is_callee_own = False  # A library in C has no frame.
         for each, is_own in zip(frames, reversed(are_own), strict=False):
@@ -77,7 +77,7 @@ class Interruption:
 
     def _is_own(self, frame: FrameType) -> bool:
         is_installed = is_library(frame) or "-packages" in frame.f_code.co_filename
-        return not is_installed or _package_of(frame) in self._packages
+        return not is_installed or package_of(frame) in self._packages
 
     def _trace(self, frame: FrameType, event: str, details: Any) -> None:
         is_own, passing = self._borders[frame][0], details[1] if event == "exception" else None
@@ -98,7 +98,3 @@ class Interruption:
 
 def _trace_no_call(*_: object) -> None:
     """Frames are traced only while there is a global trace function."""
-
-
-def _package_of(frame: FrameType) -> str:
-    return module_of(frame).partition(".")[0]

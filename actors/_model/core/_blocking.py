@@ -24,9 +24,10 @@ from trio.lowlevel import current_task
 
 from actors._model.stopping._progress import policy_of
 from lifecycle._tasks._deadline import cleanup_reserve, scope_until
+from lifecycle._tasks._task import enclosing_tasks
 
 from ._current import current_cell
-from ._deadlock import must_await, owns_task
+from ._deadlock import must_await
 
 if TYPE_CHECKING:
     from lifecycle._lanes._call import Call
@@ -63,7 +64,7 @@ class BlockingCall:
 
     def _is_cancelled_by_tenure(self) -> bool:
         cell = self._cell
-        if owns_task(cell, self._task):
+        if cell.task in enclosing_tasks(self._task):
             return cell.scope is not None and cell.scope.cancel_called
         return cell.child_group is not None and cell.child_group.stop_requested
 

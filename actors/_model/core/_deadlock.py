@@ -208,14 +208,6 @@ def must_await(cell: Cell, task: trio.lowlevel.Task) -> bool:
     return nursery not in above.child_nurseries[: cell.outer_nurseries]
 
 
-def owns_task(cell: Cell, task: trio.lowlevel.Task) -> bool:
-    """Return whether `task` is the actor's task or belongs to a nursery opened in it."""
-    above: trio.lowlevel.Task | None = task
-    while above is not None and above is not cell.task:
-        above = above.parent_nursery.parent_task if above.parent_nursery is not None else None
-    return above is not None
-
-
 def stop_edges(cell: Cell) -> list[Edge]:
     """Return the edges of a wait for `cell` to stop: its handlers and hooks, and those below it, must return."""
     edges = _cleanup_edges((cell,))

@@ -31,10 +31,11 @@ from actors._errors import AskCycle, WouldDeadlock, WrongThread
 from actors._model.mailbox._envelopes import DORMANT, INLINE
 from actors._model.stopping._slow_stop import warn_if_slow
 from actors._model.stopping._work import not_working
+from lifecycle._tasks._task import enclosing_tasks
 from lifecycle._util._error_observers import report_received
 
 from ._current import current_cell
-from ._deadlock import TrackedWait, begin_ask, end_ask, owns_task, stop_edges
+from ._deadlock import TrackedWait, begin_ask, end_ask, stop_edges
 from ._deferred import take_inline_ask
 from ._inline import PENDING, run_inline
 from ._internals import cell_of
@@ -364,7 +365,7 @@ class Ref(Generic[M_contra]):
         if self.alive:
             self._mailbox.cell.check_thread()
         here: Cell | None = current_cell()
-        if here is None or not owns_task(here, current_task()):
+        if here is None or here.task not in enclosing_tasks():
             return
         target = self._mailbox.cell.stop_target
         if target in here.lineage():

@@ -10,12 +10,12 @@ from typing import TYPE_CHECKING, TypeVar, final, overload
 import trio
 
 from actors._errors import WouldDeadlock
+from lifecycle._tasks._task import enclosing_tasks
 from lifecycle._util._durations import to_optional_seconds
 from lifecycle._util._logs import get_logger
 
 from ._current import current_cell
 from ._dead_letters import DeadLetters
-from ._deadlock import owns_task
 from ._namespace import ChildNamespace
 from ._spawner import Spawner
 
@@ -162,7 +162,7 @@ class System(Spawner):
         This is a checkpoint. Raises `WouldDeadlock` if called from one of the system's actors.
         """
         here = current_cell()
-        if here is not None and here.system is self._core and owns_task(here, trio.lowlevel.current_task()):
+        if here is not None and here.system is self._core and here.task in enclosing_tasks():
             raise WouldDeadlock(here.path, "system.wait_stopped()")
         if self._core.warning_for_service_ and not self._core.is_shutting_down_:
             _log.warning("%s", self._core.warning_for_service_, extra={"system": self.name})

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from actors.testing._source import KIT
 from lifecycle._util._environment import simulated_environment
 from lifecycle._util._frames import caller_frame
-from lifecycle._util._tracebacks import TENURE, is_library, module_of
+from lifecycle._util._tracebacks import TENURE, is_library, module_of, package_of
 
 from ._process import Process
 
@@ -88,7 +88,7 @@ def current_stack() -> list[FrameType]:
 
 def is_tooling(frames: list[FrameType]) -> bool:
     """Return whether the frames are those of an import, a traceback, a debugger or the like."""
-    return any(module_of(frame).partition(".")[0] in _TOOLING for frame in frames)
+    return any(package_of(frame) in _TOOLING for frame in frames)
 
 
 def report_escape(process: Process, kind: str, detail: str) -> None:
