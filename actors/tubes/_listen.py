@@ -9,6 +9,7 @@ import socket
 import stat
 import time
 from collections import deque
+from contextlib import suppress
 
 BACKLOG = 1024
 FIRST_INHERITED = 3
@@ -19,33 +20,23 @@ def listen(host: str, port: int, *, backlog: int | None = BACKLOG) -> socket.soc
 
     If `backlog` is None, only bind: clients are refused until the socket's `listen` is called. Raises `OSError`.
     """
+    address: str | tuple[object, ...]
     if host.startswith("unix:"):
-        return _listen_on_file(host.removeprefix("unix:"), backlog)
-    name = host.encode() if host.isascii() else host  # a str would import the IDNA codec
-    family, kind, protocol, _, address = socket.getaddrinfo(
-        name or None, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
-    )[0]
-    listener = socket.socket(family, kind, protocol)
+        address = host.removeprefix("unix:")
+        with suppress(FileNotFoundError):
+            if stat.S_ISSOCK(os.lstat(address).st_mode):  # for any other file, `bind` fails
+                os.unlink(address)
+        listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+    else:
+        name = host.encode() if host.isascii() else host  # a str would import the IDNA codec
+        family, kind, protocol, _, address = socket.getaddrinfo(
+            name or None, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
+        )[0]
+        listener = socket.socket(family, kind, protocol)
     try:
-        listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        if listener.family != socket.AF_UNIX:
+            listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         listener.bind(address)
-        if backlog is not None:
-            listener.listen(backlog)
-    except BaseException:
-        listener.close()
-        raise
-    return listener
-
-
-def _listen_on_file(path: str, backlog: int | None) -> socket.socket:
-    try:
-        if stat.S_ISSOCK(os.lstat(path).st_mode):
-            os.unlink(path)
-    except FileNotFoundError:
-        pass
-    listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
-    try:
-        listener.bind(path)  # fails if the path exists and is not a socket
         if backlog is not None:
             listener.listen(backlog)
     except BaseException:
@@ -105,10 +96,8 @@ def close(listener: socket.socket) -> None:
     path = listener.getsockname() if listener.family == socket.AF_UNIX and listener.fileno() >= 0 else None
     listener.close()
     if path and not isinstance(listener, InheritedSocket):
-        try:
+        with suppress(OSError):
             os.unlink(path)
-        except OSError:
-            pass
 
 
 def name_of(listener: socket.socket) -> str:
