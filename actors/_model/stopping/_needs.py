@@ -262,15 +262,11 @@ def _must_end_before(cell: Cell) -> set[Cell]:
     todo = [cell]
     while todo:
         each = todo.pop()
-        above = each.namespace.cell
         waited_for = [] if each.needs is None else list(each.needs.dependents)
-        for other in [*waited_for, *(child for one in waited_for for child in _children(one))]:
-            if other not in found:
+        for other in [*waited_for, *(child for one in waited_for for child in _children(one)), each.namespace.cell]:
+            if other is not None and other not in found:
                 found.add(other)
                 todo.append(other)
-        if above is not None and above not in found:
-            found.add(above)
-            todo.append(above)
     return found
 
 
