@@ -35,9 +35,6 @@ class ChildProcess:
         self._lifeline = lifeline
         self._group_killed = False
 
-    def __repr__(self) -> str:
-        return f"<ChildProcess {self.pid}, {'running' if self.alive else self.status}>"
-
     @staticmethod
     async def start(
         program: ModuleType,

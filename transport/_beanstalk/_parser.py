@@ -47,9 +47,6 @@ class CommandParser:
         """The bytes still expected for the current job body, including CRLF. 0 between commands."""
         self._headers: dict[bytes, PutHeader] = {}
 
-    def __repr__(self) -> str:
-        return f"<CommandParser, {self.missing} bytes of a job missing>"
-
     @property
     def is_reading_job(self) -> bool:
         """Whether the parser is in the middle of a job body that is within the size limit."""

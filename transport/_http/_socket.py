@@ -47,9 +47,6 @@ class HttpSocket:
         self._end: SocketClosed | None = None
         self._decode(trailing)
 
-    def __repr__(self) -> str:
-        return f"<HttpSocket {'open' if self._end is None else self._end}>"
-
     async def receive(self) -> str:
         """Return the next text message.
 

@@ -72,9 +72,6 @@ class Acceptor:
         """The source and link of each connection that had not authenticated at the last check."""
         self._warnings = RateLimitedLog(_log)
 
-    def __repr__(self) -> str:
-        return f"<Acceptor at {self.address}, {self.connections} connections>"
-
     async def run(self, *, task_status: trio.TaskStatus[Address] = trio.TASK_STATUS_IGNORED) -> None:
         """Accept connections until cancelled, which aborts their links.
 

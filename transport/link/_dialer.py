@@ -94,9 +94,6 @@ class Dialer:
         self._logged: set[str] = set()
         self._redial = Redial() if redial is None else redial
 
-    def __repr__(self) -> str:
-        return f"<Dialer to {self.address}, {self.dials} dials>"
-
     async def run(self) -> None:
         """Connect and reconnect until `stop` is called.
 

@@ -66,9 +66,6 @@ class FencedFiles:
         self.fence: Fence = fence
         self._layer = layer
 
-    def __repr__(self) -> str:
-        return f"<FencedFiles, {self.fence}>"
-
     def create(self, path: Path, mode: int = 0o666) -> OpenFile:
         """See `FileLayer`."""
         self.fence.check(path)
@@ -129,9 +126,6 @@ class _FencedFile:
     def __init__(self, file: OpenFile, fence: Fence) -> None:
         self._file = file
         self._fence = fence
-
-    def __repr__(self) -> str:
-        return f"<{self._file!r}, {self._fence}>"
 
     @property
     def path(self) -> Path:

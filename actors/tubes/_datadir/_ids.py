@@ -55,9 +55,6 @@ class IdSequences:
         self._wanted = trio.lowlevel.ParkingLot()
         self._changed = trio.lowlevel.ParkingLot()
 
-    def __repr__(self) -> str:
-        return "<IdSequences>" if self._ids is None else f"<IdSequences, next job {self._next}>"
-
     def _take_job(self) -> int:
         number = self._next
         if number >= self._low:

@@ -71,9 +71,6 @@ class IdsFile:
         """The high-water mark, greater than every issued ID."""
         self._file = files.open(file, write=True)
 
-    def __repr__(self) -> str:
-        return f"<IdsFile {str(self._path)!r}, ids below {self.end}>"
-
     def reserve(self, end: int) -> None:
         """Durably raise the mark to `end`, unless it is already that high or has been finalized.
 

@@ -67,6 +67,3 @@ class ServerState:
 
     def leave(self, session: SessionRef) -> None:
         """Unregister a session."""
-
-    def __repr__(self) -> str:
-        return f"<ServerState, {self.counters.connections} connections, {len(self.owners)} owners>"

@@ -77,9 +77,6 @@ class TubeStore(JobQueues):
         self.late: float = 0.0
         """Seconds that the current commands waited for the server to start. Counts toward the delay of a put."""
 
-    def __repr__(self) -> str:
-        return f"<TubeStore, {len(self.jobs)} jobs in {len(self.tubes)} tubes>"
-
     # -- tubes
 
     def get_or_create(self, name: bytes) -> Tube:

@@ -62,9 +62,6 @@ class IpcConnection:
         self.left: int = 0
         """Frames up to this sequence number may have reached the peer. Later ones are safe to resend."""
 
-    def __repr__(self) -> str:
-        return f"<IpcConnection, {self.posted} posted, {self.left} left>"
-
     def post(self, *parts: bytes) -> int:
         """Queue a frame and return its sequence number. After a disconnect, the frame is never sent."""
         self._queue(parts)

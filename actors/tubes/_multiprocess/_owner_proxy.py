@@ -62,9 +62,6 @@ class OwnerProxy(OwnerChannel):
         self._sessions: dict[int, SessionRef] = {}
         """By session number: the sessions that the owner may know."""
 
-    def __repr__(self) -> str:
-        return f"<OwnerProxy to owner {self._slot}, {'disconnected' if self._ipc is None else 'connected'}>"
-
     async def run(self) -> None:
         """Connect to the owner, and reconnect after each disconnect, until cancelled."""
         while True:

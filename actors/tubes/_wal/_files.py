@@ -58,9 +58,6 @@ class LogFile:
         self.ids: array[int] = array("Q")
         """IDs of the jobs with a full record here. Some may have been deleted or relocated since."""
 
-    def __repr__(self) -> str:
-        return f"<LogFile {self.number}, {self.used} of {self.size} bytes>"
-
     def open(self) -> None:
         """Reopen a file that `LogDirectory.add_ahead` has closed. Blocking."""
         if self.reopen is not None:
