@@ -183,7 +183,7 @@ def supertypes(cls: type[object]) -> tuple[type[object], ...]:
     return (*cls.__mro__, *(wider for base in cls.__mro__ for wider in NUMERIC_PROMOTIONS.get(base, ())))
 
 
-def compile_handlers(cls: type[object], *, is_entity: bool = False) -> HandlerTable:
+def compile_handlers(cls: type[object]) -> HandlerTable:
     """Collect the `@method` and `@handles` methods of `cls` and its bases. Raise `ActorError` for duplicates."""
     found: dict[type[object], tuple[str, Any, ErrorClasses]] = {}
     methods, table = _methods(cls), HandlerTable({}, {})
