@@ -9,7 +9,6 @@ import socket
 import stat
 import time
 from collections import deque
-from contextlib import suppress
 
 BACKLOG = 1024
 FIRST_INHERITED = 3
@@ -23,9 +22,11 @@ def listen(host: str, port: int, *, backlog: int | None = BACKLOG) -> socket.soc
     address: str | tuple[object, ...]
     if host.startswith("unix:"):
         address = host.removeprefix("unix:")
-        with suppress(FileNotFoundError):
+        try:
             if stat.S_ISSOCK(os.lstat(address).st_mode):  # for any other file, `bind` fails
                 os.unlink(address)
+        except FileNotFoundError:
+            pass
         listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     else:
         name = host.encode() if host.isascii() else host  # a str would import the IDNA codec
@@ -96,8 +97,10 @@ def close(listener: socket.socket) -> None:
     path = listener.getsockname() if listener.family == socket.AF_UNIX and listener.fileno() >= 0 else None
     listener.close()
     if path and not isinstance(listener, InheritedSocket):
-        with suppress(OSError):
+        try:
             os.unlink(path)
+        except OSError:
+            pass
 
 
 def name_of(listener: socket.socket) -> str:
