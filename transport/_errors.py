@@ -33,8 +33,10 @@ class ListenFailed(TransportError):
         return f"Cannot listen on {self.host} port {self.port}: {self.problem}. Free the address or choose another."
 
 
-def accept_failed(server: str, failures: int) -> TransportError:
-    return TransportError(f"Server {server!r} stopped after {failures} consecutive failure(s) of accept()")
+def accept_failed(server: str, failures: int, cause: OSError) -> TransportError:
+    error = TransportError(f"Server {server!r} stopped after {failures} consecutive failure(s) of accept()")
+    error.__cause__ = cause
+    return error
 
 
 def invalid_admin_token(path: str, problem: str) -> TransportError:

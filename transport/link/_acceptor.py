@@ -106,9 +106,7 @@ class Acceptor:
             except OSError as exc:
                 pause = policy.failed(exc.errno)
                 if pause is None:
-                    failure = accept_failed(f"links at {self.address}", policy.failures)
-                    failure.__cause__ = exc
-                    return failure
+                    return accept_failed(f"links at {self.address}", policy.failures, exc)
                 if policy.failures == 1:
                     _log.warning("Cannot accept a connection on %s, retrying: %r", self.address, exc)
                     recovery.failed("accept")
