@@ -64,7 +64,7 @@ class BlockingCall:
 
     def _is_cancelled_by_tenure(self) -> bool:
         cell = self._cell
-        if cell.task in enclosing_tasks(self._task):
+        if cell.task in set(enclosing_tasks(self._task)):
             return cell.scope is not None and cell.scope.cancel_called
         return cell.child_group is not None and cell.child_group.stop_requested
 

@@ -365,7 +365,7 @@ class Ref(Generic[M_contra]):
         if self.alive:
             self._mailbox.cell.check_thread()
         here: Cell | None = current_cell()
-        if here is None or here.task not in enclosing_tasks():
+        if here is None or here.task not in set(enclosing_tasks()):
             return
         target = self._mailbox.cell.stop_target
         if target in here.lineage():

@@ -162,7 +162,7 @@ class System(Spawner):
         This is a checkpoint. Raises `WouldDeadlock` if called from one of the system's actors.
         """
         here = current_cell()
-        if here is not None and here.system is self._core and here.task in enclosing_tasks():
+        if here is not None and here.system is self._core and here.task in set(enclosing_tasks()):
             raise WouldDeadlock(here.path, "system.wait_stopped()")
         if self._core.warning_for_service_ and not self._core.is_shutting_down_:
             _log.warning("%s", self._core.warning_for_service_, extra={"system": self.name})
