@@ -44,12 +44,13 @@ from ._sources import DiagnosticsSources
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
+    from lifecycle._metadata._writer import MetadataWriter
     from lifecycle._runtime._context import ServiceContext
     from lifecycle._tasks._group import TaskGroup
     from lifecycle._tasks._task import TaskKind, TaskRecord
 
     from ._sections import Scope
-    from ._sources import MetadataSource, SchedulesSource
+    from ._sources import SchedulesSource
 
 JSON_FORMAT = 1
 
@@ -319,7 +320,7 @@ def _merged(histograms: Iterable[Histogram]) -> Histogram:
     return Histogram(BOUNDS, tuple(counts), total)
 
 
-def metadata_section(sources: tuple[MetadataSource, ...], options: DiagnosticsOptions) -> MetadataSection:
+def metadata_section(sources: tuple[MetadataWriter, ...], options: DiagnosticsOptions) -> MetadataSection:
     """Summarize the writers in `sources` and list up to `max_resources` resources."""
     found = [source.snapshot() for source in sources]
     resources = [resource for each in found for resource in each.resources]

@@ -23,13 +23,13 @@ from ._sections import (
 if TYPE_CHECKING:
     from lifecycle._budgets._budget import Budget
     from lifecycle._budgets._snapshot import BudgetSnapshot
+    from lifecycle._lanes._lane_set import Lanes
     from lifecycle._lanes._snapshot import LaneSnapshot
     from lifecycle._machine._memory import MemoryLimit
     from lifecycle._runtime._context import ServiceContext
     from lifecycle._service._service import ServiceLifecycle
 
     from ._diagnostics import DiagnosticsOptions
-    from ._sources import LanesSource
 
 SHUTDOWN_REASONS: tuple[ShutdownReason, ...] = get_args(ShutdownReason)
 
@@ -70,7 +70,7 @@ def service_section(service: ServiceLifecycle) -> ServiceSection:
     )
 
 
-def lanes_section(source: LanesSource, options: DiagnosticsOptions) -> LanesSection:
+def lanes_section(source: Lanes, options: DiagnosticsOptions) -> LanesSection:
     """Summarize all lanes and list calls up to the limits in `options`."""
     found = source.snapshot()
     every = (*found.lanes, *found.isolated)

@@ -7,23 +7,15 @@ from typing import TYPE_CHECKING, Protocol
 import attrs
 
 from lifecycle._budgets._budget import Budget
-from lifecycle._lanes._snapshot import LanesSnapshot
+from lifecycle._lanes._lane_set import Lanes
 from lifecycle._machine._memory import MemoryLimit
 from lifecycle._metadata._targets import MetadataTargets
-from lifecycle._metadata._types import MetadataSnapshot
+from lifecycle._metadata._writer import MetadataWriter
 from lifecycle._schedules._snapshot import ScheduleSnapshot
 from lifecycle._service._service import ServiceLifecycle
 
 if TYPE_CHECKING:
     from lifecycle._runtime._context import ServiceContext
-
-
-class LanesSource(Protocol):
-    """The lanes of a runtime."""
-
-    def snapshot(self) -> LanesSnapshot:
-        """Return the current state of all lanes."""
-        ...
 
 
 class SchedulesSource(Protocol):
@@ -34,25 +26,17 @@ class SchedulesSource(Protocol):
         ...
 
 
-class MetadataSource(Protocol):
-    """A metadata writer."""
-
-    def snapshot(self) -> MetadataSnapshot:
-        """Return the writer's current state."""
-        ...
-
-
 @attrs.frozen(kw_only=True)
 class DiagnosticsSources:
     """The objects to include in a snapshot. None omits a section; an empty tuple includes it with zero counts."""
 
     memory: MemoryLimit | None = None
-    lanes: LanesSource | None = None
+    lanes: Lanes | None = None
     budget: Budget | None = None
     """The root of the tree to show."""
     targets: MetadataTargets | None = None
     schedules: tuple[SchedulesSource, ...] | None = None
-    metadata: tuple[MetadataSource, ...] | None = None
+    metadata: tuple[MetadataWriter, ...] | None = None
     service: ServiceLifecycle | None = None
 
     @staticmethod
@@ -60,7 +44,7 @@ class DiagnosticsSources:
         context: ServiceContext,
         *,
         schedules: tuple[SchedulesSource, ...] | None = None,
-        metadata: tuple[MetadataSource, ...] | None = None,
+        metadata: tuple[MetadataWriter, ...] | None = None,
         service: ServiceLifecycle | None = None,
     ) -> DiagnosticsSources:
         """Combine the resources of the runtime of `context` with the given sources."""
