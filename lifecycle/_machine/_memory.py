@@ -8,7 +8,7 @@ from typing import Literal, get_args
 import attrs
 
 from lifecycle._errors import ConfigInvalid, OperationalError
-from lifecycle._util._validation import is_integer
+from lifecycle._util._validation import integer_errors, is_integer
 
 MemorySource = Literal["configured", "environment", "cgroup_v2", "cgroup_v1", "physical"]
 """The origin of a memory limit: configuration, environment, cgroup v2 or v1, or physical memory."""
@@ -61,9 +61,9 @@ class MemoryPolicy:
 
     def _validation_errors(self) -> Iterator[str]:
         if self.bytes is not None:
-            yield from _byte_count_errors(self.bytes, "bytes", minimum=1)
+            yield from integer_errors("bytes", self.bytes, 1)
         yield from _fraction_errors(self.numerator, self.denominator)
-        yield from _byte_count_errors(self.headroom, "headroom", minimum=0)
+        yield from integer_errors("headroom", self.headroom, 0)
 
     def managed(self, limit: MemoryLimit) -> int:
         """Return the size of the root budget in bytes.
@@ -82,14 +82,6 @@ class MemoryPolicy:
                 "fraction."
             )
         return managed
-
-
-def _byte_count_errors(value: object, name: str, minimum: int) -> Iterator[str]:
-    # Check types too, because settings often come from a file or the environment.
-    if not is_integer(value):
-        yield f"{name} must be an integer number of bytes, not {type(value).__name__}"
-    elif value < minimum:
-        yield f"{name} must be at least {minimum}"
 
 
 def _fraction_errors(numerator: object, denominator: object) -> Iterator[str]:

@@ -14,7 +14,7 @@ from lifecycle._report._report import ShutdownReport
 from lifecycle._tasks._deadline import cleanup_reserve
 from lifecycle._util._callables import is_async
 from lifecycle._util._durations import to_seconds
-from lifecycle._util._validation import describe_number, is_integer, is_number
+from lifecycle._util._validation import describe_number, integer_errors, is_number
 
 if TYPE_CHECKING:
     import trio
@@ -157,12 +157,12 @@ def _validation_errors(config: RuntimeConfig) -> Iterator[str]:
     yield from _lane_errors(values["parallelism"], values["lanes"])
     yield from _memory_errors(values["memory_limit"], values["memory"])
     for field in ("budget_keys", "metadata_targets"):
-        yield from _count_errors(field, values[field], 1)
+        yield from integer_errors(field, values[field], 1)
 
 
 def _lane_errors(parallelism: object, lanes: object) -> Iterator[str]:
     if parallelism is not None:
-        yield from _count_errors("parallelism", parallelism, 1)
+        yield from integer_errors("parallelism", parallelism, 1)
     if isinstance(lanes, LaneSettings):
         yield from (f"lanes: {mistake}" for mistake in lanes.mistakes())
     elif lanes is not None:
@@ -171,18 +171,11 @@ def _lane_errors(parallelism: object, lanes: object) -> Iterator[str]:
 
 def _memory_errors(limit: object, policy: object) -> Iterator[str]:
     if limit is not None:
-        yield from _count_errors("memory_limit", limit, 1)
+        yield from integer_errors("memory_limit", limit, 1)
     if isinstance(policy, MemoryPolicy):
         yield from (f"memory: {mistake}" for mistake in policy.mistakes())
     else:
         yield f"memory must be a MemoryPolicy, not {_kind(policy)}"
-
-
-def _count_errors(field: str, count: object, minimum: int) -> Iterator[str]:
-    if not is_integer(count):
-        yield f"{field} must be an integer, not {_kind(count)}"
-    elif count < minimum:
-        yield f"{field} must be at least {minimum}, not {count}"
 
 
 def _seconds_errors(field: str, seconds: object) -> Iterator[str]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from math import inf, isfinite
 from typing import TypeGuard
 
@@ -32,6 +33,15 @@ def is_finite(value: float) -> bool:
         return isfinite(value)
     except (TypeError, OverflowError):
         return False
+
+
+def integer_errors(name: str, value: object, minimum: int) -> Iterator[str]:
+    """Yield a message unless the setting `name` is an integer of at least `minimum`."""
+    # Check the type too, because settings often come from a file or the environment.
+    if not is_integer(value):
+        yield f"{name} must be an integer, not {type(value).__name__}"
+    elif value < minimum:
+        yield f"{name} must be at least {minimum}, not {value}"
 
 
 def describe_number(value: object) -> str:
