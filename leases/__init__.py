@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from ._claims._claim import Claim as Claim, ClaimHolder as ClaimHolder, Mutex as Mutex
-    from ._claims._election import Election as Election, Leader as Leader, Leaders as Leaders, Leadership as Leadership
+    from ._claims._election import Election as Election, Leader as Leader, Leaders as Leaders
     from ._claims._held import HeldClaim as HeldClaim
     from ._errors import (
         ArgumentRefused as ArgumentRefused,

@@ -15,13 +15,11 @@ from ._wait_queue import ClaimRecord, contenders, prefix_of
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
-
-    import trio
+    from contextlib import AbstractAsyncContextManager
 
     from leases._keepalive._handle import LeaseHandle
     from leases._keepalive._manager import LeaseManager
     from leases._store._protocol import CoordinationStore
-    from leases._store._transaction import Compare
     from leases._watch._hub import WatchHub
     from leases._watch._view import PrefixView
 
@@ -34,42 +32,6 @@ class Leader:
 
     value: bytes = attrs.field(repr=False)
     token: int
-
-
-class Leadership:
-    """A leader's handle, valid inside the `Election.campaign` block."""
-
-    def __init__(self, held: HeldClaim) -> None:
-        self._held: HeldClaim = held
-
-    def __repr__(self) -> str:
-        return f"<Leadership of {self._held.name!r} with token {self.token}>"
-
-    @property
-    def token(self) -> int:
-        """The fencing token; see `HeldClaim.token`."""
-        return self._held.token
-
-    @property
-    def lost(self) -> trio.Event:
-        """Set when the leadership is lost, or may be; see `HeldClaim.lost`."""
-        return self._held.lost
-
-    def check(self) -> None:
-        """Raise `ClaimLost` or `HoldingError` if no longer the leader; see `HeldClaim.check`. Not a checkpoint."""
-        self._held.check()
-
-    def compare(self) -> Compare:
-        """Return a transaction condition that fails once leadership is lost; see `HeldClaim.compare`."""
-        return self._held.compare()
-
-    async def proclaim(self, value: bytes) -> None:
-        """Publish a new value while still the leader. See `HeldClaim.publish` for errors and cancellation."""
-        await self._held.publish(value)
-
-    async def resign(self) -> None:
-        """Step down without leaving the block; see `HeldClaim.release`."""
-        await self._held.release()
 
 
 class Leaders:
@@ -145,17 +107,14 @@ class Election:
         """The name of the election, and of its claim."""
         return self._claim.name
 
-    @asynccontextmanager
-    async def campaign(self, value: bytes, *, lease: LeaseHandle | None = None) -> AsyncGenerator[Leadership, None]:
-        """Wait to become the leader, and lead until the block exits.
+    def campaign(self, value: bytes, *, lease: LeaseHandle | None = None) -> AbstractAsyncContextManager[HeldClaim]:
+        """Return a context manager that waits to become the leader, yields a `HeldClaim`, and leads until it exits.
 
         `value`, such as an address, is published while this process leads. The candidacy uses `lease`, or a new lease
         by default. Raises `ClaimLost` if leadership is lost; see `Claim` for the other errors.
         """
         ttl = self._ttl if lease is None else None
-        claim = Claim(self._store, self._manager, self._hub, self.name, ttl=ttl, lease=lease, value=value)
-        async with claim as held:
-            yield Leadership(held)
+        return Claim(self._store, self._manager, self._hub, self.name, ttl=ttl, lease=lease, value=value).hold()
 
     async def leader(self) -> Leader | None:
         """Read the current leader, or None, from the store. Raises `NewerFormat` or another store error."""

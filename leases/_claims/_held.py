@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 class HeldClaim:
-    """An acquired distributed lock, valid inside the `Claim` block.
+    """An acquired distributed lock, valid inside the block of a `Claim`, a `Mutex` or `Election.campaign`.
 
     A paused process can lose the lock without noticing. Include `compare()` in every store transaction, send `token` to
     services that can reject stale tokens, and call `check()` before side effects that cannot be fenced.

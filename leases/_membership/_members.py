@@ -69,11 +69,6 @@ class Roster:
         self.current: Mapping[str, Member] = MappingProxyType(self._current)
         self.unreadable: Mapping[str, NewerFormat | RecordDamaged] = MappingProxyType(self._unreadable)
 
-    def superseded(self) -> tuple[Member, ...]:
-        """Return the members hidden by a later incarnation, oldest first."""
-        older = [member for member in self._records.values() if self._current[member.name] is not member]
-        return tuple(sorted(older, key=lambda member: member.incarnation))
-
     def apply(self, changes: Iterable[Change]) -> list[MemberEvent]:
         """Apply key changes and return the resulting events in order."""
         events: list[MemberEvent] = []
@@ -135,8 +130,8 @@ class Roster:
 class Members(Mapping[str, Member]):
     """A live mapping of names to cluster members. Created by `members`.
 
-    Each name maps to its highest incarnation; see `superseded` for older ones. Use `for` to list the current members
-    and `async for` to receive membership events.
+    Each name maps to its highest incarnation. Use `for` to list the current members and `async for` to receive
+    membership events.
     """
 
     def __init__(self, view: PrefixView, store: str, cluster: str, size: int) -> None:
@@ -177,14 +172,6 @@ class Members(Mapping[str, Member]):
     def stale_since(self) -> float | None:
         """The Trio time of the store's last confirmation, or None while in sync."""
         return self._view.stale_since
-
-    @property
-    def superseded(self) -> tuple[Member, ...]:
-        """Members hidden by a later incarnation of the same name.
-
-        These are crashed processes whose leases have not expired, or live processes that share a name.
-        """
-        return self._roster.superseded()
 
     @property
     def unreadable(self) -> Mapping[str, NewerFormat | RecordDamaged]:

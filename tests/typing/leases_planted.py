@@ -39,7 +39,7 @@ async def claims(leases: Leases) -> None:
         await leases.store.commit([held], [])  # BAD: held.compare()
         await held.publish("text")  # BAD
     async with leases.election("office").campaign() as leadership:  # BAD: with which value
-        leadership.resign(1)  # BAD
+        leadership.release(1)  # BAD
 
 
 async def people(leases: Leases) -> None:

@@ -141,7 +141,7 @@ async def test_mutex_and_election_work_on_every_backend(store: CoordinationStore
             assert await anext(leaders) is None
             async with offices[0].campaign(b"a:1") as leadership:
                 assert await anext(leaders) == Leader(b"a:1", leadership.token)
-                await leadership.proclaim(b"a:2")
+                await leadership.publish(b"a:2")
                 assert await anext(leaders) == Leader(b"a:2", leadership.token)
                 assert await offices[1].leader() == Leader(b"a:2", leadership.token)
             assert await anext(leaders) is None

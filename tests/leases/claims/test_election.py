@@ -32,18 +32,18 @@ async def test_all_clients_see_the_same_leader(autojump_clock: trio.testing.Mock
         assert await election(b).leader() is None
 
 
-async def test_a_leader_may_proclaim_another_value_as_long_as_it_leads(autojump_clock: trio.testing.MockClock) -> None:
+async def test_a_leader_may_publish_another_value_as_long_as_it_leads(autojump_clock: trio.testing.MockClock) -> None:
     store = MemoryStore()
     async with process(store) as a, process(store, "b") as b:
         office = election(a)
         async with office.campaign(b"a:1") as leadership:
-            await leadership.proclaim(b"a:2")
+            await leadership.publish(b"a:2")
             assert await election(b).leader() == Leader(b"a:2", leadership.token)
             effect = Put("plan", b"", lease=NO_LEASE)
             await a.client.commit([leadership.compare()], [effect])
-            await leadership.resign()
+            await leadership.release()
             with pytest.raises(HoldingError, match="was already released"):
-                await leadership.proclaim(b"a:3")
+                await leadership.publish(b"a:3")
             with pytest.raises(HoldingError, match="was already released"):
                 leadership.check()
             async with election(b).campaign(b"b:1") as next_one:
@@ -52,13 +52,13 @@ async def test_a_leader_may_proclaim_another_value_as_long_as_it_leads(autojump_
                     await a.client.commit([leadership.compare()], [effect])
 
 
-async def test_evicted_leader_cannot_proclaim(autojump_clock: trio.testing.MockClock) -> None:
+async def test_evicted_leader_cannot_publish(autojump_clock: trio.testing.MockClock) -> None:
     store = MemoryStore()
     async with process(store) as a, process(store, "b") as b:
         with pytest.raises(ClaimLost):
             async with election(a).campaign(b"a:1") as leadership:
                 assert await election(b).unseat(leadership.token)
-                await leadership.proclaim(b"a:2")
+                await leadership.publish(b"a:2")
         assert await election(b).leader() is None
 
 
@@ -83,7 +83,7 @@ async def test_observers_see_each_leader_and_the_latest_value(autojump_clock: tr
                 await trio.sleep(1)
                 assert len(seen) == 2  # a new candidate does not change the leader
                 for value in (b"a:2", b"a:3", b"a:3"):
-                    await first.proclaim(value)
+                    await first.publish(value)
                     await eventually(lambda value=value: seen[-1] == Leader(value, first.token))
             await trio.sleep(5)
             nursery.cancel_scope.cancel()
@@ -102,7 +102,7 @@ async def test_a_slow_observer_sees_the_latest(autojump_clock: trio.testing.Mock
         assert await anext(leaders) is None
         async with election(a).campaign(b"0") as leadership:
             for number in range(1, 50):
-                await leadership.proclaim(b"%d" % number)
+                await leadership.publish(b"%d" % number)
             await trio.sleep(1)
             assert await anext(leaders) == Leader(b"49", leadership.token)
             with trio.move_on_after(5) as scope:

@@ -238,9 +238,7 @@ def test_a_restarted_member_takes_the_place_of_its_dead_predecessor() -> None:
     roster.apply([Changed(dead)])
     assert shown(roster.apply([Changed(alive)])) == [("Left", "a", 5), ("Joined", "a", 9)]
     assert roster.current["a"].incarnation == 9
-    assert [member.incarnation for member in roster.superseded()] == [5]
     assert roster.apply([Removed(dead.key, 12)]) == []  # expiry of a record that was already superseded
-    assert roster.superseded() == ()
     assert shown(roster.apply([Removed(alive.key, 13)])) == [("Left", "a", 9)]
 
 
@@ -318,4 +316,3 @@ def test_roster_is_independent_of_event_batching(steps: list[tuple[str, int, str
         fresh.replace(items)
         assert roster.current == fresh.current == there
         assert set(roster.unreadable) == set(fresh.unreadable)
-        assert roster.superseded() == fresh.superseded()

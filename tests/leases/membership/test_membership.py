@@ -204,9 +204,7 @@ async def test_a_restarted_process_joins_beside_the_record_of_its_dead_predecess
             assert await event(seen) == ("Joined", "a", new.incarnation)
             assert seen["a"].address == "new"
             assert len(await keys(two.store)) == 2
-            assert [member.incarnation for member in seen.superseded] == [old.incarnation]
             await trio.sleep(30)
-            assert seen.superseded == ()
             assert len(await keys(two.store)) == 1
             with trio.move_on_after(60) as scope:
                 await anext(seen)

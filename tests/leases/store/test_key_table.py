@@ -117,9 +117,9 @@ async def election(scene: ObjectHarness) -> AsyncGenerator[None, None]:
     process = scene.process
     office = Election(scene.store, process.manager, process.hub, "scheduler", ttl=TTL)
     async with office.campaign(b"a:1", lease=scene.lease) as leadership:
-        await leadership.proclaim(b"a:2")
+        await leadership.publish(b"a:2")
         yield
-        await leadership.resign()
+        await leadership.release()
 
 
 @asynccontextmanager
