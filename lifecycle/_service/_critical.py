@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Literal, TypeVar, TypeVarTuple, final
+from typing import TYPE_CHECKING, Literal, TypeVar, TypeVarTuple, final
 
 import attrs
 import trio
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
     from lifecycle._report._outcomes import Outcome
     from lifecycle._tasks._group import TaskGroup
-    from lifecycle._tasks._task import TaskKind
+    from lifecycle._tasks._task import StopMode, TaskKind
 
 T = TypeVar("T")
 Ts = TypeVarTuple("Ts")
@@ -60,8 +60,8 @@ class CriticalFailures:
         self._pending: CriticalFailure | None = None
         self._sequence = 0
         self._arrived: trio.Event | None = None
-        self._watched: set[TaskHandle[Any]] = set()
-        self._monitors: list[TaskHandle[None]] = []
+        self._watched: dict[TaskGroup, int] = {}
+        self._monitors: dict[TaskGroup, int] = {}
 
     def __repr__(self) -> str:
         return f"<CriticalFailures {self._sequence} recorded, {self.occurrences} pending>"
@@ -123,7 +123,7 @@ class CriticalFailures:
         """Start a critical task; see `spawn_critical`."""
 
         def settle(task: TaskHandle[T], outcome: Outcome) -> Outcome:
-            self._watched.remove(task)
+            _decrement(self._watched, group)
             if outcome == "panicked":
                 self.record(task.path, "panicked", task.exception)
             elif service and outcome == "completed":
@@ -131,10 +131,10 @@ class CriticalFailures:
                 return "failed"
             return outcome
 
-        if any(monitor.group is group and not monitor.ended for monitor in self._monitors):
+        if group in self._monitors:
             raise monitor_misplaced(group.path)
         handle = group.launch(WatchedTask(name, group, kind, settle), fn, *args)
-        self._watched.add(handle)
+        self._watched[group] = self._watched.get(group, 0) + 1
         return handle
 
     def monitor(self, group: TaskGroup, name: str, callback: Callable[[CriticalFailure], object]) -> TaskHandle[None]:
@@ -149,13 +149,39 @@ class CriticalFailures:
                 if failure is not None:
                     await resolved(callback(failure))
 
-        if any(task.group is group for task in self._watched):
+        def settle(_: TaskHandle[None], outcome: Outcome) -> Outcome:
+            _decrement(self._monitors, group)
+            return outcome
+
+        if group in self._watched:
             raise monitor_misplaced(group.path)
-        # Cancellation loses no failure, because there is no checkpoint between taking one and handling it.
-        handle = group.spawn_cancellable(run, name=name)
-        self._monitors = [monitor for monitor in self._monitors if not monitor.ended]
-        self._monitors.append(handle)
+        handle = group.launch(_Monitor(name, group, settle), run)
+        self._monitors[group] = self._monitors.get(group, 0) + 1
         return handle
+
+
+@final
+class _Monitor(WatchedTask[None]):
+    """A monitor task, cancelled when its group stops.
+
+    No failure is lost, because there is no checkpoint between taking one and handling it.
+    """
+
+    __slots__ = ()
+
+    def __init__(self, name: str, group: TaskGroup, settle: Callable[[TaskHandle[None], Outcome], Outcome]) -> None:
+        super().__init__(name, group, "service", settle)
+        if group.stop_requested:
+            self._scope.cancel()  # spawned after group.cancel()
+
+    def request_stop(self, mode: StopMode) -> None:
+        self._scope.cancel()
+
+
+def _decrement(counts: dict[TaskGroup, int], group: TaskGroup) -> None:
+    counts[group] -= 1
+    if not counts[group]:
+        del counts[group]
 
 
 def spawn_critical(
