@@ -48,6 +48,20 @@ def invalid_name(number: int, problem: str) -> Refused:
     return Refused(f"Invalid interned name number {number}: {problem}")
 
 
+class ClassUnknown(Refused):
+    """A received message has the unregistered class name `name`, which a reader of the dead letters may need."""
+
+    def __init__(self, name: str) -> None:
+        super().__init__(name)
+        self.name = name
+
+    def __str__(self) -> str:
+        return (
+            f"Received unknown message class {self.name!r}. Register it under that name with Messages.add(), and its "
+            "custom field types with register_type() at import time."
+        )
+
+
 class MessageRefused(Refused):
     """A received message cannot be deserialized as the class `name`. See `problem` and `__cause__`."""
 
@@ -111,4 +125,4 @@ class MessageUnfit(WireError):
         return f"Cannot serialize message {self.name!r}: {self.problem}"
 
 
-export_errors("transport.wire", private=(BundleRefused, FrameUnfit, OperationUnknown))
+export_errors("transport.wire", private=(BundleRefused, ClassUnknown, FrameUnfit, OperationUnknown))
