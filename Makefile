@@ -59,7 +59,7 @@ help:
 	@echo "make test-core    run the tests of the actor model, lifecycle and actors.net, which need no server"
 	@echo "make test         run the tests, with real etcd, Redis, PostgreSQL and beanstalkd"
 	@echo "make test-system  run the acceptance, browser, network namespace and long real-time tests"
-	@echo "make test-sample  run the scenarios, the compatibility tests, those that the mutation table names, and a tenth of the rest"
+	@echo "make test-sample  run the scenarios, the compatibility tests, those that the mutation table names, and a twentieth of the rest"
 	@echo "make test-all     run every test, with all parameter sets and more seeds, examples and sweep points"
 	@echo "make rerun        rerun the failures of the latest run alone, and label them repeatable or intermittent"
 	@echo "make coverage     measure the branch coverage of make test, with all parameter sets"
