@@ -17,7 +17,7 @@ from importlib import import_module
 from importlib.machinery import SourceFileLoader
 from types import ModuleType
 
-RELEASE = "0.10.0"
+RELEASE = "0.11.0"
 """The version in `pyproject.toml`. An upgrade can replace this file under a running parent, which passes its own."""
 
 
