@@ -135,7 +135,7 @@ async def test_a_failed_job_that_is_retried_goes_to_the_end(table, id):
     await table.add("alone", lock_key="free")
     worker = await table.worker()
     await worker.settle(await claim(worker), "failed")
-    await table.jobs.control.retry("q", id)
+    await (table.jobs.retry("q") if id is None else table.jobs.control.retry("q", id))
     await table.jobs.control.retry("q", "alone")
     assert ids(await claim(worker)) == ["b", "alone"]
     assert await table.listed(State.BLOCKED) == ["c", "a"]
