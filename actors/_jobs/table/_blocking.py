@@ -39,6 +39,9 @@ _CUTOFF: Final[ContextVar[Callable[[], float]]] = ContextVar("tenure_blocking_cu
 class BlockingStore(Protocol):
     """The job table of one app. It connects on demand, and creates missing tables."""
 
+    uid: str
+    """Identifies the database. A listing of entities compares it with that of their tables."""
+
     @property
     def control(self) -> JobControl:
         """The calls for single jobs, with the timeouts of a running app. Pass them to `run_blocking`."""
