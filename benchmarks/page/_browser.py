@@ -11,7 +11,7 @@ import subprocess
 import tempfile
 import time
 from collections.abc import AsyncGenerator, Generator
-from contextlib import asynccontextmanager, contextmanager
+from contextlib import asynccontextmanager, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -80,6 +80,10 @@ def _address(process: subprocess.Popen[bytes], file: Path) -> str:
         time.sleep(0.01)
 
 
+class Navigated(Exception):
+    """The tab has left its page before it could answer a command."""
+
+
 class Tab:
     """A browser tab. `problems` collects exceptions, console warnings and policy violations."""
 
@@ -104,6 +108,8 @@ class Tab:
                 while number not in self._answers:
                     await self._answered.wait()
         answer = self._answers.pop(number)
+        if "navigated or closed" in answer.get("error", {}).get("message", ""):
+            raise Navigated(method)
         assert "error" not in answer, (method, answer)
         result: dict[str, Any] = answer["result"]
         return result
@@ -156,9 +162,9 @@ class Tab:
         """Poll an expression until it is truthy, and return its value."""
         with trio.move_on_after(within):
             while True:
-                found = await self.run(script)
-                if found:
-                    return found
+                with suppress(Navigated):  # A reload is under way, so the next poll reads the new page.
+                    if found := await self.run(script):
+                        return found
                 await trio.sleep(0.02)
         raise AssertionError(f"never true: {script}; problems: {self.problems}")
 
