@@ -174,9 +174,10 @@ test_explored_turns_the_wait_off = explored(schedules=2, wait_for_blocking_calls
 async def test_the_clock_waits_for_the_write_of_a_cancelled_save(actor_system, tmp_path, monkeypatch):
     def slow_sync(descriptor):
         is_writing.set()
+        is_cancelled.wait()  # A save that finishes first is confirmed, and the block does not repeat it.
         time.sleep(PAUSE)
 
-    is_writing = threading.Event()
+    is_writing, is_cancelled = threading.Event(), threading.Event()
     async with open_state_file(tmp_path / "hits", int) as file:
         monkeypatch.setattr("os.fsync", slow_sync)
         file.value = 1
@@ -184,6 +185,7 @@ async def test_the_clock_waits_for_the_write_of_a_cancelled_save(actor_system, t
             nursery.start_soon(file.save)
             await trio.to_thread.run_sync(is_writing.wait)
             nursery.cancel_scope.cancel()
+        is_cancelled.set()
         file.value = 2
     assert trio.current_time() == 0
     async with open_state_file(tmp_path / "hits", int) as file:
