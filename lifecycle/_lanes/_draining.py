@@ -36,7 +36,7 @@ class DrainingLane:
 
     def __init__(self, context: ServiceContext, lane: Lane, last_calls: int) -> None:
         if context.group.stop_requested:
-            raise LaneClosed(lane.name, "drain_lease", context.path)
+            raise LaneClosed(lane.name, "flush", context.path)
         self._group = context.group
         self._lane = lane
         self._allowance = last_calls

@@ -88,7 +88,7 @@ class Pool(Ref[M]):
 
     @cached_property
     def _mailbox(self) -> MessageQueue:  # type: ignore[override]  # pyright: ignore[reportIncompatibleVariableOverride]
-        # Lazy, because the cell stops an empty pool. A program that is older than the cell may refill one instead.
+        # Lazy, because the cell stops an empty pool. A program that never uses it as a ref may refill it instead.
         return _PoolCell(self, self._first_members).mailbox
 
     def __repr__(self) -> str:
