@@ -18,7 +18,7 @@ pytestmark = pytest.mark.system
 
 @pytest.fixture
 def deployment(url, tmp_path):
-    with Deployment(url, extract_release(RELEASES[-1], tmp_path / "release"), _process) as deployment:
+    with Deployment(url, extract_release(RELEASES[0], tmp_path / "release"), _process) as deployment:
         yield deployment
 
 
