@@ -48,7 +48,7 @@ TRANSITIONS: Final[dict[State, tuple[State, ...]]] = {
 Runner = Literal[
     "none",  # -> dormant, task. Its task has not run yet, or the cell stands for a pool or a remote actor.
     "dormant",  # -> task. Only its callers have run its handlers; see `_runner._dormant`.
-    "task",  # Final. `Cell.task` is set.
+    "task",  # Final. It has a task, which sets `Cell.task` in its first step.
 ]
 
 InstanceState = Literal[

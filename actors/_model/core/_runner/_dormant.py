@@ -81,7 +81,7 @@ class DormantActors:
         """Give a dormant actor its task, unless it may be able to terminate without one."""
         cell.mailbox.waiter = None
         if cell.ending is None:
-            start_task(cell)
+            _start_woken_task(cell)
             return
         if not self._ending:
             self._idle.unpark()
@@ -114,6 +114,17 @@ class DormantActors:
         for record in [record for group in top.walk() for record in group.scan_tasks()]:
             if isinstance(record, Cell) and record.runner == "dormant":
                 record.mailbox.wake()
+
+
+def _start_woken_task(cell: Cell) -> None:
+    """Start the task in a copy of the actor's context if that will do, because adopting the original costs a step."""
+    has_run_handler = cell.handled or cell.current or cell.deferred is not None or cell.inline_error is not None
+    # A token resets a variable only in its own context. Handlers can use each other's, and a supervised factory's.
+    if has_run_handler or cell.supervisor is not None:
+        start_task(cell)
+    else:
+        cell.runner = "task"
+        cell.vars.copy().run(start_task, cell)
 
 
 def _end_or_start(cell: Cell) -> None:

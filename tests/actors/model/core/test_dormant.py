@@ -151,6 +151,30 @@ async def test_the_task_takes_over_the_context_variables_with_their_tokens(autoj
 
 
 @STARTS
+async def test_a_task_that_a_tell_starts_has_the_variables_of_the_spawner(autojump_clock, start):
+    seen = []
+    async with open_system() as system:
+        USER.set("spawner")
+        ref = await start(system, Doer)
+        USER.set("caller")
+        ref.tell(Doer.do(lambda actor: seen.append(USER.set("ada"))))
+        await system.wait_idle()
+        assert seen[0].old_value == "spawner"
+        assert await ref.ask(Doer.do(lambda actor: (USER.get(), USER.reset(seen[0])))) == ("ada", None)
+        assert USER.get() == "caller"
+
+
+async def test_a_handler_can_use_a_token_of_a_supervised_factory(autojump_clock):
+    class Setter(Doer):
+        def __init__(self, key):
+            self.token = USER.set("ada")
+
+    async with open_system() as system:
+        ref = await supervise(system, Setter)
+        assert await ref.ask(Doer.wait(lambda actor: USER.reset(actor.token) or USER.get())) == ""
+
+
+@STARTS
 async def test_a_background_task_can_enter_a_manager_and_ends_with_its_actor(autojump_clock, start):
     log = []
 
@@ -344,8 +368,12 @@ async def press_ctrl_c_in_a_start(kind, body, position):
 @pytest.mark.parametrize("kind", ["spawn", "child", "key"])
 def test_ctrl_c_anywhere_in_a_start_ends_the_system(kind, body):
     position = 0
-    while trio.run(press_ctrl_c_in_a_start, kind, body, position, clock=MockClock(autojump_threshold=0)):
-        position += 1
+    gc.disable()  # Python ignores a `KeyboardInterrupt` in a callback of the collector.
+    try:
+        while trio.run(press_ctrl_c_in_a_start, kind, body, position, clock=MockClock(autojump_threshold=0)):
+            position += 1
+    finally:
+        gc.enable()
     assert position > 20
 
 
