@@ -362,9 +362,10 @@ class Cell(TaskRecord):
 
     def note_lower_load(self) -> None:
         """Tell the groups that have recorded `load` that it may have fallen. Hot paths check `load_indexes` first."""
-        indexes, self.load_indexes = self.load_indexes, None
-        for index in indexes or ():
-            index.invalidate(self)
+        if (indexes := self.load_indexes) is not None:
+            self.load_indexes = None
+            for index in indexes:
+                index.invalidate(self)
 
     def describe(self) -> str:
         item = self.current

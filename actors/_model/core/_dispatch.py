@@ -129,8 +129,8 @@ def unbecome(cell: Cell) -> bool:
 
 def dispatch_inline(cell: Cell) -> None:
     """Allow callers to run synchronous handlers inline while the loop is parked, if the settings permit it."""
-    target = cell.target
-    if target is not None and not cell.mailbox.closed:
-        inline = cell.body.inline and target.inline and not cell.mailbox.charged and not cell.mailbox.is_gated
+    target, box = cell.target, cell.mailbox
+    if target is not None and not box.closed:
+        inline = cell.body.inline and target.inline and not box.charged and not box.is_gated
         is_under_lock = cell.namespace.term is not None  # Only the message loop checks that the lock is still held.
-        cell.mailbox.inline = target.handlers_.sync_handlers if inline and not is_under_lock else NONE_INLINE
+        box.inline = target.handlers_.sync_handlers if inline and not is_under_lock else NONE_INLINE

@@ -41,6 +41,7 @@ import trio
 from trio.lowlevel import RunVar, checkpoint, current_task
 
 from actors._model.mailbox._envelopes import NO_ITEM
+from actors._model.mailbox._queue import NO_HANDLERS
 from actors._model.mailbox._wakeups import DelayedWakeups
 from lifecycle._util._callables import refuse_coroutine
 
@@ -155,7 +156,8 @@ async def serve(cell: Cell, is_new_task: bool = False) -> None:
     parking: object = None
     assert cell.task is not None
     cell.outer_nurseries = len(cell.task.child_nurseries)
-    dispatch_inline(cell)
+    if box.inline is NO_HANDLERS:  # Otherwise `bind` keeps it current.
+        dispatch_inline(cell)
     scope = innermost_scope(task)
     # An actor of `per_key` always starts with a message. If it then gets only inline calls, it needs no queue, which is
     # a sixth of its memory.

@@ -33,6 +33,8 @@ async def run(cell: Cell) -> None:
         # A copy would not do, because a handler may reset a variable with a token from an earlier one.
         cell.runner, task.context = "task", cell.vars
         await cancel_shielded_checkpoint()  # The next step runs in that context.
+    elif cell.runner == "task":  # It was dormant, and this is a copy of its context.
+        cell.vars = task.context
     else:
         cell.runner, cell.vars = "task", task.context
         CURRENT.set(cell)
