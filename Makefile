@@ -1,8 +1,7 @@
 # Each target sets up what it needs inside the checkout: Python packages in .venv, servers in .servers.
 
-# Candidate interpreters; the first that is new enough and has venv is used. Override with `make PYTHON=python3.12 ...`.
-# The distribution's comes first: it is built with optimizations, which pyenv omits by default, and is a quarter faster.
-PYTHON ?= /usr/bin/python3 python3 python3.14 python3.13 python3.12 python3.11
+# Candidate interpreters; the first that is new enough and has venv is used. Override with `make PYTHON=PATH ...`.
+PYTHON ?= python3 python3.15
 # Extra arguments of the program that the target runs: `make test ARGS=tests/leases`.
 ARGS ?=
 # The sample of `make test-sample`. Consecutive commits get consecutive samples.
@@ -25,7 +24,7 @@ export PATH := $(PATH):$(CURDIR)/.servers/bin
 
 VENV := .venv
 BIN := $(VENV)/bin
-IS_SUPPORTED := 'import sys; sys.exit(sys.version_info < (3, 11))'
+IS_SUPPORTED := 'import sys; sys.exit(sys.version_info < (3, 15))'
 TIMEOUT := --timeout=400
 PYTEST := $(BIN)/python -m pytest $(TIMEOUT)
 # The latest test run records its results here for `make rerun`.
@@ -164,16 +163,16 @@ clean:
 $(VENV)/.made:
 	@if $(BIN)/python -c '' 2>/dev/null; then \
 	    $(BIN)/python -c $(IS_SUPPORTED) && { $(PIP) --version || $(BIN)/python -m ensurepip; } >/dev/null && touch $@ && exit; \
-	    echo "Tenure needs Python 3.11 or newer, with pip, in $(VENV). Move that environment away, and make creates a new one." >&2; exit 1; \
+	    echo "Tenure needs Python 3.15 or newer, with pip, in $(VENV). Move that environment away, and make creates a new one." >&2; exit 1; \
 	fi; \
-	missing="python3 (3.11 or newer)"; \
+	missing="Python 3.15 or newer"; \
 	for python in $(PYTHON); do \
 	    $$python -c $(IS_SUPPORTED) 2>/dev/null || continue; \
-	    missing="python3-venv (for $$python)"; \
+	    missing="the modules venv and ensurepip (for $$python)"; \
 	    $$python -c 'import ensurepip, venv' 2>/dev/null || continue; \
 	    $$python -m venv --clear $(VENV) && touch $@; exit; \
 	done; \
-	echo "Tenure needs $$missing. On Debian: apt install python3 python3-venv make" >&2; exit 1
+	echo "Tenure needs $$missing. Install what is missing, or name another interpreter with make PYTHON=PATH." >&2; exit 1
 
 $(VENV)/.core: $(VENV)/.made pyproject.toml
 	@echo "Installing Tenure into $(VENV)"

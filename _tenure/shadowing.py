@@ -19,7 +19,7 @@ class PackageShadowed(ImportError):
 
 
 @contextmanager
-def explain_shadowing() -> Generator[None, None, None]:
+def explain_shadowing() -> Generator[None]:
     """Replace a failure to import from a Tenure package with `PackageShadowed`, if one is shadowed."""
     try:
         yield

@@ -44,6 +44,6 @@ def _missing_file(url: str) -> str | None:
             return None
         with closing(GuardedConnection(path, f"sqlite:{path}")) as file:
             is_empty = not file.sql.execute("SELECT 1 FROM sqlite_master LIMIT 1").fetchall()
-    except (LeasesError, sqlite3.Error, OSError):
+    except LeasesError, sqlite3.Error, OSError:
         return None
     return f"there is no store in {path}: the database is empty; check the path" if is_empty else None

@@ -96,7 +96,7 @@ async def supervise_context(context: StoreContext, system: System) -> Supervisio
 
 
 @asynccontextmanager
-async def running_context(store: CoordinationStore, system: System, cluster: str) -> AsyncGenerator[StoreContext, None]:
+async def running_context(store: CoordinationStore, system: System, cluster: str) -> AsyncGenerator[StoreContext]:
     """Run a new context during a block. In a shutdown, it outlasts the other actors, which may still take leases."""
     context, core, is_open = new_context(store, system, cluster, process_name()), core_of(system), True
 

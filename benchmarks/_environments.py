@@ -9,7 +9,7 @@ import os
 import shutil
 import subprocess
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from pathlib import Path
 from types import MappingProxyType
 from typing import Final
@@ -21,7 +21,6 @@ from benchmarks._common._processes import ROOT
 
 CACHE = ROOT / ".bench"
 SCRIPTS = Path(__file__).with_name("_peers")
-Version = tuple[int, int]
 
 #: Default operation counts, chosen to take about as long as Tenure's cases.
 _DEFAULT_COUNTS: Final[Mapping[str, int]] = {"tell": 60_000, "ask": 10_000, "spawn_stop": 3_000}
@@ -29,7 +28,7 @@ _DEFAULT_COUNTS: Final[Mapping[str, int]] = {"tell": 60_000, "ask": 10_000, "spa
 
 @attrs.frozen
 class Peer:
-    """A library to compare with: its requirements, minimum Python version and benchmark script.
+    """A library to compare with: its requirements and its benchmark script.
 
     `by` selects the clock for its headline ratios. CPU time is steadier, but wall time is fairer to libraries that use
     several threads or processes. A `costly` peer is skipped by `--quick`.
@@ -38,7 +37,6 @@ class Peer:
     name: str
     script: str
     requirement: str
-    oldest: Version = (3, 11)
     by: TimeSource = "cpu"
     costly: bool = False
     environment: str = ""
@@ -81,7 +79,7 @@ PEERS: Final = (
     Peer("xoscar", "xoscar_peer.py", "xoscar>=0.12.2,<0.13", n={"tell": 5_000, "ask": 3_000, "spawn_stop": 1_000}),
     Peer("mode", "mode_peer.py", "mode-streaming>=0.7.1,<0.8", n={**_DEFAULT_COUNTS, "tell": 200_000, "ask": 20_000}),
     Peer("triotp", "triotp_peer.py", "triotp>=0.2.1,<0.4", n={**_DEFAULT_COUNTS, "tell": 10_000, "ask": 4_000}),
-    Peer("casty", "casty_peer.py", "casty>=0.30.2,<0.31", oldest=(3, 12)),
+    Peer("casty", "casty_peer.py", "casty>=0.30.2,<0.31"),
 )
 
 
@@ -93,49 +91,13 @@ def ensure_environment(peer: Peer, *, within: float = 300.0) -> None:
     (CACHE / ".gitignore").write_text("*\n")
     shutil.rmtree(peer.folder, ignore_errors=True)
     try:
-        _run([interpreter(peer.oldest), "-m", "venv", str(peer.folder)], within)
+        _run([sys.executable, "-m", "venv", str(peer.folder)], within)
         pip = [str(peer.python), "-m", "pip", "--quiet", "--disable-pip-version-check", "--no-input"]
         _run([*pip, "install", *peer.requirement.split()], within)
     except CaseFailed:
         shutil.rmtree(peer.folder, ignore_errors=True)
         raise
     (peer.folder / "requirement.txt").write_text(peer.requirement)
-
-
-def interpreter(oldest: Version) -> str:
-    """Find a Python of at least version `oldest`, preferring the current one."""
-    if sys.version_info[:2] >= oldest:
-        return sys.executable
-    for candidate in _candidates(oldest):
-        if _works(candidate):
-            return candidate
-    wanted = ".".join(map(str, oldest))
-    raise CaseFailed(f"needs Python {wanted} or newer, and neither the PATH nor pyenv has one")
-
-
-def _candidates(oldest: Version) -> Iterator[str]:
-    names = [f"python3.{minor}" for minor in range(oldest[1], oldest[1] + 5)]
-    for name in names:
-        found = shutil.which(name)
-        if found is not None:
-            yield found
-    pyenv = shutil.which("pyenv")  # the shims of inactive versions are on PATH but fail
-    if pyenv is not None:
-        root = Path(_output([pyenv, "root"]) or "/nonexistent")
-        for name in names:
-            yield from map(str, sorted(root.glob(f"versions/*/bin/{name}"), reverse=True))
-
-
-def _works(python: str) -> bool:
-    return _output([python, "-c", "import ensurepip, venv; print('yes')"]) == "yes"
-
-
-def _output(command: list[str]) -> str:
-    try:
-        done = subprocess.run(command, capture_output=True, text=True, timeout=20, check=False)
-    except (OSError, subprocess.TimeoutExpired):
-        return ""
-    return done.stdout.strip() if done.returncode == 0 else ""
 
 
 def _run(command: list[str], within: float) -> None:

@@ -53,7 +53,7 @@ def free_ports(count: int) -> list[int]:
 
 
 @asynccontextmanager
-async def etcd_server() -> AsyncGenerator[Etcd, None]:
+async def etcd_server() -> AsyncGenerator[Etcd]:
     """Run etcd for the duration of the block, then delete its data. Raises `NoEtcd` if it cannot start."""
     program = etcd_program()
     client, peer = free_ports(2)
@@ -98,6 +98,6 @@ async def _is_healthy(port: int) -> bool:
         async with await trio.open_tcp_stream("127.0.0.1", port) as stream:
             await stream.send_all(b"GET /health HTTP/1.0\r\n\r\n")
             response = b"".join([bytes(data) async for data in stream])
-    except (OSError, trio.BrokenResourceError):
+    except OSError, trio.BrokenResourceError:
         return False
     return b'"health":"true"' in response

@@ -42,7 +42,7 @@ class Redis:
 
 
 @asynccontextmanager
-async def redis_server(*flags: str) -> AsyncGenerator[Redis, None]:
+async def redis_server(*flags: str) -> AsyncGenerator[Redis]:
     """Run Redis with extra `flags` for the duration of the block. Raises `NoRedis` if it cannot start."""
     program = redis_program()
     (port,) = free_ports(1)

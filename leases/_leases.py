@@ -108,7 +108,7 @@ async def open_leases(
     limits: StoreLimits | None = None,
     keepalive: KeepaliveSettings | None = None,
     name: str = "leases",
-) -> AsyncGenerator[Leases, None]:
+) -> AsyncGenerator[Leases]:
     """Open a store (see `open_store`) and run a lease manager and a watch hub until the block exits.
 
     `keepalive` and `name` configure the manager. Exceptions from the body propagate unchanged. On exit, remaining

@@ -23,7 +23,7 @@ jobs:
     timeout-minutes: 180
     container:
       # The scripts install Debian 12's packages as root. This image already has git, which the checkout needs to fetch
-      # the history, and a compiler for the dependencies that have no wheel for the newest Python.
+      # the history, and a compiler for the dependencies that have no wheel for this Python.
       image: buildpack-deps:bookworm
       # --privileged: system tests create network namespaces and mount file systems.
       # --init: an orphaned process must be reaped, or a test that waits for its end would still find it.
@@ -42,6 +42,10 @@ jobs:
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
+      - name: Install Python, because Debian 12's is too old
+        run: |
+          micromamba create -q -y -p /opt/python -c conda-forge "python=$(cat .python-version)"
+          echo /opt/python/bin >>"$GITHUB_PATH"
       - name: Short run
         if: github.ref_type != 'tag' && github.event_name != 'workflow_dispatch'
         run: .ci/run

@@ -101,7 +101,7 @@ def job_info(job: JobDefinition, details: JobDetails) -> JobInfo:
     for name, data in stored_arguments(row).items():
         try:
             arguments[name] = job.arguments.decode_one(name, data)
-        except (KeyError, ValueError):  # It is from another version of the function.
+        except KeyError, ValueError:  # It is from another version of the function.
             arguments[name] = shown_argument(name, data, row.secret, job.arguments)
     info = object.__new__(JobInfo)
     vars(info).update(  # The initializer of a frozen dataclass takes three times as long.
@@ -147,7 +147,7 @@ def stored_arguments(job: StoredJob) -> dict[str, bytes]:
     """Return a row's serialized arguments, or none if they are gone or were not written by `enqueue`."""
     try:
         return _decode_arguments(job.arguments)
-    except (msgspec.MsgspecError, UnicodeError):
+    except msgspec.MsgspecError, UnicodeError:
         return {}
 
 
@@ -164,5 +164,5 @@ def utc_time(seconds: float) -> datetime:
     """Convert seconds since the epoch."""
     try:
         return datetime.fromtimestamp(seconds, UTC)
-    except (ValueError, OverflowError, OSError):  # Only another program can have stored such a time.
+    except ValueError, OverflowError, OSError:  # Only another program can have stored such a time.
         return datetime.fromtimestamp(0, UTC)

@@ -33,7 +33,7 @@ class AppStore(NamedTuple):
 
 
 @asynccontextmanager
-async def open_app_store(url: str, app: str, system: System | None = None) -> AsyncGenerator[AppStore, None]:
+async def open_app_store(url: str, app: str, system: System | None = None) -> AsyncGenerator[AppStore]:
     """Open a store during a block, with its actors in `system` or in a private one. Raises store errors."""
     async with AsyncExitStack() as stack:
         after_block = stack.enter_context(ExitStack())  # It exits last, so it also covers the closing of the store.

@@ -39,7 +39,7 @@ class Pause:
         self._waiting = trio.lowlevel.ParkingLot()
 
     @contextmanager
-    def shown(self) -> Generator[None, None, None]:
+    def shown(self) -> Generator[None]:
         """List the worker for the metrics and the actor tree during the block."""
         workers, cell = self._run.context.cell_.system.is_worker_paused_, self._run.context.cell_
         workers[cell] = False
@@ -49,7 +49,7 @@ class Pause:
             del workers[cell]
 
     @asynccontextmanager
-    async def turn(self) -> AsyncGenerator[None, None]:
+    async def turn(self) -> AsyncGenerator[None]:
         """Wait until the caller may take a job in the block, or the worker stops. A pause admits one task at a time."""
         outage = self.outage
         with self._run.until_stopping():

@@ -25,7 +25,7 @@ T = TypeVar("T")
 
 
 @asynccontextmanager
-async def hold_on_asyncio(create: Callable[[], AbstractAsyncContextManager[T]]) -> AsyncGenerator[T, None]:
+async def hold_on_asyncio(create: Callable[[], AbstractAsyncContextManager[T]]) -> AsyncGenerator[T]:
     """Hold the manager that `create` returns around a Trio block."""
     await trio.lowlevel.checkpoint_if_cancelled()
     holder = _AsyncioHolder(create)

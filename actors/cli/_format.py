@@ -61,5 +61,5 @@ def timestamp(seconds: float | None, zone: tzinfo = UTC) -> str:
         return "-"
     try:
         return datetime.fromtimestamp(seconds, zone).isoformat(timespec="seconds")
-    except (OverflowError, OSError, ValueError):
+    except OverflowError, OSError, ValueError:
         return str(seconds)

@@ -125,7 +125,7 @@ class Pipeline:
 
 
 @contextmanager
-def until_stopped(system: System) -> Generator[None, None, None]:
+def until_stopped(system: System) -> Generator[None]:
     """Suppress the errors that actor calls raise because the system is shutting down."""
     try:
         yield

@@ -38,7 +38,7 @@ class Reader(Actor[Read]):
     async def read(self, msg: Read) -> None:
         try:
             await self._tally.send(await self._outcome(msg.path))
-        except (ActorStopped, NoMembers):
+        except ActorStopped, NoMembers:
             self.context.stop()
 
     async def _outcome(self, path: str) -> Counted | Failed:

@@ -1,14 +1,11 @@
-"""The names of `django.tasks`, or of its backport if that is in `INSTALLED_APPS` or Django is older than 6.0."""
+"""The names of `django.tasks`, or of its backport if that is in `INSTALLED_APPS`."""
 
 from __future__ import annotations
 
 from importlib import import_module
-from importlib.util import find_spec
 from typing import TYPE_CHECKING
 
-import django
 from django import conf
-from django.core.exceptions import ImproperlyConfigured
 
 if TYPE_CHECKING:
     from django_tasks import base as base, exceptions as exceptions, signals as signals
@@ -19,12 +16,8 @@ if TYPE_CHECKING:
     InvalidTask = InvalidTaskError
 else:
     _installed = [each.partition(".")[0] for each in conf.settings.INSTALLED_APPS] if conf.settings.configured else []
-    _is_backport = django.VERSION < (6,) or "django_tasks" in _installed
+    _is_backport = "django_tasks" in _installed
     _package = "django_tasks" if _is_backport else "django.tasks"
-    if find_spec(_package) is None:
-        raise ImproperlyConfigured(
-            "actors.django.TaskBackend needs Django 6, or its backport: pip install django-tasks"
-        )
     base, exceptions, signals = (import_module(f"{_package}.{name}") for name in ("base", "exceptions", "signals"))
     BaseTaskBackend = import_module(f"{_package}.backends.base").BaseTaskBackend
     InvalidTask = getattr(exceptions, "InvalidTask", None) or exceptions.InvalidTaskError

@@ -42,7 +42,7 @@ class TaskBackend(BaseTaskBackend):
     one `App`, so a reusable Django application should declare tasks instead of jobs. To run a second app, add an entry
     for it to `TASKS`, and start another worker with `--backend ALIAS`.
 
-    The backport is used if Django is older than 6.0, or if `django_tasks` is in `INSTALLED_APPS`.
+    The backport is used if `django_tasks` is in `INSTALLED_APPS`.
 
     A store URL that leads to the `default` database joins its transactions, as an app without a URL does. A task that
     has joined one cannot be looked up until the commit.

@@ -19,7 +19,7 @@ def stored_value(value: object) -> Any:
     """Return JSON data in a form that a job can store."""
     try:
         msgpack.encode(value)
-    except (OverflowError, UnicodeEncodeError):
+    except OverflowError, UnicodeEncodeError:
         return json.dumps(value, separators=(",", ":")).encode()
     return value
 

@@ -63,7 +63,7 @@ async def open_entities(
     cluster: Cluster | None = None,
     channels: Mapping[str, Producer] | None = None,
     settings: EntitySettings | None = None,
-) -> AsyncGenerator[Entities, None]:
+) -> AsyncGenerator[Entities]:
     """Serve the entity `types` in `system` for the duration of an `async with` block.
 
     A process gets its share of the partitions after it has run for 10 seconds, from the owners that it can reach. The
@@ -116,7 +116,7 @@ async def host_entities(
     channels: Mapping[str, Producer],
     settings: EntitySettings | None,
     app: AppServices | None,
-) -> AsyncGenerator[Entities, None]:
+) -> AsyncGenerator[Entities]:
     """Do what `open_entities` does, possibly for an `App`."""
     settings = settings or EntitySettings()
     registered = [EntityType(factory) for factory in types]

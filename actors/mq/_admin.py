@@ -238,7 +238,7 @@ async def _subs(member: ChannelMembership) -> dict[str, KeyValue]:
 
 
 @asynccontextmanager
-async def _joined(context: ClientContext, target: str | int, role: RoleName) -> AsyncGenerator[ChannelMembership, None]:
+async def _joined(context: ClientContext, target: str | int, role: RoleName) -> AsyncGenerator[ChannelMembership]:
     member = await join_channel(context, await _id_of(context, target), role, ChannelSettings())
     try:
         with member.handles["member"].holding():  # limits retries to one TTL without the store

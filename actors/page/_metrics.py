@@ -67,7 +67,7 @@ class _Components:
         self._diagnostics: DiagnosticsSnapshot | None = None
 
     @contextmanager
-    def observe(self, kind: ComponentKind, component: Any) -> Generator[None, None, None]:
+    def observe(self, kind: ComponentKind, component: Any) -> Generator[None]:
         """Collect a component's metrics for a `with` block."""
         with ExitStack() as stack:
             match kind:

@@ -108,7 +108,7 @@ class TreeSampler:
         """The time and the total message count from which the next rate is measured."""
 
     @contextmanager
-    def viewing(self) -> Generator[None, None, None]:
+    def viewing(self) -> Generator[None]:
         """Sample at the full rate for the duration of the block."""
         self.viewers += 1
         self._woken.set()
@@ -196,6 +196,6 @@ def resident_memory() -> int:
     try:
         with open("/proc/self/statm", "rb") as file:
             return int(file.read().split()[1]) * resource.getpagesize()
-    except (OSError, ValueError, IndexError):
+    except OSError, ValueError, IndexError:
         peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
         return peak if sys.platform == "darwin" else peak * 1024

@@ -68,7 +68,7 @@ def table(
     total = len(rows) + omitted
     note = f"{f'the first {MAX_ROWS} of ' if total > MAX_ROWS else ''}{counted(total, noun)}{remark}"
     heads = tuple(Column(public(name), public(kind)) for name, kind in columns)
-    shown = [tuple(map(_cell, heads, row)) for row in rows[:MAX_ROWS]]
+    shown = [tuple(map(_cell, heads, row, strict=False)) for row in rows[:MAX_ROWS]]
     return Table(public(title), public(note), heads, shown)
 
 

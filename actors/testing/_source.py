@@ -55,7 +55,7 @@ def enclosing_statements(frame: FrameType, line: int) -> list[Enclosing]:
 def _parse(source: str) -> ast.AST | None:
     try:
         return ast.parse(source)
-    except (SyntaxError, ValueError):  # The file has changed since it was imported.
+    except SyntaxError, ValueError:  # The file has changed since it was imported.
         return None
 
 

@@ -19,7 +19,7 @@ TIMEOUT = 30.0
 
 
 @contextlib.contextmanager
-def cases() -> Generator[list[Case], None, None]:
+def cases() -> Generator[list[Case]]:
     """Run the server for the duration of the block. The cases are skipped if it cannot start."""
     with socket.create_server(("127.0.0.1", 0)) as listener:
         listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)

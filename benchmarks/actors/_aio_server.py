@@ -31,7 +31,7 @@ refs: list[Ref[Next]] = []
 
 
 @asynccontextmanager
-async def setup(system: System) -> AsyncGenerator[None, None]:
+async def setup(system: System) -> AsyncGenerator[None]:
     refs.append(await system.spawn(Counter))
     refs.append(await system.spawn(Counter, inline=False))
     yield

@@ -17,7 +17,7 @@ SOURCE = Path(__file__).with_name("beam.erl")
 
 
 @contextlib.contextmanager
-def running() -> Generator[Worker, None, None]:
+def running() -> Generator[Worker]:
     """Compile `beam.erl` and yield its VM. Raises `CaseFailed` if Erlang is not installed.
 
     The VM opens no ports. It starts with the first case and stops when the block exits.
@@ -47,7 +47,7 @@ def running() -> Generator[Worker, None, None]:
 
 
 @contextlib.contextmanager
-def cases() -> Generator[list[Case], None, None]:
+def cases() -> Generator[list[Case]]:
     """Yield the cases of `benchmarks.actors`. Raises like `running`."""
     with running() as node:
 

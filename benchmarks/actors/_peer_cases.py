@@ -55,7 +55,7 @@ class PeerBenchmark:
 @contextlib.contextmanager
 def benches(
     wanted: Collection[str], *, quick: bool, left_out: dict[str, str], progress: Callable[[str], None]
-) -> Generator[list[PeerBenchmark], None, None]:
+) -> Generator[list[PeerBenchmark]]:
     """Yield the selected peers, creating missing environments unless `quick` is set.
 
     Reasons for skipping a peer go into `left_out`. Workers start on first use and stop when the block exits.

@@ -167,7 +167,7 @@ def _progress(part: str) -> Callable[[str], None]:
 
 
 @contextmanager
-def _isolated() -> Generator[None, None, None]:
+def _isolated() -> Generator[None]:
     """Exclude existing objects from garbage collection, and silence warnings about killed consumers."""
     log = logging.getLogger("tenure")
     level = log.level

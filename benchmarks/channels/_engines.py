@@ -44,7 +44,7 @@ class Channel:
         self._job = job
 
     @asynccontextmanager
-    async def producer(self) -> AsyncGenerator[Put, None]:
+    async def producer(self) -> AsyncGenerator[Put]:
         job = self._job
         async with self._client.producer(job.channel, ttl=job.ttl, capacity=job.capacity) as producer:
 
@@ -59,7 +59,7 @@ class Channel:
             yield put
 
     @asynccontextmanager
-    async def consumer(self) -> AsyncGenerator[Take, None]:
+    async def consumer(self) -> AsyncGenerator[Take]:
         job = self._job
         most = job.fetch_size
         async with self._client.consumer(
@@ -84,7 +84,7 @@ def as_array(body: bytes) -> memoryview:
 
 
 @asynccontextmanager
-async def _channels(job: Job) -> AsyncGenerator[Engine, None]:
+async def _channels(job: Job) -> AsyncGenerator[Engine]:
     control, payload = job.urls
     async with open_channels(control, payload=payload, limits=LIMITS) as client:
         yield Channel(client, job)
@@ -99,7 +99,7 @@ class RedisStream:
         self._members = 0
 
     @asynccontextmanager
-    async def producer(self) -> AsyncGenerator[Put, None]:
+    async def producer(self) -> AsyncGenerator[Put]:
         name = self._job.channel
 
         async def put(bodies: list[bytes]) -> None:
@@ -113,7 +113,7 @@ class RedisStream:
         yield put
 
     @asynccontextmanager
-    async def consumer(self) -> AsyncGenerator[Take, None]:
+    async def consumer(self) -> AsyncGenerator[Take]:
         name, self._members = self._job.channel, self._members + 1
         member, most = str(self._members), self._job.fetch_size
 
@@ -128,7 +128,7 @@ class RedisStream:
 
 
 @asynccontextmanager
-async def _streams(job: Job) -> AsyncGenerator[Engine, None]:
+async def _streams(job: Job) -> AsyncGenerator[Engine]:
     import coredis  # it takes half a second, which others need not wait for
 
     host, _, port = job.urls[0].partition("://")[2].partition(":")

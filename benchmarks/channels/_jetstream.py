@@ -35,7 +35,7 @@ class JetStream:
 
 
 @contextmanager
-def jetstream(*, quick: bool) -> Generator[JetStream, None, None]:
+def jetstream(*, quick: bool) -> Generator[JetStream]:
     """Run a server that fsyncs every write. With `quick`, raises `CaseFailed` if the environment is missing."""
     if quick and not PEER.ready():
         raise CaseFailed("no environment yet; a run without --quick creates it")

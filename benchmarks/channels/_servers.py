@@ -44,14 +44,14 @@ class Servers:
 
 
 @contextmanager
-def servers() -> Generator[Servers, None, None]:
+def servers() -> Generator[Servers]:
     """Run the servers for the duration of the block. Raises `CaseFailed` if they cannot start."""
     with running("etcd", "redis", "durable") as found:
         yield Servers(**found)
 
 
 @contextmanager
-def running(*names: str) -> Generator[dict[str, Server], None, None]:
+def running(*names: str) -> Generator[dict[str, Server]]:
     """Like `servers`, but run only those with these names."""
     with child("channels._servers") as worker:
         answer = worker.ask(" ".join(names), within=2 * STARTUP_TIMEOUT)

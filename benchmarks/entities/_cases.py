@@ -19,7 +19,7 @@ from benchmarks._environments import SCRIPTS, Peer, ensure_environment
 from benchmarks._peers._counter import WORKFLOWS, WORKLOADS, Workload
 from tests._postgres import PostgresServer
 
-CASTY: Final = Peer("casty", "casty_entities.py", "casty>=0.30.2,<0.31 uvloop", (3, 12), environment="casty_uvloop")
+CASTY: Final = Peer("casty", "casty_entities.py", "casty>=0.30.2,<0.31 uvloop", environment="casty_uvloop")
 TENURE: Final = (sys.executable, str(SCRIPTS / "tenure_entities.py"))
 TENURE_WORKFLOWS: Final = (sys.executable, str(SCRIPTS / "tenure_workflows.py"))
 

@@ -58,7 +58,7 @@ class Clock(Entity[Command | JobEnded, float]):
 
 
 @asynccontextmanager
-async def subscribers(count: int, messages: int) -> AsyncGenerator[Awaitable[list[list[float]]], None]:
+async def subscribers(count: int, messages: int) -> AsyncGenerator[Awaitable[list[list[float]]]]:
     """Yield what returns the delays of each subscriber's messages."""
 
     async def read(updates: AsyncIterator[float]) -> list[float]:

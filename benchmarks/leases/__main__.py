@@ -143,7 +143,7 @@ def _run_remaining(
 
 
 @contextmanager
-def _isolated() -> Generator[None, None, None]:
+def _isolated() -> Generator[None]:
     """Exclude existing objects from garbage collection, and silence warnings about deliberately lost leases."""
     log = logging.getLogger("tenure.leases")
     level = log.level

@@ -63,7 +63,7 @@ def embedded() -> Case:
 
 
 @contextmanager
-def on_etcd(server: EtcdProcess) -> Generator[list[Case], None, None]:
+def on_etcd(server: EtcdProcess) -> Generator[list[Case]]:
     """Yield the etcd cases for Tenure and etcd3-py."""
     first, count = lease_ids()[0], len(lease_ids())
     opened = partial(EtcdStore, server.url)

@@ -57,7 +57,7 @@ def child(module: str, **variables: str) -> Worker:
 
 
 @contextmanager
-def etcd() -> Generator[EtcdProcess, None, None]:
+def etcd() -> Generator[EtcdProcess]:
     """Run etcd with the leases granted for the duration of the block. Raises `CaseFailed` if it cannot start."""
     with child("leases._server") as worker:
         answer = worker.ask("start", within=60)

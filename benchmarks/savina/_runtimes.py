@@ -47,7 +47,7 @@ class _Plain:
     async def send(self, msg: object) -> None:
         try:
             self.put((msg, None))
-        except (trio.WouldBlock, asyncio.QueueFull):
+        except trio.WouldBlock, asyncio.QueueFull:
             await self.put_later((msg, None))
 
     async def serve(self, actor: object, handlers: Handlers, receive: Callable[[], Awaitable[Any]]) -> None:

@@ -21,7 +21,7 @@ PUT: Final = b"put 0 0 600 %d\r\n" % SIZE + b"x" * SIZE + b"\r\n"
 
 _READ_SIZE = 1 << 16
 
-Steps = Generator[tuple[bytes, int], bytes, None]
+Steps = Generator[tuple[bytes, int], bytes]
 """A generator that yields (request, expected reply lines) and receives the reply."""
 
 

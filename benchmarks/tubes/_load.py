@@ -31,7 +31,7 @@ Answer = dict[str, float]
 
 
 @contextmanager
-def watch(server: ServerProcess, answer: Answer) -> Generator[None, None, None]:
+def watch(server: ServerProcess, answer: Answer) -> Generator[None]:
     """Record the block's wall time, server CPU time and client CPU time (`load`) in seconds."""
     wall, cpu, load = time.perf_counter(), server.cpu(), time.process_time()
     yield

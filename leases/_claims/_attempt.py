@@ -148,7 +148,7 @@ class Attempt:
                 first = await self._write()
             except OutcomeUnknown:
                 pass
-            except (StoreUnavailable, StoreBusy):
+            except StoreUnavailable, StoreBusy:
                 if not self._unconfirmed_creates:
                     raise
             except LeaseNotFound as exc:
@@ -285,7 +285,7 @@ class Attempt:
     async def _confirmed(self) -> bool:
         try:
             return await self.confirm() is None
-        except (StoreUnavailable, StoreBusy, OutcomeUnknown):
+        except StoreUnavailable, StoreBusy, OutcomeUnknown:
             return False
 
     async def confirm(self) -> Contender | None:

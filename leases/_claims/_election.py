@@ -122,7 +122,7 @@ class Election:
         return None if holder is None else Leader(holder.value, holder.token)
 
     @asynccontextmanager
-    async def observe(self) -> AsyncGenerator[Leaders, None]:
+    async def observe(self) -> AsyncGenerator[Leaders]:
         """Yield a `Leaders` iterator after an initial read of the store. See `WatchHub.view` for errors."""
         prefix = prefix_of(self.name)
         async with self._hub.view(prefix) as view:

@@ -268,7 +268,7 @@ class LeaseManager:
             except LeaseExists:
                 if attempt == MAX_ID_ATTEMPTS:
                     raise
-            except (OutcomeUnknown, StoreFull, trio.Cancelled):
+            except OutcomeUnknown, StoreFull, trio.Cancelled:
                 self.leftovers.revoke(store, lease_id)
                 raise
         raise AssertionError("unreachable: the last attempt returns or raises")
@@ -298,7 +298,7 @@ class LeaseProber:
         return min(ttl / 2, PROBE_TIMEOUT)
 
     @asynccontextmanager
-    async def exclusive(self, uid: str, lease_id: int) -> AsyncGenerator[None, None]:
+    async def exclusive(self, uid: str, lease_id: int) -> AsyncGenerator[None]:
         """Wait until no other task is probing the lease.
 
         All waiters wake together, since after a successful probe none of them needs another. A lock would admit one

@@ -25,7 +25,7 @@ def _offset() -> float:
     for running, stopping in _CLOCKS:
         try:
             return _difference(getattr(time, running), getattr(time, stopping))
-        except (AttributeError, OSError):
+        except AttributeError, OSError:
             continue
     return 0.0
 

@@ -213,7 +213,7 @@ class Members(Mapping[str, Member]):
 
 
 @asynccontextmanager
-async def members(hub: WatchHub, cluster: str = "default") -> AsyncGenerator[Members, None]:
+async def members(hub: WatchHub, cluster: str = "default") -> AsyncGenerator[Members]:
     """Yield a live view of a cluster's members. The caller need not be a member.
 
     Entering waits for the initial list; see `WatchHub.view` for errors. Views of one cluster share a watch. Raises

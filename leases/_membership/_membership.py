@@ -282,7 +282,7 @@ async def join(
     *,
     ttl: int | timedelta | None = None,
     lease: LeaseHandle | None = None,
-) -> AsyncGenerator[Membership, None]:
+) -> AsyncGenerator[Membership]:
     """Join `cluster` for the duration of an `async with` block, and yield the `Membership`.
 
     The record uses a new lease of `ttl` seconds (default 15), or `lease`, which the caller still owns. The TTL is how

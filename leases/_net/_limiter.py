@@ -27,7 +27,7 @@ class CallLimiter:
         self._last_reply = -inf
 
     @asynccontextmanager
-    async def slot(self, operation: str, timeout: float) -> AsyncGenerator[float, None]:  # noqa: ASYNC109
+    async def slot(self, operation: str, timeout: float) -> AsyncGenerator[float]:  # noqa: ASYNC109
         """Wait for a slot and yield the call's deadline, which the caller must enforce.
 
         Raises `StoreUnavailable` if the server did not reply to any call for `timeout` seconds of the wait.
@@ -46,7 +46,7 @@ class CallLimiter:
             if deadline <= now:
                 raise StoreUnavailable(self._store, operation, f"no reply to earlier calls within {timeout:g} s")
             yield deadline
-        except (StoreUnavailable, OutcomeUnknown):
+        except StoreUnavailable, OutcomeUnknown:
             raise
         except StoreError:
             self._last_reply = trio.current_time()

@@ -19,7 +19,7 @@ def check_name(name: str, limits: StoreLimits) -> None:
     try:
         if 0 < len(name) <= limits.max_key and name.isascii():
             return
-    except (AttributeError, TypeError):
+    except AttributeError, TypeError:
         pass  # Not a string; check_key reports it.
     check_key(name, limits)
 

@@ -113,7 +113,7 @@ class Gateway:
     @asynccontextmanager
     async def stream(
         self, endpoint: Endpoint, path: str, body: bytes, *, token: str | None, deadline: float
-    ) -> AsyncGenerator[PooledConnection, None]:
+    ) -> AsyncGenerator[PooledConnection]:
         with trio.CancelScope(deadline=deadline) as waiting:
             await self._streams.acquire()
         if waiting.cancelled_caught:

@@ -73,6 +73,6 @@ def _split_line(line: bytes, *, whole: bool = True) -> list[bytes]:
             _, end = _DECODER.raw_decode(text)
             found.append(text[:end].encode())
             text = text[end:].lstrip()
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise InvalidJsonStream("the response is not a JSON object") from None
     return found

@@ -155,7 +155,7 @@ class _RenewalAttempt:
                     if lease not in asked or lease in kept:
                         raise InvalidJsonStream("the response names an unexpected lease")
                     kept[lease] = message.result
-        except (msgspec.MsgspecError, InvalidJsonStream):
+        except msgspec.MsgspecError, InvalidJsonStream:
             # The connection may be out of sync, so discard it along with this response.
             await self.calls.reset(self.endpoint)
             self._fail("the keepalive response does not match the request")

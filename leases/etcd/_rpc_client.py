@@ -164,7 +164,7 @@ class RpcClient:
     @asynccontextmanager
     async def stream(
         self, endpoint: Endpoint, path: str, body: bytes, *, operation: str
-    ) -> AsyncGenerator[PooledConnection, None]:
+    ) -> AsyncGenerator[PooledConnection]:
         """Open a streaming response within the `attempt` timeout.
 
         Opening raises store errors, and reading raises `SentUnanswered`.

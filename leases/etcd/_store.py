@@ -151,7 +151,7 @@ class EtcdStore(StoreBase):
                 at = revision or found.header.revision
                 try:
                     count = (await self._range(whole, operation, at, deadline)).count
-                except (Compacted, RevisionNotReached):
+                except Compacted, RevisionNotReached:
                     if revision:
                         raise
                 else:
@@ -181,7 +181,7 @@ class EtcdStore(StoreBase):
         done = self._decode(answer, TxnResponse, operation)
         actions = then if done.succeeded else otherwise
         responses = done.responses or [ResponseOp()] * len(actions)
-        answers = tuple(map(self._namespace.answer, actions, responses))
+        answers = tuple(map(self._namespace.answer, actions, responses, strict=False))
         return TransactionResult(done.succeeded, done.header.revision, answers)
 
     async def _read(self, operation: str, action: Get | List) -> TransactionResult:
@@ -267,7 +267,7 @@ class EtcdStore(StoreBase):
     # Watches
 
     @asynccontextmanager
-    async def watch(self, prefix: str, *, after: int) -> AsyncGenerator[EtcdWatch, None]:
+    async def watch(self, prefix: str, *, after: int) -> AsyncGenerator[EtcdWatch]:
         """Open a stream of changes after revision `after`; see `CoordinationStore.watch`.
 
         If the cluster ID has changed since this store last watched `prefix`, the next watch of it, and only that one,

@@ -38,7 +38,7 @@ async def open_payloads(
     *,
     limits: StoreLimits | None = None,
     min_ttl: int | timedelta | None = None,
-) -> AsyncGenerator[PayloadStore, None]:
+) -> AsyncGenerator[PayloadStore]:
     """Open a payload store for an `async with` block. Closing it changes no stored data.
 
     Args:
@@ -101,13 +101,13 @@ def _with_min_ttl(limits: StoreLimits, min_ttl: int | None) -> StoreLimits:
 
 
 @asynccontextmanager
-async def _as_keys(opener: AbstractAsyncContextManager[CoordinationStore]) -> AsyncGenerator[PayloadStore, None]:
+async def _as_keys(opener: AbstractAsyncContextManager[CoordinationStore]) -> AsyncGenerator[PayloadStore]:
     async with opener as store:
         yield CoordinatedPayloads(store)
 
 
 @asynccontextmanager
-async def _builtin(url: str, limits: StoreLimits | None, min_ttl: int | None) -> AsyncGenerator[PayloadStore, None]:
+async def _builtin(url: str, limits: StoreLimits | None, min_ttl: int | None) -> AsyncGenerator[PayloadStore]:
     async with open_store(url, limits=limits or _with_min_ttl(StoreLimits(), min_ttl)) as store:
         assert isinstance(store, HasPayloads)
         yield store.payload_store() if limits is None else store.payload_store(max_value=limits.max_value)

@@ -140,7 +140,7 @@ class Follower:
         self._ranges: tuple[frozenset[str], bytes] = frozenset(), _NO_RANGES
 
     @asynccontextmanager
-    async def watch(self, prefix: str, after: int) -> AsyncGenerator[PostgresWatch, None]:
+    async def watch(self, prefix: str, after: int) -> AsyncGenerator[PostgresWatch]:
         session = self._session
         reply = await self._read_log(after, _NO_RANGES)
         if self._is_closed:

@@ -113,7 +113,7 @@ class CrossThreadCall(Generic[T]):
             self._scope.check_open()
             self._task = task
             self._scope.adopt(task, task.run, task.scoped, (self._run, ()))
-        except (GroupClosed, GroupPoisoned):
+        except GroupClosed, GroupPoisoned:
             self._settled(task, "cancelled")
 
     async def _run(self) -> None:

@@ -31,7 +31,7 @@ class LocalMachine:
         """Return the physical memory in bytes, or None if unknown."""
         try:
             size = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
-        except (AttributeError, OSError, ValueError):
+        except AttributeError, OSError, ValueError:
             return None
         return size if size > 0 else None
 
@@ -39,5 +39,5 @@ class LocalMachine:
         """Return the number of CPUs that this process may run on, by its affinity if any, or None if unknown."""
         try:
             return len(os.sched_getaffinity(0))
-        except (AttributeError, OSError):
+        except AttributeError, OSError:
             return os.cpu_count()

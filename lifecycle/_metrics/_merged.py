@@ -47,7 +47,7 @@ class MergedMetrics(Collector):
         self._limiters = defaultdict[str, LabelLimiter](LabelLimiter)
 
     @contextmanager
-    def including(self, member: Collector) -> Generator[None, None, None]:
+    def including(self, member: Collector) -> Generator[None]:
         """Include `member`, which must have no histograms, for a `with` block."""
         self._definitions.update(member._definitions)
         self._counters.update(member._counters)

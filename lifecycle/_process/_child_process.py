@@ -105,7 +105,7 @@ class ChildProcess:
             self._group_killed = True
             try:
                 os.killpg(self.pid, signal.SIGKILL)
-            except (ProcessLookupError, PermissionError):  # macOS reports a group of zombies as EPERM
+            except ProcessLookupError, PermissionError:  # macOS reports a group of zombies as EPERM
                 self._process.kill()
 
     async def kill_and_wait(self) -> int | None:

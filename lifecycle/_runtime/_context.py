@@ -150,7 +150,7 @@ class ServiceContext:
         """
         try:
             return self.try_component(name)
-        except (GroupClosed, GroupPoisoned):
+        except GroupClosed, GroupPoisoned:
             tree = self._group.tree
             tree.closed_component_requests += 1
             group = TaskGroup(name, self._group, tree)

@@ -103,7 +103,7 @@ class Runtime:
 
 
 @asynccontextmanager
-async def open_runtime(config: RuntimeConfig | None = None) -> AsyncGenerator[ServiceContext, None]:
+async def open_runtime(config: RuntimeConfig | None = None) -> AsyncGenerator[ServiceContext]:
     """Open a runtime inside an existing Trio program and yield its root context.
 
     A normal exit drains all tasks, and an exception cancels them. The block waits for them, after which

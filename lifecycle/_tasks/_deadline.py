@@ -178,7 +178,7 @@ def _refuse_nan(*times: float) -> None:
 
 
 @contextmanager
-def scope_until(deadline: ShutdownDeadline, limit: Callable[[], float]) -> Generator[trio.CancelScope, None, None]:
+def scope_until(deadline: ShutdownDeadline, limit: Callable[[], float]) -> Generator[trio.CancelScope]:
     """Open a cancel scope whose deadline is `limit()`, reevaluated whenever `deadline` moves."""
     with trio.CancelScope(deadline=limit()) as scope:
 

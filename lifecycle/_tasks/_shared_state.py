@@ -74,7 +74,7 @@ class TaskTreeState:
         return self._scope(group, inf, shield=False)
 
     @contextmanager
-    def _scope(self, group: TaskGroup, within: float, *, shield: bool) -> Generator[trio.CancelScope, None, None]:
+    def _scope(self, group: TaskGroup, within: float, *, shield: bool) -> Generator[trio.CancelScope]:
         deadline = min(trio.current_time() + within, group.deadline.end)
         with trio.CancelScope(deadline=deadline, shield=shield) as scope:
             self._cleanups[scope] = group

@@ -51,7 +51,7 @@ def evaluate_if_possible(annotation: object, cls: type[object]) -> object:
 
 def is_alias(kind: object) -> bool:
     """Return whether `kind` was defined by a `type` statement."""
-    return type(kind).__name__ == "TypeAliasType"  # From `typing` (3.12) or `typing_extensions`.
+    return type(kind).__name__ == "TypeAliasType"  # From `typing` or `typing_extensions`.
 
 
 def is_computed_alias(kind: object) -> bool:

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 
 @asynccontextmanager
-async def running(*runs: Callable[[], Awaitable[None]]) -> AsyncGenerator[None, None]:
+async def running(*runs: Callable[[], Awaitable[None]]) -> AsyncGenerator[None]:
     """Run `runs` concurrently with the block and cancel them when it exits.
 
     The body's exception propagates unwrapped. A task's exception cancels the body and is raised in an exception group.

@@ -6,7 +6,7 @@ Only `is_async` is certain. Code that relies on `wraps_async` must also handle t
 from __future__ import annotations
 
 import inspect
-import sys
+from annotationlib import Format
 from functools import partial, partialmethod
 from types import CoroutineType, FunctionType, MethodType
 from typing import TYPE_CHECKING, Any, Final, ParamSpec, TypeVar, cast, get_origin
@@ -80,18 +80,14 @@ def name_of(fn: Any, *, qualified: bool = False) -> str:
 
 def read_signature(fn: Callable[..., object]) -> inspect.Signature:
     """Return the signature of `fn` without evaluating its annotations, which may name later classes."""
-    if sys.version_info >= (3, 14):
-        from annotationlib import Format
-
-        return inspect.signature(fn, annotation_format=Format.FORWARDREF)
-    return inspect.signature(fn)
+    return inspect.signature(fn, annotation_format=Format.FORWARDREF)
 
 
 def own_signature(fn: Callable[..., object], *, follow_wrapped: bool = False) -> inspect.Signature:
     """Return the signature of `fn`, or `(*args)` if Python cannot determine it."""
     try:
         return inspect.signature(fn, follow_wrapped=follow_wrapped)
-    except (TypeError, ValueError, NameError):
+    except TypeError, ValueError, NameError:
         return inspect.Signature([inspect.Parameter("args", inspect.Parameter.VAR_POSITIONAL)])
 
 

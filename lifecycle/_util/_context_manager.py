@@ -17,7 +17,7 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 
-def contextmanager(function: Callable[P, Generator[T, None, None]]) -> Callable[P, AbstractContextManager[T]]:
+def contextmanager(function: Callable[P, Generator[T]]) -> Callable[P, AbstractContextManager[T]]:
     """Like `contextlib.contextmanager`, for a generator that yields exactly once."""
 
     @wraps(function)
@@ -29,7 +29,7 @@ def contextmanager(function: Callable[P, Generator[T, None, None]]) -> Callable[
 
 @final
 class _Manager(AbstractContextManager[T]):
-    def __init__(self, generator: Generator[T, None, None]) -> None:
+    def __init__(self, generator: Generator[T]) -> None:
         self._generator = generator
 
     def __enter__(self) -> T:

@@ -94,7 +94,7 @@ def with_ordinary_errors(exc: BaseException, *, in_group: bool = False, exits: b
         members = [with_ordinary_errors(member, in_group=True, exits=exits) for member in group.exceptions]
         # Unlike the group's own class, this one is an `Exception` if all its members are.
         result = BaseExceptionGroup(group.message, members)
-        is_unchanged = all(map(operator.is_, members, group.exceptions))
+        is_unchanged = all(map(operator.is_, members, group.exceptions, strict=True))
         if is_unchanged and isinstance(result, Exception) == isinstance(group, Exception):
             return group
         return result.with_traceback(group.__traceback__)

@@ -90,8 +90,8 @@ class InContext:
     def cr_await(self) -> object:
         return getattr(self._coroutine, "cr_await", None)
 
-    def __await__(self) -> Generator[Any, Any, None]:
-        return cast("Generator[Any, Any, None]", self)
+    def __await__(self) -> Generator[Any, Any]:
+        return cast("Generator[Any, Any]", self)
 
     def send(self, value: object = None) -> object:
         if self._request is not _NOTHING:

@@ -31,7 +31,7 @@ def is_finite(value: float) -> bool:
     """Return whether `value` is a finite number of any type, including `bool`."""
     try:
         return isfinite(value)
-    except (TypeError, OverflowError):
+    except TypeError, OverflowError:
         return False
 
 

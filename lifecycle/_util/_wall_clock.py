@@ -105,7 +105,7 @@ def _is_default(clock: trio.abc.Clock) -> bool:
 
 
 @contextmanager
-def ignoring_clock_steps() -> Generator[None, None, None]:
+def ignoring_clock_steps() -> Generator[None]:
     """During the block, let only Trio's clock advance the wall clocks of this process.
 
     `App.testing` moves the system clock, and moves it back at its end. An app that a session fixture runs on its real

@@ -23,7 +23,7 @@ pytestmark = [pytest.mark.system, pytest.mark.timeout(1200)]
 def _can_run(scenario):
     try:
         require_programs(scenario)
-    except (pytest.skip.Exception, pytest.fail.Exception):
+    except pytest.skip.Exception, pytest.fail.Exception:
         return False
     return True
 

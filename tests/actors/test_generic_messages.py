@@ -2,16 +2,14 @@
 
 from __future__ import annotations
 
-import sys
 from dataclasses import dataclass, field
-from typing import Annotated, Any, Generic, Literal, Protocol, TypeVar
+from typing import Annotated, Any, Generic, Literal, Protocol, TypeAliasType, TypeVar
 from uuid import UUID
 
 import attrs
 import pydantic
 import pytest
 import trio
-from typing_extensions import TypeAliasType
 
 from actors import Actor, Child, HandlerMissing, Inbox, InvalidSetting, MessageRefused, Request, handles, one_for_one
 from actors.entities import Entity, open_entities
@@ -256,7 +254,6 @@ async def test_worker_takes_a_generic_message_type(autojump_clock):
             assert await receive.receive() == Batch([ID])
 
 
-@pytest.mark.skipif(sys.version_info < (3, 12), reason="needs the type parameter syntax")
 async def test_type_parameter_syntax(autojump_clock):
     names = dict(globals())
     source = """

@@ -27,7 +27,7 @@ from tests.project.tutorial_runner import File, steps
 
 pytestmark = pytest.mark.system
 
-WAGTAIL = ["wagtail==8.1.1", "django>=5.2,<5.3"]
+WAGTAIL = ["wagtail==8.1.1", "django>=6.1.3,<6.2"]
 PAGES, ROUNDS = 10, 3
 PASSWORD = "only-for-this-test"
 

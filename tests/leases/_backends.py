@@ -52,7 +52,7 @@ class Backend:
         return _open_etcd(url)
 
     @asynccontextmanager
-    async def _open_memory(self, name: str) -> AsyncGenerator[CoordinationStore, None]:
+    async def _open_memory(self, name: str) -> AsyncGenerator[CoordinationStore]:
         from leases.memory import MemoryStore
 
         if self._memory is None:
@@ -66,7 +66,7 @@ class Backend:
 
 
 @asynccontextmanager
-async def _open_etcd(url: str) -> AsyncGenerator[CoordinationStore, None]:
+async def _open_etcd(url: str) -> AsyncGenerator[CoordinationStore]:
     from leases import EtcdStore
 
     async with EtcdStore(url, limits=LIMITS) as store:

@@ -46,7 +46,7 @@ class Process(Generic[Client]):
 
 
 @asynccontextmanager
-async def running(process: Process[Client]) -> AsyncGenerator[Process[Client], None]:
+async def running(process: Process[Client]) -> AsyncGenerator[Process[Client]]:
     async with beside(process.manager.run, process.hub.run):
         yield process
 
@@ -54,7 +54,7 @@ async def running(process: Process[Client]) -> AsyncGenerator[Process[Client], N
 @asynccontextmanager
 async def process(
     store: MemoryStore, name: str = "a", faults: MemoryFaults | None = None
-) -> AsyncGenerator[Process[MemoryClient], None]:
+) -> AsyncGenerator[Process[MemoryClient]]:
     seed = ord(name[0])  # distinct seeds prevent lease ID collisions
     async with running(Process(store.client(name, faults), name, seed=seed)) as made:
         yield made

@@ -309,7 +309,7 @@ class EtcdCluster:
         for member in self.running:
             try:
                 status = await member.call("/v3/maintenance/status", {})
-            except (EtcdFailed, OSError, http.client.HTTPException):
+            except EtcdFailed, OSError, http.client.HTTPException:
                 continue
             by_id[status["header"]["member_id"]] = member
             leaders.append(status.get("leader", "0"))

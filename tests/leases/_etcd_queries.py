@@ -37,7 +37,7 @@ class EtcdQueries:
             connection.request("GET", "/health")
             answer = connection.getresponse()
             return answer.status == 200 and json.loads(answer.read()).get("health") == "true"
-        except (OSError, http.client.HTTPException, ValueError):
+        except OSError, http.client.HTTPException, ValueError:
             return False
         finally:
             connection.close()

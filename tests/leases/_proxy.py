@@ -142,7 +142,7 @@ class TcpProxy:
                     self._cuts.remove(link.cut)
                 await link.server.send_all(piece)
             await link.server.send_eof()
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
+        except trio.BrokenResourceError, trio.ClosedResourceError:
             link.scope.cancel()
 
     async def _down(self, link: _Link) -> None:
@@ -160,7 +160,7 @@ class TcpProxy:
                     link.sever(reset=True)
                     return
             await link.client.send_eof()
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
+        except trio.BrokenResourceError, trio.ClosedResourceError:
             pass
         # The server has closed: its response is complete, and further client data is discarded.
         link.scope.cancel()
@@ -186,7 +186,7 @@ def _reset(stream: trio.SocketStream) -> None:
 
 
 @asynccontextmanager
-async def open_proxy(target: str) -> AsyncGenerator[TcpProxy, None]:
+async def open_proxy(target: str) -> AsyncGenerator[TcpProxy]:
     """Proxy `host:port` for the duration of the block, then reset all connections."""
     proxy = TcpProxy(target)
     async with trio.open_nursery() as nursery:

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 @asynccontextmanager
 async def running_hub(
     store: CoordinationStore, settings: HubSettings | None = None, *, seed: int = 1
-) -> AsyncGenerator[WatchHub, None]:
+) -> AsyncGenerator[WatchHub]:
     """Run a watch hub for the duration of the block."""
     hub = WatchHub(store, settings=settings, seed=seed)
     async with running(hub.run):
@@ -39,9 +39,7 @@ class SimulatedProcess:
 
 
 @asynccontextmanager
-async def simulated_process(
-    settings: HubSettings | None = None, *, seed: int = 1
-) -> AsyncGenerator[SimulatedProcess, None]:
+async def simulated_process(settings: HubSettings | None = None, *, seed: int = 1) -> AsyncGenerator[SimulatedProcess]:
     """Yield a simulated process on a new store."""
     store = MemoryStore(seed=seed)
     client = store.client("one")

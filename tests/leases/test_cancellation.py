@@ -52,7 +52,7 @@ class Outcome(NamedTuple):
 
 
 @asynccontextmanager
-async def handle(claimant: Process, given: LeaseHandle | None) -> AsyncGenerator[None, None]:
+async def handle(claimant: Process, given: LeaseHandle | None) -> AsyncGenerator[None]:
     made = await (
         claimant.manager.grant(claimant.client, TTL)
         if given is None

@@ -134,7 +134,7 @@ def writer(
 
 
 @asynccontextmanager
-async def running(*writers: MetadataWriter) -> AsyncGenerator[trio.Nursery, None]:
+async def running(*writers: MetadataWriter) -> AsyncGenerator[trio.Nursery]:
     """Run the writers, and flush their pending writes on exit."""
     async with trio.open_nursery() as nursery:
         for one in writers:

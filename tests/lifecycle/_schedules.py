@@ -63,7 +63,7 @@ async def fails() -> None:
 
 
 @asynccontextmanager
-async def running_schedule(schedule: Schedule) -> AsyncGenerator[Schedule, None]:
+async def running_schedule(schedule: Schedule) -> AsyncGenerator[Schedule]:
     """Run the schedule for the duration of the block."""
     async with trio.open_nursery() as nursery:
         nursery.start_soon(schedule.run)
@@ -72,7 +72,7 @@ async def running_schedule(schedule: Schedule) -> AsyncGenerator[Schedule, None]
 
 
 @asynccontextmanager
-async def component() -> AsyncGenerator[ServiceContext, None]:
+async def component() -> AsyncGenerator[ServiceContext]:
     """Yield a runtime component, leaving injected failures for the test to inspect."""
     try:
         async with open_runtime(RuntimeConfig(signals=False, on_poison="degrade")) as context:

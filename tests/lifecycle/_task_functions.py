@@ -51,7 +51,7 @@ async def until_stopping(context: ServiceContext) -> None:
 
 
 @asynccontextmanager
-async def open_component() -> AsyncGenerator[ServiceContext, None]:
+async def open_component() -> AsyncGenerator[ServiceContext]:
     """Yield a component of a runtime that survives failures, leaving those of `fail` for the test to inspect."""
     try:
         async with open_runtime(RuntimeConfig(signals=False, on_poison="degrade")) as context:

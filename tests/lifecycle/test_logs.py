@@ -15,7 +15,7 @@ from lifecycle._util._logs import current_trace_id
 
 
 @contextmanager
-def configured() -> Generator[list[dict[str, object]], None, None]:
+def configured() -> Generator[list[dict[str, object]]]:
     seen: list[dict[str, object]] = []
 
     def keep(_: object, level: str, event: dict[str, object]) -> str:

@@ -64,7 +64,7 @@ async def guest():
 
 async def fork():
     """Return the exit statuses of a child that stays out of Trio and of one that returns to it."""
-    warnings.simplefilter("ignore", DeprecationWarning)  # Python 3.12 warns on fork
+    warnings.simplefilter("ignore", DeprecationWarning)  # Python warns on fork
     statuses = []
     async with open_system():
         for returns in False, True:

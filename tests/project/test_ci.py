@@ -61,7 +61,9 @@ def project(tmp_path, monkeypatch):
 
 
 def write_smoke(project, script):
-    write(project / ".ci/smoke", f'#!/bin/sh\n[ "$1" != list ] || exec printf "%s\\n" newest lowest 3.12\n{script}\n')
+    write(
+        project / ".ci/smoke", f'#!/bin/sh\n[ "$1" != list ] || exec printf "%s\\n" newest lowest servers\n{script}\n'
+    )
 
 
 def plant(project, name, source):
@@ -94,13 +96,13 @@ def test_a_run_that_passes_reruns_nothing(project):
     assert status == 0
     assert "Rerunning" not in output
     assert re.fullmatch(SUMMARY, output.splitlines()[-1])
-    names = "newest", "lowest", "3.12", "newest-sqlite", "oldest-sqlite", "newest-postgres"
+    names = "newest", "lowest", "servers", "newest-sqlite", "oldest-sqlite", "newest-postgres"
     smoke_tests = [f".ci/smoke {name}" for name in names]
     assert stages(output) == {*CHECKS, "make check-slow", *smoke_tests, "make test-all"}
     assert len(list(project.glob("smoke-*.ran"))) == len(names)
 
 
-@pytest.mark.parametrize(("arguments", "seed", "smoke"), [("", 2, "3.12"), ("--seed 010", 10, "lowest")])
+@pytest.mark.parametrize(("arguments", "seed", "smoke"), [("", 2, "servers"), ("--seed 010", 10, "lowest")])
 def test_the_short_run_takes_its_sample_from_the_seed(project, arguments, seed, smoke):
     assert run("sh", "-c", f"git init && {COMMIT} && {COMMIT}", cwd=project).returncode == 0
     source = "def test_it(request): is_first(f\"{request.config.option.sample}-{os.getenv('TENURE_TEST_FULL')}\")"

@@ -75,7 +75,6 @@ def test_wheel_declares_its_entry_points(wheel: zipfile.ZipFile) -> None:
 def test_the_sdist_makes_the_same_wheel(built: Path, wheel: zipfile.ZipFile, tmp_path: Path) -> None:
     (path,) = built.glob("tenure-*.tar.gz")
     with tarfile.open(path) as sdist:
-        sdist.extraction_filter = getattr(tarfile, "data_filter", None)  # new in Python 3.11.4
         sdist.extractall(tmp_path)
     (source,) = tmp_path.iterdir()
     build(source, tmp_path, "-t", "wheel")

@@ -16,7 +16,6 @@ from tests._selection import COMPATIBILITY_PATHS, SAMPLES, SYSTEM_PATHS
 from tools.conformance import ROOT, SUITES, MalformedRow, row_of
 
 PACKAGES = ("lifecycle", "leases", "transport", "actors")
-APT = "apt install python3 python3-venv make"
 
 
 def run(*command: str | Path, cwd: Path) -> subprocess.CompletedProcess[str]:
@@ -112,13 +111,13 @@ def test_importing_actors_loads_little() -> None:
 @pytest.mark.parametrize(
     ("python", "missing"),
     [
-        (None, "python3 (3.11 or newer)"),
-        ("exit 1", "python3 (3.11 or newer)"),
-        ("case $2 in *ensurepip*) exit 1;; esac", "python3-venv"),
+        (None, "Python 3.15 or newer"),
+        ("exit 1", "Python 3.15 or newer"),
+        ("case $2 in *ensurepip*) exit 1;; esac", "the modules venv and ensurepip"),
     ],
     ids=["no python", "an old python", "no venv"],
 )
-def test_a_missing_prerequisite_is_named_with_the_apt_line(tmp_path: Path, python: str | None, missing: str) -> None:
+def test_a_missing_prerequisite_is_named_with_a_remedy(tmp_path: Path, python: str | None, missing: str) -> None:
     copy(tmp_path, "Makefile", "pyproject.toml")
     fake = tmp_path / "python3"
     if python is not None:
@@ -127,7 +126,7 @@ def test_a_missing_prerequisite_is_named_with_the_apt_line(tmp_path: Path, pytho
     result = run("make", "test", f"PYTHON={fake}", cwd=tmp_path)
     assert result.returncode != 0
     assert f"Tenure needs {missing}" in result.stderr
-    assert APT in result.stderr
+    assert "make PYTHON=PATH" in result.stderr
     assert not (tmp_path / ".venv").exists()
 
 
@@ -157,7 +156,7 @@ def test_make_refuses_an_environment_with_an_old_python_and_keeps_it(tmp_path):
     old.chmod(0o755)
     result = run("make", ".venv/.made", cwd=tmp_path)
     assert result.returncode != 0
-    assert "Tenure needs Python 3.11 or newer, with pip, in .venv" in result.stderr
+    assert "Tenure needs Python 3.15 or newer, with pip, in .venv" in result.stderr
     assert [path.name for path in tmp_path.glob(".venv/**/*")] == ["bin", "python"]
 
 

@@ -113,7 +113,7 @@ class SimulatedGroup(ProcessGroup):
         self.places.remove(child.place)
 
     @asynccontextmanager
-    async def kept(self) -> AsyncGenerator[None, None]:
+    async def kept(self) -> AsyncGenerator[None]:
         """Keep the channel alive during the block, and check for leaks afterward."""
         async with open_channels(self.store, payload=self.memory) as kv, kv.producer("jobs", ttl=TTL, retention=TTL):
             yield
@@ -163,7 +163,7 @@ class RealGroup(Site):
             self.places.remove(place)
 
     @asynccontextmanager
-    async def kept(self) -> AsyncGenerator[None, None]:
+    async def kept(self) -> AsyncGenerator[None]:
         """Keep the channel alive during the block, and check for leaks afterward."""
         async with self.open_client() as kv, kv.producer("jobs", ttl=TTL, retention=TTL):
             yield

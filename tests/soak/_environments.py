@@ -67,7 +67,7 @@ class MemoryWorld:
     faults = ("restart",)
 
     @asynccontextmanager
-    async def open(self, name: str, dice: Random) -> AsyncGenerator[Place, None]:
+    async def open(self, name: str, dice: Random) -> AsyncGenerator[Place]:
         """Connect a process for the duration of the block."""
         faults = NotedFaults(dice.getrandbits(32), lambda what, length: self.outages.add(what, name, length))
         client = self.store.client(name, faults)
@@ -101,7 +101,7 @@ class EtcdWorld:
     faults: ClassVar[tuple[str, ...]] = ("kill -9", "SIGSTOP")
 
     @asynccontextmanager
-    async def open(self, name: str, dice: Random) -> AsyncGenerator[Place, None]:
+    async def open(self, name: str, dice: Random) -> AsyncGenerator[Place]:
         async with open_proxy(self.server.endpoint) as proxy:
             url, opened = self.server.url("soak", proxy=proxy.endpoint, **self.options), False
             while not opened:
@@ -117,7 +117,7 @@ class EtcdWorld:
     async def leases(self) -> set[int] | None:
         try:
             return await self.server.leases()
-        except (EtcdFailed, OSError, http.client.HTTPException):
+        except EtcdFailed, OSError, http.client.HTTPException:
             return None
 
     async def disturb(self, fault: str, place: Place, seconds: float, dice: Random) -> None:

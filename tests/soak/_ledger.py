@@ -55,7 +55,7 @@ class Outages:
         return outage
 
     @contextmanager
-    def during(self, what: str, process: str = "", *, renews: bool = False) -> Generator[None, None, None]:
+    def during(self, what: str, process: str = "", *, renews: bool = False) -> Generator[None]:
         """Record an outage for the duration of the block."""
         outage = self.add(what, process, inf, renews=renews)
         yield
@@ -137,7 +137,7 @@ class Ledger:
         self._losses.append((process, ttl, trio.current_time(), type(error).__name__, str(error), about, early))
 
     @contextmanager
-    def holding(self, process: str, handle: LeaseHandle) -> Generator[None, None, None]:
+    def holding(self, process: str, handle: LeaseHandle) -> Generator[None]:
         """Record that a lease is held during the block, which ends if it is lost."""
         lease = self.leases.setdefault(handle.lease_id, Lease(handle.lease_id, handle.ttl))
         lease.holders[handle] = process, trio.current_time()
@@ -178,7 +178,7 @@ class Ledger:
                 del self.leases[lease.id]
 
     @contextmanager
-    def claiming(self, process: str, held: HeldClaim) -> Generator[None, None, None]:
+    def claiming(self, process: str, held: HeldClaim) -> Generator[None]:
         """Record that the claim is held during the block, and check exclusivity and token order."""
         self.note(f"{process} has the claim with token {held.token}", "claim")
         for other in self._inside:

@@ -232,7 +232,7 @@ class RandomClient:
                     books.sees(await look(), asked)
                 case _:
                     await dice.choice((client.stats, client.list_tubes))()
-        except (TubeNotFound, TubeNotIgnored):
+        except TubeNotFound, TubeNotIgnored:
             pass
         except TubeRefused as error:
             self.refused(error)

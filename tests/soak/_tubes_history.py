@@ -197,7 +197,7 @@ class JobHistory:
     # -- kicking
 
     @contextmanager
-    def kicking(self, tube: str) -> Generator[None, None, None]:
+    def kicking(self, tube: str) -> Generator[None]:
         """Mark a kick in progress, which makes the state of the tube's buried jobs unknown."""
         self._kicks[tube] += 1
         self._kicking[tube] += 1

@@ -86,7 +86,7 @@ class SoakServer(Protocol):
 
 
 @contextmanager
-def small_disk(path: Path, size: int) -> Generator[bool, None, None]:
+def small_disk(path: Path, size: int) -> Generator[bool]:
     """Create a directory, mounted as a file system of `size` bytes unless that is 0.
 
     Yield False if mounting is not permitted.
@@ -232,7 +232,7 @@ class RealServer:
 
 
 @asynccontextmanager
-async def real_server(policy: Policy, ledger: Ledger, dice: Random) -> AsyncGenerator[SoakServer, None]:
+async def real_server(policy: Policy, ledger: Ledger, dice: Random) -> AsyncGenerator[SoakServer]:
     """Run a server process for the duration of the block."""
     with tempfile.TemporaryDirectory(prefix="soak-") as path:
         disk = Path(path, "disk")
@@ -407,7 +407,7 @@ def _crashes(plan: FaultPlan) -> int:
 
 
 @asynccontextmanager
-async def simulated_server(policy: Policy, ledger: Ledger, dice: Random) -> AsyncGenerator[SoakServer, None]:
+async def simulated_server(policy: Policy, ledger: Ledger, dice: Random) -> AsyncGenerator[SoakServer]:
     """Run an in-process server for the duration of the block."""
     pauses = Random(dice.random())
 

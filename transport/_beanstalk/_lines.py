@@ -110,7 +110,7 @@ def _numbers(text: bytes, *maximums: int) -> list[int]:
         raise LineRefused
     # Lines have at most 222 bytes, so int() cannot hit Python's limit on digits.
     numbers = list(map(int, text.split()))
-    if len(numbers) != len(maximums) or any(map(gt, numbers, maximums)):
+    if len(numbers) != len(maximums) or any(map(gt, numbers, maximums, strict=True)):
         raise LineRefused
     return numbers
 

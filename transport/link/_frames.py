@@ -105,7 +105,7 @@ class Frames(WSConnection):
         # If data followed the HTTP handshake, the library may hold a partial frame and must parse all the rest.
         self._fast_path = handshake and data is not None and data.endswith(b"\r\n\r\n")
 
-    def events(self) -> Generator[Event, None, None]:
+    def events(self) -> Generator[Event]:
         """Yield the events in the buffered bytes."""
         yield from super().events()
         if self._received < self._missing or not self._parts:

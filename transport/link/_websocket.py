@@ -116,7 +116,7 @@ class Websocket(WebSocketConnection):
     def _put(self, event: Event) -> None:
         try:
             data = self._wsproto.send(event)
-        except (LocalProtocolError, h11.LocalProtocolError):
+        except LocalProtocolError, h11.LocalProtocolError:
             return  # A pong or close frame is not needed unless the WebSocket is open.
         self.unsent.append(data)
         if len(self.unsent) > MAX_UNSENT_PONGS:

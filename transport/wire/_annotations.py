@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+import annotationlib
 import dataclasses
-import inspect
 import sys
 import types
 import typing
@@ -54,11 +54,7 @@ Kind: TypeAlias = Any
 
 def own_annotations(cls: type[object]) -> dict[str, Any]:
     """Return the annotations written in the body of `cls`. Undefined names stay strings or forward references."""
-    if sys.version_info >= (3, 14):
-        import annotationlib
-
-        return annotationlib.get_annotations(cls, format=annotationlib.Format.FORWARDREF)
-    return inspect.get_annotations(cls)
+    return annotationlib.get_annotations(cls, format=annotationlib.Format.FORWARDREF)
 
 
 class UnsupportedType(Exception):

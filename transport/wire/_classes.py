@@ -39,7 +39,7 @@ def _is_set_directly(field: Any) -> bool:
 def _is_known_to_msgspec(kind: Kind) -> bool:
     try:
         msgspec.msgpack.Decoder(kind)
-    except (TypeError, NameError, NotImplementedError):
+    except TypeError, NameError, NotImplementedError:
         return False
     return True
 

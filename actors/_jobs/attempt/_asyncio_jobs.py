@@ -122,8 +122,8 @@ class _TimedSteps:
         self._steps = coroutine.__await__()
         self._on_blocked = on_blocked
 
-    def __await__(self) -> Generator[Any, Any, None]:
-        return cast("Generator[Any, Any, None]", self)
+    def __await__(self) -> Generator[Any, Any]:
+        return cast("Generator[Any, Any]", self)
 
     def __next__(self) -> object:
         return self._step(self._steps.send, None)

@@ -97,7 +97,7 @@ class RunRecorder:
         self._changed.set()
 
     @asynccontextmanager
-    async def writing(self) -> AsyncGenerator[None, None]:
+    async def writing(self) -> AsyncGenerator[None]:
         """Write in the background of a block, and once more at its end, because a run can end during a shutdown."""
         async with running(self._keep_writing):
             yield

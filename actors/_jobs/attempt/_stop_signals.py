@@ -54,7 +54,7 @@ def program_signalled_at(error: BaseException) -> float:
 
 
 @contextmanager
-def noting_stop_signals() -> Generator[None, None, None]:
+def noting_stop_signals() -> Generator[None]:
     """Note the stop signals during a block. That needs the main thread, and a handler that is written in Python."""
     if simulated_environment() is not None or threading.current_thread() is not threading.main_thread():
         yield

@@ -75,7 +75,7 @@ class AttemptWorker(QueueWorkerBase[J]):
     """Only a schedule has one."""
 
     @asynccontextmanager
-    async def _new_run(self, context: ActorContext[Never], start_gap: float = 0.0) -> AsyncGenerator[WorkerRun, None]:
+    async def _new_run(self, context: ActorContext[Never], start_gap: float = 0.0) -> AsyncGenerator[WorkerRun]:
         async with super()._new_run(context, start_gap) as run, AsyncExitStack() as stack:
             if self._job.cron is not None:
                 self._recorder = RunRecorder(self._stores, self._job.name)

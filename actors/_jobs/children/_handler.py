@@ -59,7 +59,7 @@ async def _announce(pool: ChildPool, job: JobDefinition, announcement: Announcem
     try:
         with trio.fail_after(ANNOUNCE_TIMEOUT / 2):
             child = await pool.acquire()
-    except (NoWorker, trio.TooSlowError):
+    except NoWorker, trio.TooSlowError:
         return False
     has_job, child.began = job.name in child.contents.jobs, False
     try:

@@ -17,7 +17,7 @@ Design: Each border gets a trace function, and an exception from a trace functio
 Python then turns tracing off, so a profile function turns it on again for the next border. After the last one, it gives
 tracing back to the debugger or coverage tool. Nothing is traced before the signal.
 
-Rejected: `sys.monitoring` is not in Python 3.11. Refusing an interrupted job's success would leave its side effects.
+Rejected: Refusing an interrupted job's success would leave its side effects.
 """
 
 from __future__ import annotations

@@ -151,7 +151,7 @@ def _handle(sent: SentRecord) -> None:
     passed = cast("object", filters.filter(record))
     if logger.disabled or logger.manager.disable >= record.levelno or not passed:
         return
-    record = passed if isinstance(passed, logging.LogRecord) else record  # Since Python 3.12, a filter can replace it.
+    record = passed if isinstance(passed, logging.LogRecord) else record  # A filter can replace it.
     loggers = [*chain(logger)]
     handlers = [
         one for each in loggers for one in without(each.handlers, handler_key, sent.handlers.get(each.name, ()))

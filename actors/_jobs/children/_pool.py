@@ -95,7 +95,7 @@ class JobProcess(Worker):
             if reply.startswith(b"R"):
                 return pickle.loads(memoryview(reply)[1:])
             cause: Exception = RemoteTraceback(pickle.loads(memoryview(reply)[1:])[1])
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
+        except trio.BrokenResourceError, trio.ClosedResourceError:
             raise trio.BrokenResourceError from None
         except (ReplyTooLarge, *_PICKLE_ERRORS) as error:
             cause = error  # A deploy may have replaced Tenure itself.

@@ -216,7 +216,7 @@ class Route:
         return settings if self.override is None else self.override.adapt(settings)
 
     @contextmanager
-    def using(self, running: RunningApp) -> Generator[None, None, None]:
+    def using(self, running: RunningApp) -> Generator[None]:
         """Send the calls to a running app during a block."""
         self._running.set((*(self._running.get() or ()), running))
         try:
@@ -248,7 +248,7 @@ class Route:
         """Like `Caller.run`, for a command that changes nothing. If the app stops, the next client runs it."""
         try:
             return await caller.run(client, feature, command, seconds)
-        except (SystemStopped, StoreClosed):
+        except SystemStopped, StoreClosed:
             if (successor := self.client()) is client:
                 raise
         return await caller.run(successor, feature, command, seconds)

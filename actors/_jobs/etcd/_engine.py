@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 
 @asynccontextmanager
-async def open_engine(store: CoordinationStore, system: System, app: str) -> AsyncGenerator[ChannelEngine, None]:
+async def open_engine(store: CoordinationStore, system: System, app: str) -> AsyncGenerator[ChannelEngine]:
     """Run a channel client in the app's cluster during a block."""
     async with open_channels(store, cluster=app, system=system) as client:
         yield ChannelEngine(client)

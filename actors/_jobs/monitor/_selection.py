@@ -75,7 +75,7 @@ class Cursor(Struct, frozen=True, array_like=True):
         try:
             cursor = msgspec.json.decode(urlsafe_b64decode(text), type=Cursor)
             Position.parse(cursor.row or "")
-        except (msgspec.MsgspecError, ValueError):
+        except msgspec.MsgspecError, ValueError:
             raise ValueError("after must be the value from the previous response") from None
         return cursor
 

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import inspect
 import re
-import sys
 import typing
 from contextlib import suppress
 from functools import cached_property
@@ -23,7 +22,7 @@ from actors._errors import DoNotRetry, InvalidSetting
 from actors._jobs._retry import MAX_DELAY
 from actors._supervision._backoff import Backoff
 from actors._workers._failures import VALID_PAUSE_ON, PauseOn, is_pause_on
-from lifecycle._util._callables import call_target, layers, own_signature, read_signature, wraps_async
+from lifecycle._util._callables import call_target, layers, read_signature, wraps_async
 from lifecycle._util._durations import to_optional_seconds
 from lifecycle._util._validation import is_integer, is_number
 from transport.wire._values import UnknownFields, ValueCodec, shown_value
@@ -157,7 +156,7 @@ class JobDefinition:
         return None
 
     def _annotated_codec(self) -> ResultCodec:
-        annotation = _signature(self.function).return_annotation
+        annotation = read_signature(self.function).return_annotation
         if annotation is inspect.Signature.empty:
             raise InvalidSetting(f"Job {self.name} has keep_result, so it needs a return annotation, as in `-> str`")
         kind = _evaluate(annotation, self.function, f"Invalid result of job {self.name}")
@@ -189,7 +188,7 @@ class JobDefinition:
     @property
     def returns_none(self) -> bool:
         """Whether its function is annotated with `-> None`."""
-        annotation = _signature(self.function).return_annotation
+        annotation = read_signature(self.function).return_annotation
         return annotation is None or annotation is type(None) or (isinstance(annotation, str) and annotation == "None")
 
     def _require(self, is_valid: bool, setting: str, expected: str) -> None:
@@ -268,13 +267,6 @@ class Registry:
             )
 
 
-def _signature(function: Callable[..., object]) -> inspect.Signature:
-    """Return the signature, even if an annotation names a type that is not defined, as the result's may."""
-    if sys.version_info >= (3, 14):
-        return read_signature(function)
-    return own_signature(function, follow_wrapped=True)
-
-
 def _evaluate(annotation: object, function: Callable[..., object], prefix: str) -> Any:
     """Return the type that an annotation of `function` names. Raises `InvalidSetting`, whose text `prefix` begins."""
     scopes: list[dict[str, Any]] = [getattr(one, "__globals__", {}) for one in layers(function)[::-1]]
@@ -296,7 +288,7 @@ class ArgumentCodec:
 
     def __init__(self, name: str, function: Callable[..., object]) -> None:
         self._name = name
-        self._signature = _signature(function)
+        self._signature = read_signature(function)
         self._codecs = {each.name: self._codec(each, function) for each in self._signature.parameters.values()}
         self.secret: str = ",".join(name for name, codec in self._codecs.items() if codec.has_secrets)
         """The parameters whose types contain a secret, with commas."""

@@ -133,7 +133,7 @@ class Tracing:
             return None
         try:
             found = _decode(stored) if stored else {}
-        except (msgspec.MsgspecError, UnicodeError):
+        except msgspec.MsgspecError, UnicodeError:
             found = {}
         headers = _valid(found.get("traceparent"), found.get("tracestate"), found.get("baggage"))
         job = TracedJob(attempt.name, attempt.id, attempt.attempt)

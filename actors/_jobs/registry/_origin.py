@@ -100,7 +100,7 @@ def _registers_job(module: str, function: str) -> bool:
         if spec is None or spec.origin is None or _is_imported(spec.origin):
             return False
         nodes = list(ast.walk(ast.parse(Path(spec.origin).read_bytes())))
-    except (ImportError, OSError, SyntaxError, ValueError):
+    except ImportError, OSError, SyntaxError, ValueError:
         return False
 
     def callee(node: ast.expr) -> str:

@@ -77,7 +77,7 @@ class Engine:
         return self._workers[-1]
 
     @asynccontextmanager
-    async def running(self, served: Sequence[JobDefinition], threads: int | None) -> AsyncGenerator[None, None]:
+    async def running(self, served: Sequence[JobDefinition], threads: int | None) -> AsyncGenerator[None]:
         """Run the actors under the workers, which must have stopped when the block ends. Raises store errors."""
         async with AsyncExitStack() as stack:
             stack.enter_context(observed("channels", self._counters))

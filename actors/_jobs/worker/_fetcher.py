@@ -200,7 +200,7 @@ class Fetcher:
         self.return_waiting(claim.slots)
 
     @contextmanager
-    def awaiting_child(self, slots: Slots) -> Generator[None, None, None]:
+    def awaiting_child(self, slots: Slots) -> Generator[None]:
         """Claim nothing for a queue with a rate limit until a job has its child, nor for a gap after a late start.
 
         The calls that had collected would otherwise start together.

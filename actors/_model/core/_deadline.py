@@ -22,7 +22,7 @@ def deadline_of(task: trio.lowlevel.Task) -> float:
         return recorded
     try:
         return _read_cancel_scopes(task)
-    except (AttributeError, TypeError):
+    except AttributeError, TypeError:
         return trio.current_effective_deadline() if task is trio.lowlevel.current_task() else inf
 
 

@@ -296,7 +296,7 @@ def _returns_awaitable(method: object) -> bool:
     """Return whether a plain `def` is annotated as returning a coroutine. Compares text, which needs no imports."""
     try:
         annotation = getattr(call_target(method), "__annotations__", {}).get("return")
-    except Exception:  # Python 3.14 evaluates annotations here, and in the class a method may hide a type, as `list`.
+    except Exception:  # Python evaluates annotations here, and in the class a method may hide a type, as `list`.
         return False
     return str(annotation).strip("'\"").partition("[")[0].rpartition(".")[2] in ("Awaitable", "Coroutine")
 

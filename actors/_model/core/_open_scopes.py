@@ -98,7 +98,7 @@ def close_inline_scopes(cell: Cell, expected: object, message: object) -> None:
     """
     try:
         _detach(current_task(), expected)[-1].parent = None
-    except (AttributeError, IndexError):
+    except AttributeError, IndexError:
         return
     raise _error(cell, handler_of(message))
 

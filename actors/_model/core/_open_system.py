@@ -130,7 +130,7 @@ async def open_system(
     slices: Literal["time", "count"] = "time",
     tracer: Tracer | None = None,
     seed: int | None = None,
-) -> AsyncGenerator[System, None]:
+) -> AsyncGenerator[System]:
     """Run an actor system for the duration of an `async with` block.
 
     Leaving the block normally drains the system: the actors process their queued messages, within the limits of a

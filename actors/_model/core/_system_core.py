@@ -249,7 +249,7 @@ class SystemCore:
         return self.group.tree.cleanup(self.group, self.within_ if within is None else within)
 
     @contextmanager
-    def showing_(self, tab: str, component: object) -> Generator[None, None, None]:
+    def showing_(self, tab: str, component: object) -> Generator[None]:
         """List `component` in `components_` for a `with` block."""
         self.components_[component] = tab
         try:

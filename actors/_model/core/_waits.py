@@ -28,7 +28,7 @@ class _Resume(Outcome[None]):
     def send(self, gen: Generator[T, None, object]) -> T:
         return gen.send(None)
 
-    async def asend(self, agen: AsyncGenerator[T, None]) -> T:
+    async def asend(self, agen: AsyncGenerator[T]) -> T:
         return await agen.asend(None)
 
 
@@ -41,6 +41,6 @@ def prepare_wait(abort: Callable[[Any], Abort]) -> object:
 
 
 @types.coroutine
-def wait_again(request: object) -> Generator[object, Outcome[None], None]:
+def wait_again(request: object) -> Generator[object, Outcome[None]]:
     """Wait as `wait_task_rescheduled` does, without its coroutine and its new request."""
     (yield request).unwrap()

@@ -265,7 +265,7 @@ class Router(Generic[M]):
             timeout = max(0.0, scope.deadline - trio.current_time())
         try:
             return await ref.ask(msg, timeout=timeout)
-        except (trio.Cancelled, trio.TooSlowError, ActorCrashed):
+        except trio.Cancelled, trio.TooSlowError, ActorCrashed:
             if isinstance(self._route, LeastLoaded):  # Other routes would pick that member all the same.
                 self.group.may_be_held_up_ = True
             raise

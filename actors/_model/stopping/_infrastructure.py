@@ -51,7 +51,7 @@ async def wait_for_other_actors(
 
 
 @contextmanager
-def outlasting_actors(system: SystemCore) -> Generator[None, None, None]:
+def outlasting_actors(system: SystemCore) -> Generator[None]:
     """Absorb the cancellation of the main function, if it interrupts a close that has waited for the actors to end.
 
     The synchronous code after the closed block would otherwise be skipped in silence. The next checkpoint raises the

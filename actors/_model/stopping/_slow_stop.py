@@ -44,7 +44,7 @@ class SlowStopWarning:
 
 
 @contextmanager
-def internal_stop() -> Generator[None, None, None]:
+def internal_stop() -> Generator[None]:
     """Disable the warning around a stop that Tenure makes itself, with its own limit on the wait.
 
     The application has not made that call and holds no ref to the actor, so it could not follow the advice.

@@ -85,7 +85,7 @@ def has_finite_tasks(cell: Cell) -> bool:
 
 
 @contextmanager
-def not_working() -> Generator[None, None, None]:
+def not_working() -> Generator[None]:
     """Keep a shutdown from waiting for the running `start_service` task, because that waits for an actor to stop."""
     cell, task = SERVICE_OWNER.get(), current_task()
     namespace = None if cell is None or task.child_nurseries else cell.children

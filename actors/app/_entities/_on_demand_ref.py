@@ -180,7 +180,7 @@ class _PendingRequest:
                     problem = problem or "the store is unavailable: it does not respond"
                 left = max(0.0, self._deadline - caller.clock())
                 await caller.sleep(min(left, MAX_POLL, max(MIN_POLL, (now - self._began) / 10)))
-        except (Exception, GeneratorExit):
+        except Exception, GeneratorExit:
             raise
         except BaseException:  # The caller was cancelled or interrupted.
             with trio.CancelScope(shield=True) if trio.lowlevel.in_trio_task() else nullcontext():

@@ -75,7 +75,7 @@ class AppTopic(Generic[T]):
         return self._name
 
     @asynccontextmanager
-    async def subscribe(self, key: str, /) -> AsyncGenerator[AsyncIterator[T], None]:
+    async def subscribe(self, key: str, /) -> AsyncGenerator[AsyncIterator[T]]:
         """Receive what entities publish under `key` during an `async with` block, on Trio or asyncio.
 
         The iterator yields each message that commits after the block was entered, once, in the order of its entity.

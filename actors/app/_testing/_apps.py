@@ -200,7 +200,7 @@ class BlockApps:
         return store
 
     @asynccontextmanager
-    async def hosting(self, app: RunningApp, host: Host) -> AsyncGenerator[None, None]:
+    async def hosting(self, app: RunningApp, host: Host) -> AsyncGenerator[None]:
         """Move the entities to a run for the duration of the block."""
         try:
             self._runs[app] = host

@@ -194,7 +194,7 @@ class AsyncioLoops:
         return response.is_set()
 
     @contextmanager
-    def own_loop(self) -> Generator[asyncio.Runner | None, None, None]:
+    def own_loop(self) -> Generator[asyncio.Runner | None]:
         """Yield the block's own loop for a job, or None if another job has it."""
         is_free = self._own_in_use.acquire(blocking=False)
         try:

@@ -99,7 +99,7 @@ class BlockClient(ManualClient, Override):
             return ids
 
     @contextmanager
-    def deferring_jobs(self) -> Generator[None, None, None]:
+    def deferring_jobs(self) -> Generator[None]:
         if not self.is_eager or self._deferred.get() is not None:
             yield
             return

@@ -49,7 +49,7 @@ class BlockClock:
         return running if stop is None else stop.time + max(0.0, running - stop.ends_at)
 
     @contextmanager
-    def shown(self) -> Generator[None, None, None]:
+    def shown(self) -> Generator[None]:
         """Make `time.time` and `datetime.now` read this clock in the block, and in the tasks that it starts."""
         token = SHOWN_TIME.set(self._convert)
         try:
@@ -65,7 +65,7 @@ class BlockClock:
             self._process.take_control()
 
     @contextmanager
-    def stepping(self) -> Generator[None, None, None]:
+    def stepping(self) -> Generator[None]:
         """Stop the clock during the block, which moves it with `move_to`."""
         was_running = self._stop is None
         self._process.take_control()
@@ -84,7 +84,7 @@ class BlockClock:
         self._stop_at(time, MAX_STOP)
 
     @contextmanager
-    def in_job(self) -> Generator[None, None, None]:
+    def in_job(self) -> Generator[None]:
         """Like `shown`, around an attempt."""
         if self._stop is not None:
             self._stop_at(self.now(), MAX_STOP_IN_JOB)

@@ -23,7 +23,7 @@ _CALLBACKS: Final = WeakKeyDictionary[asyncio.AbstractEventLoop, "list[Callable[
 
 
 @contextmanager
-def before_close(loop: asyncio.AbstractEventLoop, callback: Callable[[], None]) -> Generator[None, None, None]:
+def before_close(loop: asyncio.AbstractEventLoop, callback: Callable[[], None]) -> Generator[None]:
     """During a block, call `callback` once before `loop` or its runner is closed."""
     _wrap_runners()
     if loop not in _CALLBACKS:

@@ -37,7 +37,7 @@ async def call_through(bridge: Bridge, function: Callable[[], Awaitable[None]]) 
 
 
 @contextmanager
-def move_on_after_real_time(seconds: float) -> Generator[None, None, None]:
+def move_on_after_real_time(seconds: float) -> Generator[None]:
     """Like `trio.move_on_after`."""
     with trio.CancelScope() as scope:
         cancel = partial(trio.lowlevel.current_trio_token().run_sync_soon, scope.cancel)

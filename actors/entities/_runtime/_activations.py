@@ -157,7 +157,7 @@ class ActivationTable:
     def _try_start(self, activation: Activation) -> bool:
         try:
             self._start(activation)
-        except (ActorStopped, SystemStopped):
+        except ActorStopped, SystemStopped:
             return False  # The host is about to close all partitions, which returns the calls.
         del self._waiting[activation]
         return True

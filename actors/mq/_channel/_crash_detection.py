@@ -64,7 +64,7 @@ class PeerMonitor(WatchHub):
         self._warnings: RateLimitedLog = RateLimitedLog(_log)
 
     @asynccontextmanager
-    async def view(self, prefix: str) -> AsyncGenerator[PrefixView, None]:
+    async def view(self, prefix: str) -> AsyncGenerator[PrefixView]:
         """Yield a live view. A member list starts without dead consumers, so that a new member never counts on one."""
         async with super().view(prefix) as view:
             if not prefix.endswith("/roster/"):
@@ -156,7 +156,7 @@ class ReadyLease:
         self._renewer: trio.Lock = trio.Lock()
 
     @asynccontextmanager
-    async def announce(self, membership: ChannelMembership, roster: PrefixView) -> AsyncGenerator[None, None]:
+    async def announce(self, membership: ChannelMembership, roster: PrefixView) -> AsyncGenerator[None]:
         """Keep a consumer's ready key in its member list during the block. Store errors are logged and retried."""
         key, context = membership.keys.ready(membership.member), membership.context
         retry = membership.retry("mark a consumer as ready")

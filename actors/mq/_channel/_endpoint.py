@@ -137,7 +137,7 @@ class EndpointRegistration:
         return self._close() is not None
 
     @contextmanager
-    def opening(self) -> Generator[None, None, None]:
+    def opening(self) -> Generator[None]:
         """Wrap the opening of the endpoint. A closing client waits for this block, or cancels it with ClientClosed."""
         try:
             with self._opening:

@@ -111,7 +111,7 @@ class BatchReader:
         while scan.has_more:
             try:
                 items = await scan.next()
-            except (Compacted, RevisionNotReached):
+            except Compacted, RevisionNotReached:
                 if scan.after:
                     self._partial_scans.append(scan)
                 raise

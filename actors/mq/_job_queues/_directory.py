@@ -126,5 +126,5 @@ class ChannelDirectory:
         item = await self._store.get(ChannelKeys.of(self._cluster, target).meta)
         try:
             return None if item is None else read(Meta, self._store.uid, item).name
-        except (RecordDamaged, NewerFormat):  # The calls for channels report that.
+        except RecordDamaged, NewerFormat:  # The calls for channels report that.
             return None

@@ -49,7 +49,7 @@ def flatten(value: object) -> tuple[Layout, memoryview]:
         return _flatten_numpy(numpy, value)
     try:
         view = memoryview(value)  # type: ignore[arg-type]  # pyright: ignore[reportArgumentType]
-    except (TypeError, ValueError, BufferError):
+    except TypeError, ValueError, BufferError:
         return _flatten_numpy(numpy, _as_numpy(numpy, value))
     element = view.format.removeprefix("@")
     if element not in PLAIN:

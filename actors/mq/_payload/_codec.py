@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Buffer, Mapping
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias, cast
 
 import msgspec
@@ -34,10 +34,6 @@ from ._typed import ObjectEntry, SerializedObject, TypedMessage, is_message_clas
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
-
-    from _typeshed import ReadableBuffer as Buffer
-else:
-    Buffer = object  # Python 3.11 has no type for it
 
 FORMAT = 1
 """The payload format of bytes and flat mappings, which every version reads."""

@@ -84,7 +84,7 @@ class CommitTracker:
         self._buffer.weight = weight
         try:
             result = await self._control.commit([self._own()], [self._touch()])
-        except (CompareFailed, LeaseNotFound):
+        except CompareFailed, LeaseNotFound:
             self.on_gone(GONE)
             return
         self._buffer.revision = max(self._buffer.revision, result.revision)

@@ -39,7 +39,7 @@ _log = get_logger("tenure.tubes")
 @asynccontextmanager
 async def claim_slots(
     leases: Leases, settings: TubeSettings, *, ttl: int | timedelta | None = None
-) -> AsyncGenerator[TubeSettings, None]:
+) -> AsyncGenerator[TubeSettings]:
     """Hold a distributed lock on a data directory, and yield the settings for a server that runs inside the block.
 
     Servers that claim the same directory in the same coordination store acquire it in FIFO order. A standby logs the
@@ -82,7 +82,7 @@ def _initialize(files: FencedFiles, directory: Path, slots: int) -> Topology:
 
 
 @asynccontextmanager
-async def _hold(leases: Leases, name: str, directory: Path, ttl: int | None) -> AsyncGenerator[Fence, None]:
+async def _hold(leases: Leases, name: str, directory: Path, ttl: int | None) -> AsyncGenerator[Fence]:
     claim = leases.claim(name, ttl=ttl, value=f"process {os.getpid()} on {os.uname().nodename}".encode())
     holder = await claim.holder()
     if holder is not None:

@@ -105,7 +105,7 @@ def _parse(data: bytes) -> dict[str, Any]:
         raise TopologyRefused(f"non-ASCII byte {data[error.start]:#04x} at offset {error.start}") from None
     except json.JSONDecodeError as error:
         raise TopologyRefused(f"invalid JSON: {error.msg} at offset {error.pos}") from None
-    except (RecursionError, ValueError):  # excessive nesting, or an integer with thousands of digits
+    except RecursionError, ValueError:  # excessive nesting, or an integer with thousands of digits
         raise TopologyRefused("JSON is nested too deeply or contains an oversized number") from None
     if not isinstance(found, dict):
         raise TopologyRefused(f"expected a JSON object (got {_shown(found)})")

@@ -78,7 +78,7 @@ class Dispatcher:
         for session, result in sessions:
             try:
                 session.waits_for = session.steps.send(result)
-            except (StopIteration, CloseConnection, OSError):
+            except StopIteration, CloseConnection, OSError:
                 session.close()
             except Exception as error:
                 session.close(error)

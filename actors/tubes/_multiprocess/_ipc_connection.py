@@ -101,7 +101,7 @@ class IpcConnection:
             await wait_readable(connection)
             try:
                 data = connection.recv(READ_SIZE)
-            except (BlockingIOError, InterruptedError):
+            except BlockingIOError, InterruptedError:
                 continue
             except OSError:
                 return
@@ -146,7 +146,7 @@ class IpcConnection:
             self._out.clear()
         try:
             sent = self._connection.send(self._rest)
-        except (BlockingIOError, InterruptedError):
+        except BlockingIOError, InterruptedError:
             return False
         except OSError:
             self._rest = memoryview(b"")

@@ -96,7 +96,7 @@ def check_directory(files: FileLayer, path: Path) -> DirectoryReport:
     try:
         if (topology := inspect_directory(files, path)) is None:
             raise DirectoryRefused(path, "it is empty")
-    except (DirectoryRefused, DirectoryOfBeanstalkd, DirectoryFailed):
+    except DirectoryRefused, DirectoryOfBeanstalkd, DirectoryFailed:
         raise
     except TubesError as error:
         problem = str(error)

@@ -41,7 +41,7 @@ async def run_to_completion(run_blocking: RunBlocking, fn: Callable[[], T]) -> T
                 continue
             try:
                 await run_blocking(use_log)
-            except (LaneFull, LaneQueueTimedOut):
+            except LaneFull, LaneQueueTimedOut:
                 await trio.sleep(POLL_INTERVAL)
             except LaneTaskTimedOut:
                 is_begun = True

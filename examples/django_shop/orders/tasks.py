@@ -2,16 +2,9 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
-import django
+from django.tasks import task
 
 from .models import Order
-
-if TYPE_CHECKING or django.VERSION < (6,):
-    from django_tasks import task
-else:
-    from django.tasks import task
 
 
 @task

@@ -74,7 +74,7 @@ async def _connect(url: PostgresUrl, operation: str, waits: Waits, is_open: bool
             try:
                 with _noting_failure(waits, servers, server, address):
                     connection = await _log_in(url, servers.parameters | address, timeout, waits)
-            except (trio.TooSlowError, StatementTimedOut):
+            except trio.TooSlowError, StatementTimedOut:
                 problem = f'connection to "{host}" timed out after {timeout:g} s'
             except (psycopg.OperationalError, StatementFailed) as error:
                 problem = _login_problem(error)

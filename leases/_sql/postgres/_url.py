@@ -148,7 +148,7 @@ def _parse_location(url: str) -> dict[str, str]:
         raise ValueError(_ESCAPE_HINT)
     try:
         parsed = conninfo_to_dict(f"postgresql://{authority}/{database.rstrip('/')}")
-    except (psycopg.Error, UnicodeError):
+    except psycopg.Error, UnicodeError:
         raise ValueError(f"expected postgresql://USER:PASSWORD@HOST:PORT/DATABASE; {_ESCAPE_HINT}") from None
     return {name: str(value) for name, value in parsed.items()}
 

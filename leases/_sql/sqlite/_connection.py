@@ -76,7 +76,7 @@ class GuardedConnection:
             locks.end_write()
 
     @contextmanager
-    def writing(self) -> Generator[None, None, None]:
+    def writing(self) -> Generator[None]:
         """Hold the write lock in a transaction, which is rolled back at the end unless it was committed."""
         locks = self._locks
         try:

@@ -36,7 +36,7 @@ def is_inherited(path: Path) -> bool:
 
 
 @contextmanager
-def fork_guard(owner: object, path: Path, uid: str) -> Generator[None, None, None]:
+def fork_guard(owner: object, path: Path, uid: str) -> Generator[None]:
     """Mark a file as open, with connections that `owner` refers to. Raises `NotAStore` if the file was inherited."""
     if is_inherited(path):
         raise fork_error(uid)

@@ -176,7 +176,7 @@ class FileLocks:
             fcntl(self._file, OFD_SETLK, byte_range(F_WRLCK, *_EXCLUSIVE_RANGE))
             if self._fingerprint() != files:
                 raise BlockingIOError(errno.EAGAIN, "another program has merged the log")
-        except (OSError, SqliteError):
+        except OSError, SqliteError:
             connection.execute("PRAGMA locking_mode = NORMAL")
             connection.rollback()
             fcntl(self._file, OFD_SETLK, _KEEP_LOG)

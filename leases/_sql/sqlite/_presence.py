@@ -50,7 +50,7 @@ class PresenceLock:
 
 
 @contextmanager
-def hold_presence_lock(path: str) -> Generator[PresenceLock | None, None, None]:
+def hold_presence_lock(path: str) -> Generator[PresenceLock | None]:
     """Hold a lock on a store's file during the block. Yields None if the platform or the file does not allow it."""
     pid, lock = os.getpid(), None
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import inspect
 import socket
-import sys
 
 import pytest
 
@@ -66,7 +65,6 @@ def test_an_invalid_option_fails_at_the_decorator(app, options):
         app.job(**options)(work)
 
 
-@pytest.mark.skipif(sys.version_info < (3, 14), reason="needs deferred annotations")
 def test_only_the_annotations_of_parameters_must_be_defined(app):
     scope = {}
     exec(

@@ -1,4 +1,4 @@
-"""`actors.django` in a real project. The smoke tests run this on Django 6 too."""
+"""`actors.django` in a real project."""
 
 from __future__ import annotations
 

@@ -53,7 +53,7 @@ class Remote:
         return getattr(self._store, name)
 
     @asynccontextmanager
-    async def watch(self, prefix: str, *, after: int) -> AsyncGenerator[RemoteWatch, None]:
+    async def watch(self, prefix: str, *, after: int) -> AsyncGenerator[RemoteWatch]:
         async with self._store.watch(prefix, after=after) as stream:
             yield RemoteWatch(stream)
 

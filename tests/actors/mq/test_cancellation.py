@@ -66,7 +66,7 @@ class World:
             try:
                 await deed()
                 self.outcome = "done"
-            except (LeasesError, ChannelError):
+            except LeasesError, ChannelError:
                 self.outcome = "failed"
         self.calm()
         return self.outcome
@@ -86,7 +86,7 @@ class World:
 
 
 @asynccontextmanager
-async def world(disturb: Callable[[World], None]) -> AsyncGenerator[World, None]:
+async def world(disturb: Callable[[World], None]) -> AsyncGenerator[World]:
     """Set up both processes, and check for leaks on exit."""
     store = MemoryStore(seed=0, limits=StoreLimits(min_ttl=1))
     client, payloads = store.client("a"), MemoryPayloads(seed=0)

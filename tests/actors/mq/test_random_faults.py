@@ -70,7 +70,7 @@ class FaultScenario:
             try:
                 async with kv.producer("frames", ttl=TTL) as producer:
                     await self._put(producer)
-            except (LeasesError, ChannelError):
+            except LeasesError, ChannelError:
                 await trio.sleep(self.random.random())
 
     async def _put(self, producer: Producer) -> None:
@@ -89,7 +89,7 @@ class FaultScenario:
                 async with kv.consumer("frames", ttl=TTL, stall_after=self.random.choice([5, 1800])) as consumer:
                     with trio.move_on_after(self.random.uniform(0, 10)):
                         await self.get(consumer)
-            except (LeasesError, ChannelError):
+            except LeasesError, ChannelError:
                 await trio.sleep(self.random.random())
 
     async def get(self, consumer: Consumer) -> None:

@@ -29,7 +29,7 @@ async def updates_until_closed(page):
     while True:
         try:
             found.append(await update(page))
-        except (OSError, ValueError, trio.BrokenResourceError):  # refused, or closed without a response
+        except OSError, ValueError, trio.BrokenResourceError:  # refused, or closed without a response
             return found
         await trio.sleep(0.02)
 

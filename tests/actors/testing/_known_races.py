@@ -375,7 +375,7 @@ def found_by_seed(program: Program, schedules: int) -> int:
 
         try:
             run_virtual(main, seed=number)
-        except (AssertionError, ActorStopped, ExceptionGroup):
+        except AssertionError, ActorStopped, ExceptionGroup:
             found += 1
     return found
 

@@ -36,7 +36,7 @@ TTL = 2
 
 
 @asynccontextmanager
-async def two(factory: Factory) -> AsyncGenerator[tuple[Process[CoordinationStore], Process[CoordinationStore]], None]:
+async def two(factory: Factory) -> AsyncGenerator[tuple[Process[CoordinationStore], Process[CoordinationStore]]]:
     async with AsyncExitStack() as stack:
         made: list[Process[CoordinationStore]] = []
         for name in "ab":

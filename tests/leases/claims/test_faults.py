@@ -349,7 +349,7 @@ class ClaimSimulation:
                             await self.act(process, held)
                     finally:
                         self.spans[number] = (self.spans[number][0], trio.current_time())
-            except (HoldingError, StoreError):
+            except HoldingError, StoreError:
                 pass
 
     async def act(self, process: Process[MemoryClient], held: HeldClaim | None = None) -> None:

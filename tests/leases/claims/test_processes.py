@@ -58,7 +58,7 @@ class Contender(Child):
 
 
 @asynccontextmanager
-async def two(server: EtcdServer, name: str) -> AsyncGenerator[tuple[CoordinationStore, Contender, Contender], None]:
+async def two(server: EtcdServer, name: str) -> AsyncGenerator[tuple[CoordinationStore, Contender, Contender]]:
     """A store, a process that holds the claim, and one that waits for it."""
     from leases import EtcdStore
 

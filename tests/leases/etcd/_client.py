@@ -61,7 +61,7 @@ class Client:
 
 
 @asynccontextmanager
-async def client(endpoint: Endpoint, transport: Etcd3Py | Gateway) -> AsyncGenerator[Client, None]:
+async def client(endpoint: Endpoint, transport: Etcd3Py | Gateway) -> AsyncGenerator[Client]:
     try:
         yield Client(endpoint, transport)
     finally:
@@ -70,7 +70,7 @@ async def client(endpoint: Endpoint, transport: Etcd3Py | Gateway) -> AsyncGener
 
 
 @asynccontextmanager
-async def talking(peer: Peer, transport: Etcd3Py | Gateway) -> AsyncGenerator[Client, None]:
+async def talking(peer: Peer, transport: Etcd3Py | Gateway) -> AsyncGenerator[Client]:
     async with peer.listening() as endpoint, client(endpoint, transport) as talker:
         yield talker
 

@@ -88,7 +88,7 @@ class Peer:
             while (request := await self._request(stream, buffer, number)) is not None:
                 self.requests.append(request)
                 await self.behave(request, stream)
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
+        except trio.BrokenResourceError, trio.ClosedResourceError:
             pass
         finally:
             self.open -= 1
@@ -111,7 +111,7 @@ class Peer:
             buffer += data
 
     @asynccontextmanager
-    async def listening(self) -> AsyncGenerator[Endpoint, None]:
+    async def listening(self) -> AsyncGenerator[Endpoint]:
         """Serve on a loopback port."""
         async with trio.open_nursery() as nursery:
             listeners = await nursery.start(partial(trio.serve_tcp, self.serve, 0, host="127.0.0.1"))
@@ -131,7 +131,7 @@ class Peer:
 
 
 @asynccontextmanager
-async def calls_to(*peers: Peer, **settings: float) -> AsyncGenerator[RpcClient, None]:
+async def calls_to(*peers: Peer, **settings: float) -> AsyncGenerator[RpcClient]:
     """Create an RPC client for in-memory peers named `a.test`, `b.test` and so on."""
     ends = {Endpoint(f"{name}.test", 2379): peer for name, peer in zip("abcdef", peers, strict=False)}
     async with trio.open_nursery() as nursery:

@@ -370,9 +370,7 @@ def own_etcd(request: pytest.FixtureRequest) -> Iterator[EtcdServer]:
 
 
 @asynccontextmanager
-async def logged_in(
-    server: EtcdServer, password: str, tmp_path: Path, user: str = "app"
-) -> AsyncGenerator[RpcClient, None]:
+async def logged_in(server: EtcdServer, password: str, tmp_path: Path, user: str = "app") -> AsyncGenerator[RpcClient]:
     file = tmp_path / f"password-{user}"
     file.write_text(password)
     credentials = Credentials(user, password_file=str(file))

@@ -43,7 +43,7 @@ def options(rpc: str | None) -> dict[str, object]:
 
 
 @asynccontextmanager
-async def serving(serve: Callable[[trio.SocketStream], Awaitable[None]]) -> AsyncGenerator[str, None]:
+async def serving(serve: Callable[[trio.SocketStream], Awaitable[None]]) -> AsyncGenerator[str]:
     async with trio.open_nursery() as nursery:
         (listener,) = await nursery.start(partial(trio.serve_tcp, serve, 0, host="127.0.0.1"))
         yield f"127.0.0.1:{listener.socket.getsockname()[1]}"
@@ -72,7 +72,7 @@ class SilentDropProxy:
                         await trio.sleep_forever()
                     await sink.send_all(piece)
                 nursery.cancel_scope.cancel()
-            except (trio.BrokenResourceError, trio.ClosedResourceError):
+            except trio.BrokenResourceError, trio.ClosedResourceError:
                 nursery.cancel_scope.cancel()
 
         self.open += 1

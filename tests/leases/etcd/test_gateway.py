@@ -37,7 +37,7 @@ async def call(gateway: Gateway, endpoint: Endpoint = ENDPOINT, *, within: float
 
 
 @asynccontextmanager
-async def over_memory(peer: Peer, **options: int) -> AsyncGenerator[Gateway, None]:
+async def over_memory(peer: Peer, **options: int) -> AsyncGenerator[Gateway]:
     async with trio.open_nursery() as nursery:
         gateway = Gateway(dial=peer.dial(nursery), **options)
         yield gateway
@@ -187,7 +187,7 @@ async def test_invalid_token_is_not_in_the_traceback() -> None:
 
 
 @asynccontextmanager
-async def over_tls(peer: Peer, context: ssl.SSLContext) -> AsyncGenerator[Endpoint, None]:
+async def over_tls(peer: Peer, context: ssl.SSLContext) -> AsyncGenerator[Endpoint]:
     async with trio.open_nursery() as nursery:
 
         async def serve(stream: trio.abc.Stream) -> None:

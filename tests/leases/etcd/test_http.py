@@ -27,7 +27,7 @@ ENDPOINT = Endpoint("etcd.test", 2379)
 
 
 @asynccontextmanager
-async def connected(peer: Peer, **options: int) -> AsyncGenerator[H11Connection, None]:
+async def connected(peer: Peer, **options: int) -> AsyncGenerator[H11Connection]:
     async with trio.open_nursery() as nursery:
         stream = await peer.dial(nursery)(ENDPOINT)
         connection = H11Connection(stream, ENDPOINT, **options)

@@ -282,7 +282,7 @@ async def granted(server: EtcdServer, ttl: int, number: int) -> list[int]:
 
 
 @asynccontextmanager
-async def calling(*servers: EtcdServer, **settings: float) -> AsyncGenerator[RpcClient, None]:
+async def calling(*servers: EtcdServer, **settings: float) -> AsyncGenerator[RpcClient]:
     ends = [Endpoint("127.0.0.1", server.port) for server in servers]
     calls = RpcClient(Gateway(), ends, store="etcd", settings=CallSettings(**settings))
     try:

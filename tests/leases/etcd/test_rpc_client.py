@@ -74,7 +74,7 @@ class ScriptedTransport:
     @asynccontextmanager
     async def stream(
         self, endpoint: Endpoint, path: str, body: bytes, *, token: str | None, deadline: float
-    ) -> AsyncGenerator[PooledConnection, None]:
+    ) -> AsyncGenerator[PooledConnection]:
         answer = await self.call(endpoint, path, body, kind="read", token=token, deadline=deadline)
 
         class One:
@@ -444,7 +444,7 @@ def endpoint_of(server: EtcdServer) -> Endpoint:
 
 
 @asynccontextmanager
-async def calling(*endpoints: Endpoint, **settings: float) -> AsyncGenerator[RpcClient, None]:
+async def calling(*endpoints: Endpoint, **settings: float) -> AsyncGenerator[RpcClient]:
     calls = RpcClient(Gateway(), endpoints, store="etcd", settings=CallSettings(**settings))
     try:
         yield calls

@@ -53,7 +53,7 @@ PASSWORD = "correct horse"
 
 
 @asynccontextmanager
-async def open_etcd(url: str, limits: StoreLimits = LIMITS) -> AsyncGenerator[EtcdStore, None]:
+async def open_etcd(url: str, limits: StoreLimits = LIMITS) -> AsyncGenerator[EtcdStore]:
     async with EtcdStore(url, limits=limits) as store:
         yield store
 

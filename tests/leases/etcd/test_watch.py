@@ -91,7 +91,7 @@ def calling(*watchers: Watcher, **settings: float) -> AbstractAsyncContextManage
 
 
 @asynccontextmanager
-async def watching(watcher: Watcher, watched: WatchRange = PREFIX) -> AsyncGenerator[EtcdWatch, None]:
+async def watching(watcher: Watcher, watched: WatchRange = PREFIX) -> AsyncGenerator[EtcdWatch]:
     async with calling(watcher) as calls, open_watch(calls, watched, ClusterIdTracker()) as watch:
         yield watch
 
@@ -326,7 +326,7 @@ async def test_block_exit_closes_the_watch_immediately(autojump_clock: trio.test
 
 
 @asynccontextmanager
-async def calling_servers(*endpoints: str, **settings: float) -> AsyncGenerator[RpcClient, None]:
+async def calling_servers(*endpoints: str, **settings: float) -> AsyncGenerator[RpcClient]:
     ends = [Endpoint(host, int(port)) for host, port in (end.split(":") for end in endpoints)]
     calls = RpcClient(Gateway(), ends, store="etcd", settings=CallSettings(**settings))
     try:
@@ -459,7 +459,7 @@ async def test_a_connection_that_is_cut_right_after_the_watch_was_created(
                         batch = await watch.receive()
                         seen += [change.key for change in batch.changes]
                         after = batch.revision
-            except (_errors.WatchLost, _errors.StoreUnavailable):
+            except _errors.WatchLost, _errors.StoreUnavailable:
                 await trio.sleep(0.02)
         assert cut.done.is_set()
     assert seen == ["1", "2", "3", "4", "5", "6"]

@@ -167,7 +167,7 @@ def test_a_disk_that_is_full_at_any_call_leaves_the_old_file_or_the_new_one(tmp_
         layer = FailingFiles(LAYER, number)
         try:
             write_cache(layer, directory, PLACE, CachedIds(70, new.blocks[2:]))
-        except (OSError, LifecycleError):
+        except OSError, LifecycleError:
             failed += 1
             found = read_cache(LAYER, directory, PLACE)
             assert found == (new if layer.calls[-1].operation == "sync_directory" else KEPT)

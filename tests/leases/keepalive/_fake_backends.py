@@ -154,7 +154,7 @@ class Recorder:
 @asynccontextmanager
 async def running(
     settings: KeepaliveSettings | None = None, *, seed: int | None = 1, suspended: Callable[[], float] = lambda: 0.0
-) -> AsyncGenerator[LeaseManager, None]:
+) -> AsyncGenerator[LeaseManager]:
     """Run a lease manager for the duration of the block."""
     manager = LeaseManager(settings=settings, seed=seed, suspended=suspended)
     async with beside(manager.run):

@@ -141,7 +141,7 @@ def test_mismatched_lease_or_key_is_rejected() -> None:
 def test_arbitrary_bytes_parse_or_raise_a_typed_error(value: bytes) -> None:
     try:
         unpacked(record(MemberInfo("a", "b"), value=value))
-    except (RecordDamaged, NewerFormat):
+    except RecordDamaged, NewerFormat:
         pass
 
 

@@ -66,9 +66,7 @@ class Process:
         self.hub = hub
 
     @asynccontextmanager
-    async def join(
-        self, name: str = "a", *, address: str = "here", ttl: int | None = 10
-    ) -> AsyncGenerator[Membership, None]:
+    async def join(self, name: str = "a", *, address: str = "here", ttl: int | None = 10) -> AsyncGenerator[Membership]:
         info = MemberInfo(name, address)
         async with join(self.client, self.manager, self.hub, "main", info, ttl=ttl) as membership:
             yield membership
@@ -77,7 +75,7 @@ class Process:
 @asynccontextmanager
 async def processes(
     number: int, settings: HubSettings | None = None, store: MemoryStore | None = None
-) -> AsyncGenerator[list[Process], None]:
+) -> AsyncGenerator[list[Process]]:
     """Run several simulated processes on one store."""
     store = store or MemoryStore(seed=1)
     group: list[Process] = []

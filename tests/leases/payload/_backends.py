@@ -43,7 +43,7 @@ class Backend:
         self._store = MemoryStore()
 
     @asynccontextmanager
-    async def open(self) -> AsyncGenerator[PayloadStore, None]:
+    async def open(self) -> AsyncGenerator[PayloadStore]:
         """Open another client on the same data."""
         if self.name == "memory":
             yield self._memory

@@ -273,7 +273,7 @@ async def test_open_with_no_server() -> None:
 
 
 @asynccontextmanager
-async def serving(serve: Callable[[trio.SocketStream], Awaitable[None]]) -> AsyncGenerator[str, None]:
+async def serving(serve: Callable[[trio.SocketStream], Awaitable[None]]) -> AsyncGenerator[str]:
     async with trio.open_nursery() as nursery:
         (listener,) = await nursery.start(partial(trio.serve_tcp, serve, 0, host="127.0.0.1"))
         yield f"127.0.0.1:{listener.socket.getsockname()[1]}"
@@ -309,7 +309,7 @@ async def test_redis_over_tls(redis_server: RedisServer) -> None:
                 running(partial(copy, behind, secured)),
             ):
                 await copy(secured, behind)
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
+        except trio.BrokenResourceError, trio.ClosedResourceError:
             pass
         finally:
             await trio.aclose_forcefully(secured)

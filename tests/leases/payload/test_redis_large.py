@@ -42,7 +42,7 @@ class Relay:
         self._port = port
 
     @asynccontextmanager
-    async def open(self) -> AsyncGenerator[str, None]:
+    async def open(self) -> AsyncGenerator[str]:
         """Start the proxy and provide its Redis URL."""
         async with trio.open_nursery() as nursery:
             (listener,) = await nursery.start(partial(trio.serve_tcp, self._serve, 0, host="127.0.0.1"))

@@ -207,7 +207,7 @@ async def test_call_to_a_paused_server_is_cancellable(backend: Backend, store: C
             try:
                 with trio.move_on_after(0.2) as scope:
                     await CALLS[name](store)
-            except (StoreUnavailable, OutcomeUnknown):
+            except StoreUnavailable, OutcomeUnknown:
                 continue  # its own timeout expired first
             cancelled.append(scope.cancelled_caught)
         assert all(cancelled)

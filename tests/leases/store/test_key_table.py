@@ -69,7 +69,7 @@ class ObjectHarness:
         self.given: dict[int, str] = {}
 
     @asynccontextmanager
-    async def open(self) -> AsyncGenerator[ObjectHarness, None]:
+    async def open(self) -> AsyncGenerator[ObjectHarness]:
         """Run the process."""
         async with running(self.process):
             if self.kind.lease == GIVEN:
@@ -94,7 +94,7 @@ class ObjectHarness:
 
 
 @asynccontextmanager
-async def claim(scene: ObjectHarness) -> AsyncGenerator[None, None]:
+async def claim(scene: ObjectHarness) -> AsyncGenerator[None]:
     process, ttl = scene.process, TTL if scene.lease is None else None
     wanted = Claim(scene.store, process.manager, process.hub, "shop/orders", ttl=ttl, lease=scene.lease)
     async with wanted as held:
@@ -103,7 +103,7 @@ async def claim(scene: ObjectHarness) -> AsyncGenerator[None, None]:
 
 
 @asynccontextmanager
-async def mutex(scene: ObjectHarness) -> AsyncGenerator[None, None]:
+async def mutex(scene: ObjectHarness) -> AsyncGenerator[None]:
     process = scene.process
     lock = Mutex(scene.store, process.manager, process.hub, "ledger", ttl=TTL)
     async with lock:
@@ -113,7 +113,7 @@ async def mutex(scene: ObjectHarness) -> AsyncGenerator[None, None]:
 
 
 @asynccontextmanager
-async def election(scene: ObjectHarness) -> AsyncGenerator[None, None]:
+async def election(scene: ObjectHarness) -> AsyncGenerator[None]:
     process = scene.process
     office = Election(scene.store, process.manager, process.hub, "scheduler", ttl=TTL)
     async with office.campaign(b"a:1", lease=scene.lease) as leadership:
@@ -123,7 +123,7 @@ async def election(scene: ObjectHarness) -> AsyncGenerator[None, None]:
 
 
 @asynccontextmanager
-async def member(scene: ObjectHarness) -> AsyncGenerator[None, None]:
+async def member(scene: ObjectHarness) -> AsyncGenerator[None]:
     process, ttl = scene.process, TTL if scene.lease is None else None
     info = MemberInfo("a", "here")
     async with join(scene.store, process.manager, process.hub, "main", info, ttl=ttl, lease=scene.lease) as membership:
@@ -132,7 +132,7 @@ async def member(scene: ObjectHarness) -> AsyncGenerator[None, None]:
 
 
 @asynccontextmanager
-async def ids(scene: ObjectHarness) -> AsyncGenerator[None, None]:
+async def ids(scene: ObjectHarness) -> AsyncGenerator[None]:
     lease = NO_LEASE if scene.lease is None else scene.lease.lease_id
     async with IdAllocator(scene.store, "shop/orders", lease=lease, block=2) as allocator:
         assert await allocator.take(5) == (1, 2, 3, 4, 5)

@@ -42,7 +42,7 @@ SOON = 20.0  # call timeout in seconds
 @asynccontextmanager
 async def through_a_proxy(
     backend: Backend, *more: str, **options: object
-) -> AsyncGenerator[tuple[CoordinationStore, TcpProxy], None]:
+) -> AsyncGenerator[tuple[CoordinationStore, TcpProxy]]:
     """Yield a store with established connections, and the proxy that carries them."""
     assert backend.server is not None
     async with (
@@ -217,7 +217,7 @@ async def test_a_watch_that_is_cut_right_after_it_was_made_has_lost_nothing(
                         batch = await stream.receive()
                         found += [change.revision for change in batch.changes]
                         after = batch.revision
-                except (WatchLost, StoreUnavailable):
+                except WatchLost, StoreUnavailable:
                     continue
     assert found == revisions
 

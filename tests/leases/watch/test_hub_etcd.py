@@ -60,7 +60,7 @@ class EtcdSetup:
 
 
 @asynccontextmanager
-async def store_of(url: str) -> AsyncGenerator[CoordinationStore, None]:
+async def store_of(url: str) -> AsyncGenerator[CoordinationStore]:
     from leases import EtcdStore
 
     async with EtcdStore(url, limits=LIMITS) as store:
@@ -68,7 +68,7 @@ async def store_of(url: str) -> AsyncGenerator[CoordinationStore, None]:
 
 
 @asynccontextmanager
-async def on(server: EtcdServer) -> AsyncGenerator[EtcdSetup, None]:
+async def on(server: EtcdServer) -> AsyncGenerator[EtcdSetup]:
     async with (
         open_proxy(server.endpoint) as proxy,
         store_of(server.url("hub")) as store,

@@ -320,7 +320,7 @@ class EventDroppingStore(MemoryStore):
     forgotten: frozenset[str] = frozenset()
 
     @asynccontextmanager
-    async def watch(self, prefix: str, *, after: int) -> AsyncGenerator[WatchStream, None]:  # type: ignore[override]
+    async def watch(self, prefix: str, *, after: int) -> AsyncGenerator[WatchStream]:  # type: ignore[override]
         store = self
         async with super().watch(prefix, after=after) as stream:
 

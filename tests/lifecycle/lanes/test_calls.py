@@ -43,7 +43,7 @@ request: ContextVar[str] = ContextVar("request", default="none")
 
 
 @asynccontextmanager
-async def runtime() -> AsyncGenerator[tuple[ServiceContext, trio.Nursery], None]:
+async def runtime() -> AsyncGenerator[tuple[ServiceContext, trio.Nursery]]:
     async with open_runtime(CONFIG) as context, trio.open_nursery() as nursery:
         yield context, nursery
 

@@ -82,9 +82,7 @@ class BlockedCalls:
 
 
 @asynccontextmanager
-async def lanes(
-    gates: BlockedCalls, settings: LaneSettings
-) -> AsyncGenerator[tuple[ServiceContext, trio.Nursery], None]:
+async def lanes(gates: BlockedCalls, settings: LaneSettings) -> AsyncGenerator[tuple[ServiceContext, trio.Nursery]]:
     """Yield a runtime and a nursery for callers. Always release blocked calls on exit."""
     async with open_runtime(attrs.evolve(CONFIG, lanes=settings)) as context:
         try:
@@ -100,7 +98,7 @@ def settings(capacity: int = 3, **policies: LanePolicy) -> LaneSettings:
 
 
 @asynccontextmanager
-async def gated(gate: BlockedCall) -> AsyncGenerator[tuple[ServiceContext, trio.Nursery], None]:
+async def gated(gate: BlockedCall) -> AsyncGenerator[tuple[ServiceContext, trio.Nursery]]:
     """Like `lanes`, for a test with a single blocked call."""
     async with lanes(BlockedCalls(), settings()) as opened:
         try:

@@ -41,7 +41,7 @@ CONFIG = RuntimeConfig(signals=False, memory_limit=1 << 20, shutdown_within=LONG
 
 
 @asynccontextmanager
-async def runtime(policy: LanePolicy = ONE) -> AsyncGenerator[tuple[ServiceContext, ProcessLane, trio.Nursery], None]:
+async def runtime(policy: LanePolicy = ONE) -> AsyncGenerator[tuple[ServiceContext, ProcessLane, trio.Nursery]]:
     async with open_runtime(CONFIG) as context:
         part = context.component("part")
         lane = part.lanes.processes("work", policy, max_bytes=100_000)
@@ -58,7 +58,7 @@ def exists(pid: int) -> bool:
     """Return whether the process exists and has not exited."""
     try:
         state = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return False
     return state != "Z"
 

@@ -17,7 +17,7 @@ from tests.lifecycle._program import final_report
 pytestmark = pytest.mark.system
 
 PROGRAM = Path(__file__).with_name("_forking.py")
-IGNORE_THREADS = "import os, warnings; warnings.simplefilter('ignore', DeprecationWarning)"  # Python 3.12 warns on fork
+IGNORE_THREADS = "import os, warnings; warnings.simplefilter('ignore', DeprecationWarning)"  # Python warns on fork
 
 ORDINARY = {
     "sys.exit": 3,

@@ -28,7 +28,7 @@ from tests.lifecycle._task_functions import open_component
 
 
 @asynccontextmanager
-async def registry(**options: int) -> AsyncGenerator[Schedules, None]:
+async def registry(**options: int) -> AsyncGenerator[Schedules]:
     """Yield a registry in a new component."""
     async with component() as context:
         yield Schedules(context.group, **options)

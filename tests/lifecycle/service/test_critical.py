@@ -34,7 +34,7 @@ class InjectedError(Exception):
 
 
 @asynccontextmanager
-async def runtime() -> AsyncGenerator[ServiceContext, None]:
+async def runtime() -> AsyncGenerator[ServiceContext]:
     """Open a runtime that survives task failures, leaving injected ones for the test to inspect."""
     try:
         async with open_runtime(DEGRADE) as context:

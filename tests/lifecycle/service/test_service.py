@@ -74,7 +74,7 @@ class Server:
 
 
 @asynccontextmanager
-async def runtime(config: RuntimeConfig = QUIET) -> AsyncGenerator[ServiceContext, None]:
+async def runtime(config: RuntimeConfig = QUIET) -> AsyncGenerator[ServiceContext]:
     try:
         async with open_runtime(config) as context:
             yield context

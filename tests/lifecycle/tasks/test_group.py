@@ -42,7 +42,7 @@ async def until_stopping(group: TaskGroup) -> None:
 
 
 @asynccontextmanager
-async def runtime(config: RuntimeConfig | None = None) -> AsyncGenerator[ServiceContext, None]:
+async def runtime(config: RuntimeConfig | None = None) -> AsyncGenerator[ServiceContext]:
     """Open a runtime, leaving injected task failures for the test to inspect."""
     try:
         async with open_runtime(config) as context:
@@ -285,7 +285,7 @@ def test_under_random_spawns_failures_cancels_and_stops_each_accepted_task_is_co
                         else:
                             handles.append(group.spawn_service(ignore_cancel, number))
                         accepted += 1
-                    except (GroupClosed, GroupPoisoned):
+                    except GroupClosed, GroupPoisoned:
                         rejected += 1
         report = report_of(context)
         assert report.totals().total == accepted

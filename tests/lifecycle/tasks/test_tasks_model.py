@@ -118,7 +118,7 @@ class Model:
                 self.handles.append(spawn(operation, run_body, *args))
                 self.accepted_by[which] += 1
             self.accepted += 1
-        except (GroupClosed, GroupPoisoned):
+        except GroupClosed, GroupPoisoned:
             pass
         except (ContractViolation, OperationalError) as error:
             if "belongs to group" not in str(error) and "Create a new Operation" not in str(error):

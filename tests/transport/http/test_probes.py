@@ -34,7 +34,7 @@ def token(tmp_path: Path) -> Path:
 @asynccontextmanager
 async def serving(
     token: Path | None = None, read_timeout: float = 2.0
-) -> AsyncGenerator[tuple[ServiceContext, ServiceLifecycle, ProbeServer], None]:
+) -> AsyncGenerator[tuple[ServiceContext, ServiceLifecycle, ProbeServer]]:
     async with open_runtime(QUIET) as context:
         service = ServiceLifecycle()
         probe = ProbeServer(service, HttpSettings(read_timeout=read_timeout), admin_token_file=token)

@@ -32,7 +32,7 @@ async def http_server(
     connections: int = 64,
     read_timeout: float = 2.0,
     write_timeout: float = 2.0,
-) -> AsyncGenerator[HttpServer, None]:
+) -> AsyncGenerator[HttpServer]:
     options = HttpSettings(connections=connections, read_timeout=read_timeout, write_timeout=write_timeout)
     server = HttpServer(options, pages={**PAGES, **(pages or {})})
     async with trio.open_nursery() as nursery:

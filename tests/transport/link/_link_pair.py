@@ -53,7 +53,7 @@ async def post_when_possible(link: Link, frame: bytes) -> None:
 
 
 @asynccontextmanager
-async def linked(settings: LinkSettings | None = None) -> AsyncGenerator[tuple[LinkEnd, LinkEnd], None]:
+async def linked(settings: LinkSettings | None = None) -> AsyncGenerator[tuple[LinkEnd, LinkEnd]]:
     """Open a connected dialer and acceptor in memory, with a timeout of one minute of Trio time."""
     ours, theirs = trio.testing.memory_stream_pair()
     dialer = LinkEnd(ours, "a", dials=True, settings=settings)
@@ -116,7 +116,7 @@ class RawPeer:
         try:
             while await self.stream.receive_some():
                 pass
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
+        except trio.BrokenResourceError, trio.ClosedResourceError:
             pass
 
 
@@ -134,7 +134,7 @@ async def link_to_raw_peer(
             async def other() -> None:
                 try:
                     await play(RawPeer(theirs, dials=not dials))
-                except (trio.BrokenResourceError, trio.ClosedResourceError):
+                except trio.BrokenResourceError, trio.ClosedResourceError:
                     pass
 
             nursery.start_soon(other)

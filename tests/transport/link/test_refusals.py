@@ -138,7 +138,7 @@ async def test_documented_certificates_pass_strict_verification(tmp_path):
     server, client = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     for context, name in ((server, "bank"), (client, "shop")):
         context.verify_mode = ssl.CERT_REQUIRED
-        context.verify_flags |= ssl.VERIFY_X509_STRICT | ssl.VERIFY_X509_PARTIAL_CHAIN  # The default in Python 3.13.
+        context.verify_flags |= ssl.VERIFY_X509_STRICT | ssl.VERIFY_X509_PARTIAL_CHAIN  # Python's default context.
         context.load_verify_locations(tmp_path / "ca.pem")
         context.load_cert_chain(tmp_path / f"{name}.pem", tmp_path / f"{name}.key")
     shop = Node("shop")

@@ -341,10 +341,7 @@ def test_value_that_would_arrive_changed_is_rejected_by_the_sender(kind, value):
         registry(cls, answer=kind).write_answer(cls, value)
 
 
-# Syntax of newer Python versions
-
-needs_312 = pytest.mark.skipif(sys.version_info < (3, 12), reason="needs the type statement")
-needs_314 = pytest.mark.skipif(sys.version_info < (3, 14), reason="needs deferred annotations")
+# Type statements and deferred annotations
 
 
 @pytest.fixture(params=[attrs.frozen, dataclasses.dataclass, dataclasses.dataclass(slots=True)])
@@ -364,10 +361,10 @@ def load(request, monkeypatch):
     [
         "X = int | list['X']",
         "from typing import *\nT = TypeVar('T')\nclass G(Generic[T]): inner: 'G[list[T]] | None'\nX = G[int]",
-        pytest.param("type X = int | list[X]", marks=needs_312),
-        pytest.param("type X = Y\ntype Y = X", marks=needs_312),
-        pytest.param("type X = list[Undefined]", marks=needs_312),
-        pytest.param("", marks=needs_314),
+        "type X = int | list[X]",
+        "type X = Y\ntype Y = X",
+        "type X = list[Undefined]",
+        "",
     ],
 )
 @pytest.mark.parametrize("annotation", ["X", "list[X] | None"])
@@ -385,26 +382,23 @@ def test_rejected_class_does_not_affect_later_registrations(load):
             messages.add(cls)
 
 
-@needs_312
 def test_alias_that_recurses_through_a_class_round_trips(load):
     module = load("type Tree = Leaf[int] | Branch", "class Leaf[T]: value: T", "class Branch: children: list[Tree]")
     tree = module.Branch([module.Leaf(1), module.Branch([])])
     assert transfer(tree) == tree
 
 
-@needs_314
 def test_deferred_annotations_round_trip(load):
     module = load("class Order: item: Item; next: Order | Item | None; data: bytes", "class Item: name: str")
     order = module.Order(module.Item("a"), module.Order(module.Item("b"), None, b""), b"x")
     assert transfer(order) == order
 
 
-@needs_314
 @pytest.mark.parametrize("record", [attrs.frozen, dataclasses.dataclass])
 def test_deferred_annotations_of_local_classes_round_trip(record):
     @record
     class Order:
-        item: Item  # noqa: F821
+        item: Item
 
     @record
     class Item:

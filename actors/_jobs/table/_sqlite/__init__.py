@@ -6,6 +6,4 @@ The SQL is in synchronous functions of a `JobTransaction`: `_insert`, `_claims`,
 
 SQLite 3.25 has no RETURNING and may lack JSON1. It uses a partial index only if a query repeats the index's condition,
 so states are literals, and queries of `tenure_jobs_active` include `IS_ACTIVE`.
-
-A statement that repeats a parameter uses named placeholders. Python 3.12.3 warns about numbered ones.
 """

@@ -85,7 +85,7 @@ class IdleWait(trio.abc.Instrument):
         trio.lowlevel.add_instrument(self)
         try:
             await self._wait()
-        except (trio.Cancelled, KeyboardInterrupt):
+        except trio.Cancelled, KeyboardInterrupt:
             self._log_interruption("was cancelled")
             raise
         finally:

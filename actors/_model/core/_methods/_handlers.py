@@ -224,7 +224,7 @@ def _are_same(these: Sequence[inspect.Parameter], those: Sequence[inspect.Parame
 def _is_same_default(this: object, that: object) -> bool:
     try:
         return this is that or bool(this == that)
-    except (TypeError, ValueError):  # Comparing two arrays gives an array.
+    except TypeError, ValueError:  # Comparing two arrays gives an array.
         return repr(this) == repr(that)
 
 

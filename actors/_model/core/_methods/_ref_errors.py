@@ -1,7 +1,7 @@
 """Explain `counter.add(5)`, which users of Pykka and Ray will write on a ref.
 
-Design: Only the ref of an actor with methods gets a `__getattr__`, by becoming an instance of a subclass. Python 3.11
-does not specialize any attribute access on a class that defines it, so `Ref.__getattr__` would slow every `tell` and
+Design: Only the ref of an actor with methods gets a `__getattr__`, by becoming an instance of a subclass. Python
+does not specialize all attribute access on a class that defines it, so `Ref.__getattr__` would slow every `tell` and
 `ask` of every actor.
 
 Rejected: An attribute on `Ref` for each name of a method, which raises when it is read. That costs nothing, but

@@ -163,9 +163,9 @@ class _Run:
                     length = await ref(key).ask(msg, timeout=self._random.choice([3, 30]))
                 else:
                     length = await trio.to_thread.run_sync(ref(key).ask_sync, msg)
-            except (ActorCrashed, NotDelivered):
+            except ActorCrashed, NotDelivered:
                 self.refused.add(msg.number)
-            except (ActorError, trio.TooSlowError):
+            except ActorError, trio.TooSlowError:
                 pass
             else:
                 self.replies[msg.number], self._lengths[key] = (key, length), max(length, self._lengths[key])

@@ -103,7 +103,7 @@ class Deployment:
             try:
                 link.sendall(pickle.dumps((call, spelling)))
                 return pickle.load(file)
-            except (EOFError, OSError):
+            except EOFError, OSError:
                 del self._child  # It has died. The next test gets another.
                 raise
 

@@ -338,7 +338,7 @@ SCRIPTS = {
 
 
 def run_script(body, url, first=""):
-    # Python 3.12 warns about every fork of a process that has threads.
+    # Python warns about every fork of a process that has threads.
     program = first + PRELUDE + textwrap.dedent(body)
     with Child("-W", "ignore:This process:DeprecationWarning", "-c", program, url) as child:
         return child.finish()

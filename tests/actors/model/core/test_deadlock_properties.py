@@ -61,7 +61,7 @@ class World:
                 self.check_all_pairs()
                 try:
                     await self._wait(actor, depth)
-                except (AskCycle, WouldDeadlock):
+                except AskCycle, WouldDeadlock:
                     self.cycles += 1
 
     def check_all_pairs(self):

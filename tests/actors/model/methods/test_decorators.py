@@ -147,7 +147,6 @@ class Free(Cart):
     assert doctest.testmod(module_with(monkeypatch, source), verbose=False) == (0, 1)
 
 
-@pytest.mark.skipif(sys.version_info < (3, 14), reason="earlier versions evaluate annotations at once")
 async def test_a_method_named_like_the_type_that_it_returns(system, monkeypatch):
     source = """
 class Cart(Actor):

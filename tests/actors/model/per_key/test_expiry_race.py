@@ -91,7 +91,7 @@ class Race:
                     await getattr(keys, action)(key, item)
                 else:
                     keys.tell(key, item)
-            except (ActorCrashed, ActorStopped):
+            except ActorCrashed, ActorStopped:
                 self.raised.append(item)
 
     def check(self, system):

@@ -26,7 +26,7 @@ async def failures_of(pool, request, items, seconds):
     async def handle(item):
         try:
             await pool.ask(request(item), timeout=seconds)
-        except (trio.TooSlowError, ActorCrashed):
+        except trio.TooSlowError, ActorCrashed:
             failed.append(item)
 
     failed = []

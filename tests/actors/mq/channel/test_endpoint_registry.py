@@ -149,7 +149,7 @@ async def test_registry_counts_open_endpoints(a: Process, b: Process) -> None:
 
 
 @contextmanager
-def no_collector() -> Generator[None, None, None]:
+def no_collector() -> Generator[None]:
     gc.collect()
     gc.disable()
     try:

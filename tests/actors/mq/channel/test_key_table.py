@@ -81,7 +81,7 @@ class Recorded:
 
 
 @asynccontextmanager
-async def recorded(shared: SharedStores) -> AsyncGenerator[Recorded, None]:
+async def recorded(shared: SharedStores) -> AsyncGenerator[Recorded]:
     async with AsyncExitStack() as stack:
         yield Recorded(shared, stack)
 

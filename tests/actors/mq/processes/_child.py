@@ -266,6 +266,6 @@ async def _next(line: Connection) -> Command | None:
     await trio.lowlevel.wait_readable(line.fileno())
     try:
         order: Command | None = line.recv()
-    except (EOFError, ConnectionResetError):
+    except EOFError, ConnectionResetError:
         return None
     return order

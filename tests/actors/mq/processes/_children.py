@@ -158,7 +158,7 @@ class Site(ProcessGroup):
         return child
 
     @asynccontextmanager
-    async def open_client(self) -> AsyncGenerator[ChannelClient, None]:
+    async def open_client(self) -> AsyncGenerator[ChannelClient]:
         """Open a client in the test's own process."""
         url = self.etcd.url(self.name)
         async with open_channels(url, payload=self.redis.url, instance="test", limits=LIMITS) as kv:
@@ -199,7 +199,7 @@ class Site(ProcessGroup):
 
 
 @asynccontextmanager
-async def open_site(etcd: EtcdServer, redis: RedisServer) -> AsyncGenerator[Site, None]:
+async def open_site(etcd: EtcdServer, redis: RedisServer) -> AsyncGenerator[Site]:
     """Open a namespace. On exit, kill the remaining processes, and print their logs if the block failed."""
     async with trio.open_nursery() as nursery:
         site = Site(f"test-{token_hex(4)}", etcd, redis, nursery)

@@ -30,7 +30,7 @@ class GatedWatches(Remote):
         self.pass_ = trio.Semaphore(0)
 
     @asynccontextmanager
-    async def watch(self, prefix: str, *, after: int) -> AsyncGenerator[Any, None]:
+    async def watch(self, prefix: str, *, after: int) -> AsyncGenerator[Any]:
         async with self._store.watch(prefix, after=after) as stream:
             yield SlowWatch(self, stream)
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import ctypes
 import os
 import secrets
 import shutil
@@ -81,11 +80,11 @@ class Network:
         """
         earlier = set(threading.enumerate())
         with open("/proc/thread-self/ns/net") as home, open(f"/run/netns/{self.space(host)}") as space:
-            _enter_namespace(space.fileno())
+            os.setns(space.fileno())
             try:
                 yield
             finally:
-                _enter_namespace(home.fileno())
+                os.setns(home.fileno())
                 for thread in set(threading.enumerate()) - earlier:
                     thread.join(TIMEOUT)
                     assert not thread.is_alive(), f"{thread.name} is still in the network namespace of {host}"
@@ -130,11 +129,6 @@ class Network:
             subprocess.Popen(command, stdin=subprocess.PIPE, stdout=quiet, stderr=quiet)
         )
         self._delays.callback(process.kill)
-
-
-def _enter_namespace(descriptor: int) -> None:
-    if ctypes.CDLL(None, use_errno=True).setns(descriptor, 0):  # `os.setns` needs Python 3.12.
-        raise OSError(ctypes.get_errno(), "setns failed")
 
 
 def _ip(*words: str) -> None:

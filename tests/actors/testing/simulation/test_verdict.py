@@ -179,7 +179,7 @@ async def past_an_unrelated_handler(error):
     with suppress(KeyError):
         try:
             await in_finally(error)
-        except (OSError, trio.TooSlowError):
+        except OSError, trio.TooSlowError:
             pass
 
 

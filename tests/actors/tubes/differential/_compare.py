@@ -180,4 +180,4 @@ def _may_wait(command: bytes) -> bool:
 
 
 def _all_alike(expected: Sequence[bytes], got: Sequence[bytes]) -> bool:
-    return len(expected) == len(got) and all(map(alike, expected, got))
+    return len(expected) == len(got) and all(map(alike, expected, got, strict=True))

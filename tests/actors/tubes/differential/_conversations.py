@@ -206,7 +206,7 @@ class ClientGroup:
     async def _listen(self, client: TubeClient, number: int, commands: Sequence[bytes]) -> None:
         try:
             replies = await client.exchange(b"".join(commands), len(commands))
-        except (TubeDisconnected, trio.ClosedResourceError):
+        except TubeDisconnected, trio.ClosedResourceError:
             replies = []
         for command, reply in zip(commands, replies, strict=False):
             word, *words = reply.partition(b"\r\n")[0].split()

@@ -30,7 +30,7 @@ def children_of(parent: int) -> dict[str, int]:
         if entry.name.isdecimal():
             try:
                 name, _, rest = (entry / "stat").read_text().partition("(")[2].rpartition(") ")
-            except (FileNotFoundError, ProcessLookupError):
+            except FileNotFoundError, ProcessLookupError:
                 continue
             state, above = rest.split()[:2]
             if int(above) == parent and state != "Z":

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shutil
 import subprocess
 import sys
 from typing import TYPE_CHECKING
@@ -21,8 +22,7 @@ def pystalkd(tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder = tmp_path_factory.mktemp("pystalkd")
     pip = (sys.executable, "-m", "pip", "--disable-pip-version-check", "-q")
     fetch((*pip, "download", "--no-deps", "--no-binary", ":all:", "pystalkd==1.3.0"), folder)
-    # tarfile has no safe extraction before Python 3.11.4.
-    subprocess.run(("tar", "--no-same-owner", "-xzf", next(folder.glob("*.tar.gz"))), cwd=folder, check=True)
+    shutil.unpack_archive(next(folder.glob("*.tar.gz")), folder)
     return folder / "pystalkd-1.3.0"
 
 

@@ -5,11 +5,10 @@ import os
 import time
 from importlib import import_module
 
-import django
 from django.apps import apps
 from django.contrib.contenttypes.models import ContentType
 
-PACKAGE = "django_tasks" if django.VERSION < (6,) or apps.is_installed("django_tasks") else "django.tasks"
+PACKAGE = "django_tasks" if apps.is_installed("django_tasks") else "django.tasks"
 task = import_module(PACKAGE).task
 
 
