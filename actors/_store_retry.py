@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 import trio
 
@@ -16,7 +16,6 @@ if TYPE_CHECKING:
 
     from ._store_context import StoreContext
 
-T = TypeVar("T")
 
 BACKOFF: Final = Backoff(0.02, max=1.0, jitter=0.5)
 _CHANNEL_BACKOFF: Final = Backoff(0.02, max=2.0, jitter=0.5)
@@ -66,7 +65,7 @@ class CallRetry:
         if self._problem in (recovery := self._context.warnings.recovery):
             recovery.succeeded(self._problem, "%s", self._recovered)
 
-    async def call(self, operation: Callable[[], Awaitable[T]]) -> T:
+    async def call[T](self, operation: Callable[[], Awaitable[T]]) -> T:
         """Repeat an idempotent store call until it succeeds."""
         while True:
             try:

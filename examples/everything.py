@@ -25,7 +25,7 @@ import tempfile
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import attrs
 import trio
@@ -74,8 +74,6 @@ COMPONENTS = {
     "scheduled task": "ScheduledTask",
 }
 """The class of each actor to crash."""
-
-A = TypeVar("A", bound="Actor[Any]")
 
 
 # -- the service
@@ -181,7 +179,7 @@ class Crashes:
         self.connections = {"ProducerActor": store.client("producing"), "ConsumerActor": store.client("consuming")}
         self.plans: dict[str, FaultPlan] = {}
 
-    def wrap(self, actor: type[A]) -> type[A]:
+    def wrap[A: Actor[Any]](self, actor: type[A]) -> type[A]:
         """Return a subclass of `actor` that `crash` can crash once."""
         plan = self.plans[actor.__name__] = FaultPlan(seed=0, limit=1)
         return plan.wrap(actor)

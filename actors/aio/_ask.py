@@ -6,7 +6,7 @@ import asyncio
 from datetime import timedelta
 from math import inf
 from threading import get_ident
-from typing import TYPE_CHECKING, Final, TypeVar, overload
+from typing import TYPE_CHECKING, Final, overload
 
 from trio.lowlevel import in_trio_task
 
@@ -25,8 +25,6 @@ if TYPE_CHECKING:
     from actors._model.core._message import Asked
     from actors.entities import EntityRef
 
-M = TypeVar("M")
-R = TypeVar("R")
 
 _PLAIN_ASK: Final = vars(Ref)["ask"]
 
@@ -35,9 +33,9 @@ EXTRA_SLICE: Final = 200e-6
 
 
 @overload
-async def ask(ref: Ref[M], msg: Asked[M, R], /, *, timeout: float | timedelta | None = None) -> R: ...  # noqa: ASYNC109
+async def ask[M, R](ref: Ref[M], msg: Asked[M, R], /, *, timeout: float | timedelta | None = None) -> R: ...  # noqa: ASYNC109
 @overload
-async def ask(
+async def ask[M, R](
     ref: EntityRef[M],
     msg: Asked[M, R],
     /,
@@ -45,7 +43,7 @@ async def ask(
     request_id: str | None = None,
     timeout: float | timedelta | None = None,  # noqa: ASYNC109
 ) -> R: ...
-async def ask(
+async def ask[M, R](
     ref: Ref[M] | EntityRef[M],
     msg: Asked[M, R],
     /,

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 from concurrent.futures import Future
 from contextlib import asynccontextmanager, suppress
-from typing import TYPE_CHECKING, Generic, TypeVar, final
+from typing import TYPE_CHECKING, final
 
 import trio
 
@@ -21,11 +21,9 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable
     from contextlib import AbstractAsyncContextManager
 
-T = TypeVar("T")
-
 
 @asynccontextmanager
-async def hold_on_asyncio(create: Callable[[], AbstractAsyncContextManager[T]]) -> AsyncGenerator[T]:
+async def hold_on_asyncio[T](create: Callable[[], AbstractAsyncContextManager[T]]) -> AsyncGenerator[T]:
     """Hold the manager that `create` returns around a Trio block."""
     await trio.lowlevel.checkpoint_if_cancelled()
     holder = _AsyncioHolder(create)
@@ -45,7 +43,7 @@ async def hold_on_asyncio(create: Callable[[], AbstractAsyncContextManager[T]]) 
 
 
 @final
-class _AsyncioHolder(Generic[T]):
+class _AsyncioHolder[T]:
     """One manager, and the tasks on both loops that hold it open."""
 
     def __init__(self, create: Callable[[], AbstractAsyncContextManager[T]]) -> None:

@@ -29,7 +29,6 @@ if TYPE_CHECKING:
     from lifecycle import StopMode
 
 M_contra = TypeVar("M_contra", contravariant=True)
-T = TypeVar("T")
 
 
 class LoopBorrower(Protocol):
@@ -43,11 +42,11 @@ class LoopBorrower(Protocol):
         """Called on the loop of a task that `call_asyncio` has just created, whichever loop that is."""
         ...
 
-    def submit_and_wait(self, submit: Callable[[], Future[T]], /) -> T:
+    def submit_and_wait[T](self, submit: Callable[[], Future[T]], /) -> T:
         """Begin a call into the run with `submit`, and block for its result."""
         ...
 
-    def start_wait(self, future: Future[T], /) -> Future[T]:
+    def start_wait[T](self, future: Future[T], /) -> Future[T]:
         """Return the future that a task awaits for the result of a call into the run."""
         ...
 
@@ -74,7 +73,7 @@ class Bridge:
         """Whether the caller is in the thread of the run, possibly as an asyncio task."""
         return get_ident() == self.thread
 
-    async def call(
+    async def call[T](
         self, function: Callable[[], Awaitable[T]], on_late_error: Callable[[BaseException], None] | None = None
     ) -> T:
         """Await `function()` in the run, from any event loop.
@@ -94,7 +93,7 @@ class Bridge:
         finally:
             future.cancel()
 
-    def call_blocking(self, function: Callable[[], Awaitable[T]]) -> T:
+    def call_blocking[T](self, function: Callable[[], Awaitable[T]]) -> T:
         """Wait for `function()` in the run, from another thread."""
         if simulated_environment() is not None:  # Virtual time passes only in the waits that the simulation knows.
             return trio.from_thread.run(function, trio_token=self._token)
@@ -108,7 +107,7 @@ class Bridge:
         finally:
             future.cancel()
 
-    def call_soon(self, function: Callable[[T], object], argument: T) -> None:
+    def call_soon[T](self, function: Callable[[T], object], argument: T) -> None:
         """Call a function that cannot fail in the run's thread: at once from there, and never if the run has ended."""
         if self.is_own_thread:
             function(argument)
@@ -116,7 +115,7 @@ class Bridge:
             with suppress(trio.RunFinishedError):
                 self._token.run_sync_soon(function, argument)
 
-    def _submit(
+    def _submit[T](
         self,
         future: Future[T],
         function: Callable[[], Awaitable[T]],
@@ -164,7 +163,7 @@ class Bridge:
         return future
 
 
-def _result_of(future: Future[T]) -> T:
+def _result_of[T](future: Future[T]) -> T:
     """Like `future.result()`, which returns None for an exception that is false, such as one whose length is 0."""
     if (error := future.exception()) is not None:
         try:
@@ -205,14 +204,14 @@ class BridgedRef(Ref[M_contra]):
     async def send(self, msg: M_contra, /) -> None:
         await self._bridge.call(partial(self._ref.send, msg))
 
-    async def ask(self, msg: Asked[M_contra, T], /, *, timeout: float | timedelta | None = None) -> T:  # noqa: ASYNC109
+    async def ask[T](self, msg: Asked[M_contra, T], /, *, timeout: float | timedelta | None = None) -> T:  # noqa: ASYNC109
         def log_if_declared(error: BaseException) -> None:
             if isinstance(error, declared_for(msg)):
                 log_unreceived(self._mailbox.cell, type(msg), error)
 
         return await self._bridge.call(lambda: self._ref.ask(msg, timeout=timeout), log_if_declared)
 
-    def ask_sync(self, msg: Asked[M_contra, T], /, *, timeout: float | timedelta | None = None) -> T:
+    def ask_sync[T](self, msg: Asked[M_contra, T], /, *, timeout: float | timedelta | None = None) -> T:
         """Like `ask`, but block. Call it from any thread, such as that of a `def` endpoint or job.
 
         Also raises `RuntimeError` in the thread that runs the actors, which it would block.
@@ -223,7 +222,7 @@ class BridgedRef(Ref[M_contra]):
         """Like `send`, but block, as `ask_sync` does."""
         self._call_blocking("send", partial(self._ref.send, msg))
 
-    def _call_blocking(self, method: str, function: Callable[[], Awaitable[T]]) -> T:
+    def _call_blocking[T](self, method: str, function: Callable[[], Awaitable[T]]) -> T:
         if self._bridge.is_own_thread:
             raise RuntimeError(f"{method}_sync() would block the actors' event loop. Use `await ref.{method}(...)`.")
         return self._bridge.call_blocking(function)

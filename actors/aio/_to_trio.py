@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Coroutine
 from inspect import isawaitable
-from typing import TYPE_CHECKING, Generic, TypeVar, final
+from typing import TYPE_CHECKING, final
 
 import trio
 from trio.lowlevel import in_trio_task, spawn_system_task
@@ -15,8 +15,6 @@ from ._guest import Completion, GuestRun
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable
-
-T = TypeVar("T")
 
 
 def check_awaitable(value: object, function: str) -> None:
@@ -32,7 +30,7 @@ def discard(awaitable: object) -> None:
 
 
 @final
-class TrioTask(Generic[T]):
+class TrioTask[T]:
     """A Trio task owned by an asyncio task. It takes over one use of `run`, which `join` releases."""
 
     __slots__ = ("_done", "_error", "_run", "_scope", "_value")
@@ -73,7 +71,7 @@ class TrioTask(Generic[T]):
             self._error = cancelled = None  # break the reference cycle through the traceback
 
 
-async def call(coroutine: Awaitable[T], /) -> T:
+async def call[T](coroutine: Awaitable[T], /) -> T:
     """Await a Tenure or Trio coroutine from asyncio: `await aio.call(ref.ask(Get()))`.
 
     It runs in a new Trio task with a copy of the caller's context variables, including the trace context. Its result or

@@ -13,9 +13,7 @@ from ._registry import COMMANDS
 
 TYPE_CHECKING = False  # importing typing would delay `tenure tubes`
 if TYPE_CHECKING:
-    from typing import NoReturn, TypeVar
-
-    N = TypeVar("N", bound=float)
+    from typing import NoReturn
 
 
 class Parser(argparse.ArgumentParser):
@@ -97,8 +95,8 @@ class Parser(argparse.ArgumentParser):
             message = message.replace(f"argument {option}:", f"environment variable {variable}:", 1)
         self.exit(_help.usage_error(self.name, message))
 
-    def format_help(self) -> str:
-        """Return the `--help` text."""
+    def format_help(self, formatter: argparse.HelpFormatter | None = None) -> str:
+        """Return the `--help` text, which has its own layout and so needs no `formatter`."""
         positionals = [action for action in self.actions if not action.option_strings]
         options = [action for action in self.actions if action.option_strings]
         options.append(options.pop(0))  # the help comes last
@@ -189,7 +187,7 @@ def size(minimum: int, maximum: int) -> Callable[[str], int]:
     return _in_range(parse_size, minimum, maximum, "bytes")
 
 
-def _in_range(parse: Callable[[str], N], minimum: float, maximum: float, unit: str) -> Callable[[str], N]:
+def _in_range[N: float](parse: Callable[[str], N], minimum: float, maximum: float, unit: str) -> Callable[[str], N]:
     def read(text: str) -> N:
         try:
             value = parse(text)

@@ -53,10 +53,7 @@ if TYPE_CHECKING:
     from ._stores._protocol import EntityId, StoredMessage
     from ._stores._scan import KeyRange, Row
 
-M = TypeVar("M")
 M_contra = TypeVar("M_contra", contravariant=True)
-R = TypeVar("R")
-S = TypeVar("S")
 
 
 def is_in_turn() -> bool:
@@ -105,7 +102,7 @@ class Entities:
     def __repr__(self) -> str:
         return f"<Entities {', '.join(self._context.types)} in {self._context.store.uid}>"
 
-    def ref(self, entity_type: type[Entity[M, Any]], key: str, /) -> EntityRef[M]:
+    def ref[M](self, entity_type: type[Entity[M, Any]], key: str, /) -> EntityRef[M]:
         """Return a ref to the entity with `key`, which may be any text of up to 1024 bytes in UTF-8. Does no I/O.
 
         Raises `TypeError` or `ValueError` for an invalid key, and `InvalidSetting` for a type that was not passed to
@@ -114,7 +111,7 @@ class Entities:
         encoded = encode_text("An entity key", key, MAX_KEY_BYTES)
         return EntityRef(self._context, self._router, self._context.type_of(entity_type), encoded)
 
-    def states(self, entity_type: type[Entity[Any, S]], /, *, prefix: str = "") -> AsyncIterator[tuple[str, S]]:
+    def states[S](self, entity_type: type[Entity[Any, S]], /, *, prefix: str = "") -> AsyncIterator[tuple[str, S]]:
         """Iterate over the keys that begin with `prefix`, in the order of `sorted`, each with its committed state.
 
         It reads the store a page at a time, and activates no entity, so a reminder that is due may not have run yet.
@@ -277,7 +274,7 @@ class EntityRef(Generic[M_contra]):
         """The entity's key."""
         return decode_text(self._entity[1])
 
-    async def ask(
+    async def ask[R](
         self,
         msg: Asked[M_contra, R],
         /,
@@ -326,7 +323,7 @@ class EntityRef(Generic[M_contra]):
         """Send any message, and wait until its turn has committed. Otherwise like `ask`."""
         await self._request(msg, request_id, timeout)
 
-    def ask_sync(
+    def ask_sync[R](
         self, msg: Asked[M_contra, R], /, *, request_id: str | None = None, timeout: float | timedelta | None = None
     ) -> R:
         """Like `ask`, but block. Call it from any thread, such as that of a `def` endpoint or job.

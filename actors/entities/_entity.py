@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from datetime import datetime, timedelta
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Any, ClassVar, Generic, ParamSpec, TypeVar, overload
+from typing import TYPE_CHECKING, Any, ClassVar, Generic, TypeVar, overload
 
 from actors._errors import InvalidSetting
 
@@ -17,9 +17,7 @@ if TYPE_CHECKING:
     from ._entities import Entities
     from ._runtime._effects import TurnEffects
 
-M = TypeVar("M")
 M_contra = TypeVar("M_contra", contravariant=True)
-P = ParamSpec("P")
 S = TypeVar("S")
 
 
@@ -123,7 +121,7 @@ class Entity(Generic[M_contra, S]):
         """Remove the reminder `name`, even if it is already due. Return whether it existed."""
         return self._turn().cancel_reminder(name)
 
-    def tell(self, entity_type: type[Entity[M, Any]], key: str, msg: M, /) -> None:
+    def tell[M](self, entity_type: type[Entity[M, Any]], key: str, msg: M, /) -> None:
         """Send `msg` to an entity through the transactional outbox. It takes effect once, after this turn commits.
 
         Messages from one entity to another arrive in order, except that one whose handler raises is retried later.
@@ -138,7 +136,7 @@ class Entity(Generic[M_contra, S]):
     @overload
     def publish(self, channel: str, payload: Payload, /) -> None: ...
     @overload
-    def publish(self, channel: RegisteredTopic[M], payload: M, /, *, key: str | None = None) -> None: ...
+    def publish[M](self, channel: RegisteredTopic[M], payload: M, /, *, key: str | None = None) -> None: ...
     def publish(self, channel: Any, payload: Any, /, *, key: str | None = None) -> None:
         """Publish `payload` after this turn commits, to a topic of this entity's `App` or to a channel.
 
@@ -159,7 +157,7 @@ class Entity(Generic[M_contra, S]):
         else:
             self._turn().publish(channel, payload)
 
-    def enqueue(self, job: RegisteredJob[P], /, *args: P.args, **kwargs: P.kwargs) -> str:
+    def enqueue[**P](self, job: RegisteredJob[P], /, *args: P.args, **kwargs: P.kwargs) -> str:
         """Enqueue a job of this entity's `App` if and when this turn commits, and return the job's id.
 
         The turn's commit inserts the job, even if its queue is at its `capacity`. So the caller and this entity's later

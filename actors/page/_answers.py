@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 import trio
@@ -19,7 +19,6 @@ if TYPE_CHECKING:
 
     from ._presenter import Presenter
 
-T = TypeVar("T")
 
 STORE_TIMEOUT: Final = 9.0
 """Seconds per request. The HTTP server allows ten, and its own timeout response would not say what to do."""
@@ -74,7 +73,7 @@ def parse_limit(text: str, maximum: int) -> int:
     return int(text)
 
 
-def decode_body(body: bytes, kind: type[T], expected: str) -> T:
+def decode_body[T](body: bytes, kind: type[T], expected: str) -> T:
     """Decode a JSON body. Raises `Refused`, which names the `expected` form."""
     try:
         return msgspec.json.decode(body, type=kind)

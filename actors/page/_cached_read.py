@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from math import inf
-from typing import TYPE_CHECKING, Final, Generic, TypeVar, final
+from typing import TYPE_CHECKING, Final, final
 
 import trio
 
@@ -13,7 +13,6 @@ from lifecycle._util._text import error_text
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-T = TypeVar("T")
 
 STALE_AFTER: Final = 5.0
 READ_TIMEOUT: Final = 60.0
@@ -23,7 +22,7 @@ _log = get_logger("tenure.page")
 
 
 @final
-class CachedRead(Generic[T]):
+class CachedRead[T]:
     """The last result of `read`, shared by all viewers.
 
     Reads are at least `interval` seconds apart, and up to `READ_TIMEOUT` so that they take only a `share` of the time.

@@ -13,7 +13,7 @@ from __future__ import annotations
 import json
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, TypeVar, final
+from typing import TYPE_CHECKING, Any, Final, final
 from urllib.parse import parse_qsl
 
 import trio
@@ -37,7 +37,6 @@ if TYPE_CHECKING:
     from ._jobs import JobsPanel
     from ._presenter import Presenter
 
-T = TypeVar("T")
 
 MAX_FAILING: Final = 100
 MAX_PER_SECTION: Final = 20
@@ -81,7 +80,7 @@ class EntitiesApi:
         presenter = self._presenter_for(request)
         return await store_answer(partial(route, request, presenter), presenter, failure)
 
-    async def _in_thread(self, presenter: Presenter, call: Callable[[], T]) -> T:
+    async def _in_thread[T](self, presenter: Presenter, call: Callable[[], T]) -> T:
         # An abandoned thread keeps its place in the limiter until the store's own timeout ends it.
         return await trio.to_thread.run_sync(call, limiter=self._threads[presenter.redacted], abandon_on_cancel=True)
 

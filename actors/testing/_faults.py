@@ -9,7 +9,7 @@ import functools
 import random
 import types
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar, cast, final
+from typing import TYPE_CHECKING, Any, Literal, Self, cast, final
 
 import attrs
 import trio
@@ -30,7 +30,6 @@ if TYPE_CHECKING:
     from actors import Inbox
     from actors._model.core._cell import Cell
 
-Body = TypeVar("Body", bound="Callable[..., Actor[Any]] | Callable[..., Awaitable[None]]")
 
 FaultKind = Literal["crash", "delay", "drop", "duplicate"]
 
@@ -138,7 +137,7 @@ class FaultPlan:
                 return kind
         return None
 
-    def wrap(self, body: Body, /) -> Body:
+    def wrap[Body: Callable[..., Actor[Any]] | Callable[..., Awaitable[None]]](self, body: Body, /) -> Body:
         """Return a fault-injecting version of `body` for `spawn`, `pool` or `Child`. The original is unchanged.
 
         An actor class yields a subclass, so names and lookups such as `find("/alice", Account)` still work. A factory

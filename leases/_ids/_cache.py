@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import timedelta
 from pathlib import Path
 from random import Random
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 import trio
 
@@ -24,7 +24,6 @@ if TYPE_CHECKING:
     from ._block import IdBlock
     from ._counter import CounterLocation
 
-T = TypeVar("T")
 
 _LOCK_RETRY_DELAYS = (0.002, 0.02)
 
@@ -103,7 +102,7 @@ class BlockCache:
 
         await self._use(write)
 
-    async def _use(self, work: Callable[[FileLayer], T]) -> T | None:
+    async def _use[T](self, work: Callable[[FileLayer], T]) -> T | None:
         from lifecycle import DirectoryInUse, LifecycleError, LocalFiles
 
         layer = self._layer or LocalFiles()

@@ -29,7 +29,7 @@ from __future__ import annotations
 import copy
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 import attrs
 import trio
@@ -59,8 +59,6 @@ if TYPE_CHECKING:
     from ._settings import HubSettings
     from ._snapshot import HubCounts
     from ._view import PrefixView
-
-T = TypeVar("T")
 
 
 WARN_AFTER_FAILURES = 3  # Consecutive failures before a warning is logged.
@@ -354,7 +352,7 @@ class PrefixWatcher:
         self._shared.cluster = status.cluster
         return status
 
-    async def _call(self, operation: str, call: Callable[[], Awaitable[T]]) -> T:
+    async def _call[T](self, operation: str, call: Callable[[], Awaitable[T]]) -> T:
         with trio.move_on_after(self._shared.settings.call_limit):
             return await call()
         raise self._timeout_error(operation)

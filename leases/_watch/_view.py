@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Generic, TypeVar
+from typing import TYPE_CHECKING
 
 import attrs
 import trio
@@ -31,8 +31,6 @@ Listener = Callable[[tuple[Change, ...], "bool | None"], None]
 
 _log = get_logger("tenure.leases.hub")
 
-T = TypeVar("T")
-
 
 @attrs.frozen
 class Resynced:
@@ -47,7 +45,7 @@ class Resynced:
     anew: bool = False
 
 
-class ChangeQueue(Generic[T]):
+class ChangeQueue[T]:
     """A bounded queue from the hub, which never blocks, to one reader.
 
     A pending `Resynced` is always last. Changes are dropped until it is read, because the reader then rereads the view.

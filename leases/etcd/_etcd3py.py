@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import socket
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, TypeVar, TypeVarTuple, cast
+from typing import TYPE_CHECKING, Any, cast
 
 import attrs
 import trio
@@ -23,9 +23,6 @@ if TYPE_CHECKING:
 
     from .._net._endpoint import Endpoint
     from ._etcd3py_session import Etcd3PySession
-
-T = TypeVar("T")
-Ts = TypeVarTuple("Ts")
 
 
 class Etcd3Py(Gateway):
@@ -145,7 +142,7 @@ class _ThreadedConnection(PooledConnection):
             raise HttpStatusError(status, answer)
         return answer
 
-    async def _in_thread(self, function: Callable[[*Ts], T], *arguments: *Ts) -> T:
+    async def _in_thread[*Ts, T](self, function: Callable[[*Ts], T], *arguments: *Ts) -> T:
         with on_thread_limit(SentUnanswered if function == self._session.read else NotSent):
             return await trio.to_thread.run_sync(function, *arguments, abandon_on_cancel=True, limiter=self._thread)
 

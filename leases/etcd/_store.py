@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 from urllib.parse import quote
 
 import msgspec
@@ -73,8 +73,6 @@ ETCD_LIMITS = StoreLimits(min_ttl=5)
 _OLDEST_SUPPORTED = (3, 4, 23)
 
 _log = get_logger("tenure.leases.etcd")
-
-_Answer = TypeVar("_Answer", bound=msgspec.Struct)
 
 
 class EtcdStore(StoreBase):
@@ -372,7 +370,7 @@ class EtcdStore(StoreBase):
             raise out_of_range(error, revision) from error
         return self._decode(answer, RangeResponse, operation)
 
-    def _decode(self, answer: bytes, expected: type[_Answer], operation: str) -> _Answer:
+    def _decode[Answer: msgspec.Struct](self, answer: bytes, expected: type[Answer], operation: str) -> Answer:
         try:
             found = msgspec.json.decode(answer, type=expected, strict=False)
         except msgspec.MsgspecError:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from math import inf
-from typing import TYPE_CHECKING, Generic, TypeVar
+from typing import TYPE_CHECKING
 
 import trio
 
@@ -20,16 +20,14 @@ if TYPE_CHECKING:
     from ._server import MemoryServer
     from ._watch import MemoryWatch
 
-_Result = TypeVar("_Result")
 
-
-class SimulatedRequest(Struct, Generic[_Result], frozen=True):
+class SimulatedRequest[Result](Struct, frozen=True):
     """A request. `effect` applies it at a given time, and `shortened` replaces it for a *short_answer* fault."""
 
     operation: Operation
-    effect: Callable[[float], _Result]
+    effect: Callable[[float], Result]
     write: bool = False
-    shortened: Callable[[float], _Result] | None = None
+    shortened: Callable[[float], Result] | None = None
     may_be_late: bool = False
     """Whether a simulation may apply it after its caller has timed out."""
 
@@ -48,7 +46,7 @@ class SimulatedNetwork:
         self._healed = trio.Event()
         self.watches: dict[MemoryWatch, None] = {}
 
-    async def call(self, call: SimulatedRequest[_Result]) -> _Result:
+    async def call[Result](self, call: SimulatedRequest[Result]) -> Result:
         """Execute a request. Raises its own error, `StoreClosed`, `StoreUnavailable` or `OutcomeUnknown`."""
         fault = self.begin(call.operation)
         await trio.lowlevel.checkpoint()
@@ -72,7 +70,7 @@ class SimulatedNetwork:
         self.server.now()
         return self.server.running
 
-    async def finish(self, call: SimulatedRequest[_Result], fault: StoreFault | None) -> _Result:
+    async def finish[Result](self, call: SimulatedRequest[Result], fault: StoreFault | None) -> Result:
         """Complete a request after its checkpoint."""
         if fault is None:
             return call.effect(await self._arrive(call))
@@ -127,7 +125,7 @@ class SimulatedNetwork:
 
     # Request delivery
 
-    async def _arrive(self, call: SimulatedRequest[_Result]) -> float:
+    async def _arrive[Result](self, call: SimulatedRequest[Result]) -> float:
         """Deliver a request and return its arrival time. Blocks only during a partition."""
         if self._is_partitioned():
             patience = min(self._partition_end, trio.current_time() + self._patience)
@@ -141,7 +139,7 @@ class SimulatedNetwork:
             raise self._unavailable(call, "the store is down")
         return now
 
-    async def _inject_request_fault(self, call: SimulatedRequest[_Result], fault: StoreFault) -> _Result:
+    async def _inject_request_fault[Result](self, call: SimulatedRequest[Result], fault: StoreFault) -> Result:
         match fault.kind:
             case "slow":
                 await trio.sleep(fault.delay)
@@ -162,7 +160,7 @@ class SimulatedNetwork:
                 return result
         return call.effect(await self._arrive(call))
 
-    async def _inject_reply_fault(self, call: SimulatedRequest[_Result], fault: StoreFault) -> _Result:
+    async def _inject_reply_fault[Result](self, call: SimulatedRequest[Result], fault: StoreFault) -> Result:
         now = await self._arrive(call)
         match fault.kind:
             case "slow_reply":
@@ -176,7 +174,7 @@ class SimulatedNetwork:
                 await trio.sleep(fault.delay)
         raise self._unanswered(call, "the reply was lost")
 
-    async def _reply_late(self, call: SimulatedRequest[_Result], delay: float, now: float) -> _Result:
+    async def _reply_late[Result](self, call: SimulatedRequest[Result], delay: float, now: float) -> Result:
         breaks, answer = self._disconnects(), capture_result(call.effect, now)
         await trio.sleep(delay)
         if self._disconnects() != breaks:
@@ -190,10 +188,10 @@ class SimulatedNetwork:
         self.server.now()
         return self._partitions, self.server.stops
 
-    def _unavailable(self, call: SimulatedRequest[_Result], problem: str) -> StoreUnavailable:
+    def _unavailable[Result](self, call: SimulatedRequest[Result], problem: str) -> StoreUnavailable:
         return StoreUnavailable(self.server.uid, call.operation, problem)
 
-    def _unanswered(self, call: SimulatedRequest[_Result], problem: str) -> OutcomeUnknown | StoreUnavailable:
+    def _unanswered[Result](self, call: SimulatedRequest[Result], problem: str) -> OutcomeUnknown | StoreUnavailable:
         if call.write:
             return OutcomeUnknown(self.server.uid, call.operation, problem)
         return self._unavailable(call, problem)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 import attrs
 
@@ -29,8 +29,6 @@ _PREFIX_LENGTH = len("payloads/0123456789abcdef/")
 _READ_BATCH = 16  # Limits the response size.
 _PERMANENT_TTL = 50 * 365 * 86_400
 _MAX_KNOWN_LEASES = 1024
-
-_Taken = TypeVar("_Taken")
 
 
 class CoordinatedPayloads(PayloadsOnStore):
@@ -152,12 +150,12 @@ class CoordinatedPayloads(PayloadsOnStore):
         except OutcomeUnknown as error:
             raise StoreSilent(self.uid, operation, error.problem) from error
 
-    async def _scan(
-        self, lease_id: int, prefix: str, take: Callable[[KeyValue], _Taken], *, keys_only: bool = False
-    ) -> list[_Taken]:
+    async def _scan[Taken](
+        self, lease_id: int, prefix: str, take: Callable[[KeyValue], Taken], *, keys_only: bool = False
+    ) -> list[Taken]:
         """Apply `take` to each item under `prefix`, page by page."""
         check_lease_id(lease_id)
-        taken: list[_Taken] = []
+        taken: list[Taken] = []
         after, more = "", True
         while more:
             limit = 1000 if keys_only else _READ_BATCH

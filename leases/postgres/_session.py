@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from contextlib import suppress
 from math import inf
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar, final
+from typing import TYPE_CHECKING, Final, NamedTuple, final
 
 import trio
 
@@ -45,7 +45,6 @@ _SETUP_ADVICE: Final = (
     "no tables were found, so check the search_path, or run `tenure migrate URL` as the schema's owner"
 )
 
-T = TypeVar("T")
 
 HINT_PAUSE: Final = 10.0
 """The seconds for which writes send no hint after the server has rejected one."""
@@ -67,7 +66,7 @@ class Notifier:
     def is_paused(self) -> bool:
         return self._now() < self._resume_at
 
-    async def write(self, with_hint: Callable[[], Awaitable[T]], without: Callable[[], Awaitable[T]]) -> T:
+    async def write[T](self, with_hint: Callable[[], Awaitable[T]], without: Callable[[], Awaitable[T]]) -> T:
         """Make a write that notifies. If the server rejects it, make the same write without the notification."""
         if self.is_paused:
             return await without()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from leases._errors import OutcomeUnknown, StoreSilent
 from leases._store._builtin_payloads import BuiltinPayloads
@@ -22,8 +22,6 @@ if TYPE_CHECKING:
 
     from ._client import WorkerClient
     from ._transaction import Transaction
-
-T = TypeVar("T")
 
 
 class SqlitePayloads(BuiltinPayloads):
@@ -68,7 +66,7 @@ class SqlitePayloads(BuiltinPayloads):
         check_names(names, self.limits)
         return {name: (lease_id, name.encode()) for name in names}
 
-    async def _call(self, request: SqliteRequest[T]) -> T:
+    async def _call[T](self, request: SqliteRequest[T]) -> T:
         self._check_open()
         try:
             return await self._client().call(request)

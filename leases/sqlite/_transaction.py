@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import secrets
 from math import inf
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from leases._errors import LeaseExists, LeaseNotFound, NewerFormat, NotAStore
 from leases._sql.sqlite import _clock
@@ -17,7 +17,6 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
     from sqlite3 import Connection
 
-T = TypeVar("T")
 
 _STATE = """SELECT format, cluster, revision, compacted, history_size, boot_id, uptime,
     (SELECT min(expires) FROM leases) FROM meta"""
@@ -85,7 +84,7 @@ class Transaction:
             self.connection.execute("UPDATE meta SET revision = ?, uptime = ?", (self.keys.revision, self._now))
         self.connection.execute("COMMIT")
 
-    def run_sql(self, function: Callable[..., T], args: Sequence[object]) -> T:
+    def run_sql[T](self, function: Callable[..., T], args: Sequence[object]) -> T:
         """Run another component's SQL. Its changes do not update the meta table, which saves a page per commit."""
         before = self.connection.total_changes
         result = function(self.connection, *args)

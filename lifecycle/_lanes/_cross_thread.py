@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import threading
 from contextlib import suppress
-from typing import TYPE_CHECKING, Generic, TypeVar, final
+from typing import TYPE_CHECKING, final
 
 import trio
 
@@ -21,11 +21,9 @@ if TYPE_CHECKING:
     from lifecycle._tasks._group import TaskGroup
     from lifecycle._tasks._task import TaskHandle
 
-T = TypeVar("T")
-
 
 @final
-class CrossThreadCall(Generic[T]):
+class CrossThreadCall[T]:
     """A call that runs `start` as a task of `scope`."""
 
     def __init__(self, lane: str, call: str, scope: TaskGroup, start: Callable[[], Awaitable[T]]) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from math import inf
-from typing import TYPE_CHECKING, TypeVar, TypeVarTuple, final
+from typing import TYPE_CHECKING, final
 
 from lifecycle._util._callables import name_of
 
@@ -17,9 +17,6 @@ if TYPE_CHECKING:
 
     from ._call import Call
     from ._lane import Lane
-
-T = TypeVar("T")
-Ts = TypeVarTuple("Ts")
 
 
 @final
@@ -42,7 +39,7 @@ class DrainingLane:
         self._allowance = last_calls
         self._left = last_calls
 
-    async def __call__(self, fn: Callable[[*Ts], T], /, *args: *Ts) -> T:
+    async def __call__[*Ts, T](self, fn: Callable[[*Ts], T], /, *args: *Ts) -> T:
         """Run `fn(*args)` like `Lane.run`. Also raises `LeaseExpired`, or `LaneRefusal` once the lease is used up."""
         pool, counters = self._lane.pool_, self._lane.counters_
         plan = CallOptions(counters, name_of(fn), "short_io", queue_timeout=None, task_timeout=None, deadline=inf)
@@ -53,7 +50,7 @@ class DrainingLane:
                 pass  # stopped while queued, so it is safe to retry
         return await self._run_on_lease(make_call(pool, counters, plan, fn, args), plan)
 
-    async def _run_on_lease(self, call: Call[T], plan: CallOptions) -> T:
+    async def _run_on_lease[T](self, call: Call[T], plan: CallOptions) -> T:
         lane = self._lane
         if call.called_at >= self._group.deadline.end:
             raise LeaseExpired(lane.name, call.name)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from datetime import timedelta
 from math import inf
-from typing import TYPE_CHECKING, TypeVar, TypeVarTuple
+from typing import TYPE_CHECKING
 
 import trio
 
@@ -24,9 +24,6 @@ if TYPE_CHECKING:
     from ._policy import LaneKind, LanePolicy
     from ._pool import LaneCounters, LanePool
     from ._snapshot import LaneSnapshot
-
-T = TypeVar("T")
-Ts = TypeVarTuple("Ts")
 
 
 class Lane:
@@ -60,7 +57,7 @@ class Lane:
         """Return the lane's current state, across all scopes."""
         return snapshot(self.pool_, self.counters_)
 
-    async def run(
+    async def run[*Ts, T](
         self,
         fn: Callable[[*Ts], T],
         /,
@@ -105,7 +102,7 @@ class Lane:
         del fn, args  # free the arguments when the function returns, not when the caller resumes
         return await pool.perform(call, self._scope, plan)
 
-    def call_from_thread(
+    def call_from_thread[*Ts, T](
         self,
         fn: Callable[[*Ts], T],
         /,
@@ -130,7 +127,7 @@ class Lane:
         del fn, args
         return forwarded.wait_in_thread(self.pool_.owner)
 
-    def _cross_thread_call(
+    def _cross_thread_call[*Ts, T](
         self, plan: CallOptions, now: float, fn: Callable[[*Ts], T], args: tuple[*Ts]
     ) -> CrossThreadCall[T]:
         """Prepare a call for the owning event loop. The deadline of `plan` is on the clock that gave `now`."""

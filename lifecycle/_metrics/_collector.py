@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from copy import copy
 from importlib import import_module
-from typing import TYPE_CHECKING, Protocol, TypeAlias, TypeVar, cast
+from typing import TYPE_CHECKING, Protocol, TypeAlias, cast
 
 import attrs
 import trio
@@ -26,7 +26,6 @@ if TYPE_CHECKING:
 
     from ._metric import Family, Metric
 
-T = TypeVar("T")
 
 Sample: TypeAlias = "tuple[str, tuple[str, ...], float | Histogram]"
 """A metric name, its label values in order, and its value."""
@@ -84,7 +83,7 @@ class Collector:
 
     # -- Trio thread
 
-    def _call_in_trio(self, read: Callable[[], T], nothing: T) -> T:
+    def _call_in_trio[T](self, read: Callable[[], T], nothing: T) -> T:
         if trio.lowlevel.in_trio_run() and trio.lowlevel.current_trio_token() is self._token:
             return read()
         try:

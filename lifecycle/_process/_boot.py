@@ -14,8 +14,8 @@ import select
 import signal
 import sys
 from importlib import import_module
-from importlib.machinery import SourceFileLoader
-from types import ModuleType
+from importlib.machinery import ModuleSpec, SourceFileLoader
+from importlib.util import module_from_spec
 
 RELEASE = "0.11.0"
 """The version in `pyproject.toml`. An upgrade can replace this file under a running parent, which passes its own."""
@@ -34,7 +34,8 @@ def main(release: str, program_path: str, *descriptors: str) -> None:
     for fd in inherited:
         os.set_inheritable(fd, False)  # A subprocess that held one would hide the death of this process.
     end_with(lifeline)
-    SourceFileLoader("tenure_program", program_path).exec_module(program := ModuleType("tenure_program"))
+    loader = SourceFileLoader("tenure_program", program_path)
+    loader.exec_module(program := module_from_spec(ModuleSpec(loader.name, loader)))
     with open(setup_fd, "rb") as pipe:
         line = pipe.readline()
     if not line.endswith(b"\n"):

@@ -5,13 +5,11 @@ from __future__ import annotations
 import os
 import socket
 from contextlib import suppress
-from typing import Self, TypeVar, final
+from typing import Self, final
 
 from trio.lowlevel import FdStream
 
 from lifecycle._util._fork import close_in_child
-
-E = TypeVar("E", FdStream, socket.socket)
 
 
 @final
@@ -56,7 +54,7 @@ class Connections:
                     end.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, buffer_bytes)
         return self._add(own, other.detach())
 
-    def _add(self, own: E, inherited: int) -> tuple[E, int]:
+    def _add[E: (FdStream, socket.socket)](self, own: E, inherited: int) -> tuple[E, int]:
         self._own.append(close_in_child(own))
         self.inherited.append(inherited)
         return own, inherited

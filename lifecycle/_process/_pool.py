@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections import deque
 from contextlib import asynccontextmanager
 from math import inf
-from typing import TYPE_CHECKING, Generic, TypeVar
+from typing import TYPE_CHECKING
 
 import trio
 
@@ -23,14 +23,12 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable
     from contextlib import AbstractAsyncContextManager
 
-W = TypeVar("W", bound=Worker)
-
 
 class NoWorker(Exception):
     """No worker could be started. The text says why."""
 
 
-class WorkerPool(Generic[W]):
+class WorkerPool[W: Worker]:
     """Workers that start on demand.
 
     Args:

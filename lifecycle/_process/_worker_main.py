@@ -14,6 +14,7 @@ import signal
 import struct
 import sys
 import traceback
+import warnings
 from contextlib import suppress
 from contextvars import copy_context
 from importlib import import_module
@@ -108,8 +109,9 @@ def _compile_script(name: str | None, file: str) -> tuple[ModuleType, CodeType]:
     module = ModuleType(SCRIPT)
     module.__file__ = file
     if name is not None and (spec := find_spec(name)) is not None:  # That also imports its packages.
-        module.__spec__, module.__package__, module.__loader__ = spec, spec.parent, spec.loader
-        return module, cast("Any", spec.loader).get_code(name)
+        loader: Any = spec.loader
+        module.__spec__, module.__package__, module.__loader__ = spec, spec.parent, loader
+        return module, loader.get_code(name)
     try:
         with open(file, "rb") as source:
             return module, compile(source.read(), file, "exec", dont_inherit=True)
@@ -209,7 +211,9 @@ def _call(fn: Callable[..., object], args: tuple[object, ...]) -> object:
 
 
 def _traceback_text(exc: BaseException) -> str:
-    try:
-        return "".join(traceback.format_exception(exc))
-    except Exception:  # its class overrides `__getattr__` or `__bool__`
-        return "".join(traceback.format_tb(exc.__traceback__)) + type(exc).__qualname__
+    # Python warns that the main script has no spec, which under `-W error` would end this worker.
+    with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
+        try:
+            return "".join(traceback.format_exception(exc))
+        except Exception:  # its class overrides `__getattr__` or `__bool__`
+            return "".join(traceback.format_tb(exc.__traceback__)) + type(exc).__qualname__

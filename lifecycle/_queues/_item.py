@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Generic, Literal, Self, TypeVar, final
+from typing import TYPE_CHECKING, Literal, Self, final
 
 import attrs
 
@@ -12,8 +12,6 @@ from lifecycle._util._contents import class_only
 
 if TYPE_CHECKING:
     from types import TracebackType
-
-T = TypeVar("T")
 
 
 @attrs.frozen
@@ -33,7 +31,7 @@ ENQUEUED = Pushed()
 
 
 @attrs.frozen(eq=False)
-class Rejected(Generic[T]):
+class Rejected[T]:
     """The result of a rejected push. Always falsy."""
 
     item: T = attrs.field(repr=class_only)
@@ -46,7 +44,7 @@ class Rejected(Generic[T]):
 
 
 @final
-class BudgetedItem(Generic[T]):
+class BudgetedItem[T]:
     """A received item that stays charged to the queue's budget until it is closed. Usable as a context manager."""
 
     __slots__ = ("_enqueued_at", "_item", "_permit")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from math import inf
-from typing import TYPE_CHECKING, Self, TypeVar, cast, final
+from typing import TYPE_CHECKING, Self, cast, final
 
 import trio
 from trio.lowlevel import (
@@ -33,7 +33,6 @@ if TYPE_CHECKING:
 
     from ._policies import QueuePolicy
 
-T = TypeVar("T")
 
 SLICE_ITEMS = 64
 """Maximum items between yields to the scheduler."""
@@ -47,7 +46,7 @@ def _no_clock() -> float:
 
 
 @final
-class BudgetedQueue(QueueState[T]):
+class BudgetedQueue[T](QueueState[T]):
     """A FIFO queue that charges each item to `budget`: one unit plus `size(item)` bytes.
 
     The budget is the only limit, so give each queue its own child budget. `policy` selects the overflow behavior:

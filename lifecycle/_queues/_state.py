@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 from math import inf
-from typing import TYPE_CHECKING, Generic, TypeAlias, TypeVar, final
+from typing import TYPE_CHECKING, final
 
 from outcome import Value
 from trio.lowlevel import reschedule
@@ -38,14 +38,13 @@ if TYPE_CHECKING:
 
     from ._policies import QueuePolicy
 
-T = TypeVar("T")
 
-Entry: TypeAlias = "tuple[T, int, bool, float]"
+type Entry[T] = tuple[T, int, bool, float]
 """An item, its bytes, whether it is control work, and when it was pushed."""
 
 
 @final
-class PushWaiter(TaskWaiter, Generic[T]):
+class PushWaiter[T](TaskWaiter):
     """A blocked push. Its item is queued within the call that frees the capacity."""
 
     __slots__ = ("_item", "_queue")
@@ -63,7 +62,7 @@ class PushWaiter(TaskWaiter, Generic[T]):
         self.wake()
 
 
-class QueueState(Generic[T]):
+class QueueState[T]:
     """A queue's items, charges and waiters.
 
     Receivers wait only while the queue is empty, so an item goes either to the first receiver or into the queue.

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING, TypeVarTuple, final
+from typing import TYPE_CHECKING, final
 
 import trio
 
@@ -25,7 +25,6 @@ if TYPE_CHECKING:
 
 __all__ = ["Runtime", "RuntimeHandle", "open_runtime"]
 
-Ts = TypeVarTuple("Ts")
 
 _log = get_logger("tenure.lifecycle")
 
@@ -65,7 +64,7 @@ class Runtime:
         """Validate a configuration without any I/O. Raises `ConfigInvalid`, listing every problem."""
         return RuntimePlan(RuntimeConfig() if config is None else config)
 
-    def run(self, main: Callable[[ServiceContext, *Ts], Awaitable[object]], *args: *Ts) -> ShutdownReport:
+    def run[*Ts](self, main: Callable[[ServiceContext, *Ts], Awaitable[object]], *args: *Ts) -> ShutdownReport:
         """Run `main(context, *args)` with the root context, shut down, and return the report.
 
         Graceful shutdown starts when `main` returns, on SIGINT or SIGTERM, on an unhandled task exception, or on

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Literal, TypeVar, TypeVarTuple, final
+from typing import TYPE_CHECKING, Literal, final
 
 import attrs
 import trio
@@ -20,8 +20,6 @@ if TYPE_CHECKING:
     from lifecycle._tasks._group import TaskGroup
     from lifecycle._tasks._task import StopMode, TaskKind
 
-T = TypeVar("T")
-Ts = TypeVarTuple("Ts")
 
 CriticalKind = Literal["panicked", "exited_unexpectedly", "unrecoverable"]
 """The kind of failure: an unhandled exception, a service that returned early, or a manually recorded failure."""
@@ -111,7 +109,7 @@ class CriticalFailures:
 
     # -- the tasks and their monitors, which never share a group
 
-    def watch(
+    def watch[*Ts, T](
         self,
         group: TaskGroup,
         name: str,
@@ -184,7 +182,7 @@ def _decrement(counts: dict[TaskGroup, int], group: TaskGroup) -> None:
         del counts[group]
 
 
-def spawn_critical(
+def spawn_critical[*Ts, T](
     group: TaskGroup,
     failures: CriticalFailures,
     fn: Callable[[*Ts], Awaitable[T]],
@@ -200,7 +198,7 @@ def spawn_critical(
     return failures.watch(group, name or name_of(fn), kind, fn, args, service=False)
 
 
-def spawn_critical_service(
+def spawn_critical_service[*Ts, T](
     group: TaskGroup,
     failures: CriticalFailures,
     fn: Callable[[*Ts], Awaitable[T]],

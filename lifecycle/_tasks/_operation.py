@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from datetime import timedelta
 from math import inf, isnan
-from typing import TYPE_CHECKING, Any, Literal, TypeVar, TypeVarTuple, final
+from typing import TYPE_CHECKING, Any, Literal, final
 
 import attrs
 import trio
@@ -24,8 +24,6 @@ if TYPE_CHECKING:
 
     from ._group import TaskGroup
 
-T = TypeVar("T")
-Ts = TypeVarTuple("Ts")
 
 OperationOutcome = Literal["completed", "cancelled", "deadline_exceeded", "owner_cancelled", "panicked", "aborted"]
 """The outcome of one task of an operation."""
@@ -81,7 +79,7 @@ class _OperationState:
         self.idle: trio.Event | None = None
 
 
-class _OperationHandle(TaskHandle[T]):
+class _OperationHandle[T](TaskHandle[T]):
     """One task of an operation."""
 
     __slots__ = ("_draining", "_state")
@@ -265,7 +263,7 @@ class Operation:
 
     # -- admission, called by the group
 
-    def spawn_into(
+    def spawn_into[*Ts, T](
         self,
         group: TaskGroup,
         fn: Callable[[*Ts], Awaitable[T]],

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Generic, TypeVar, TypeVarTuple, final
+from typing import TYPE_CHECKING, final
 
 import trio
 
@@ -14,9 +14,6 @@ if TYPE_CHECKING:
     from ._group import TaskGroup
     from ._operation import Operation
     from ._task import TaskHandle
-
-T = TypeVar("T")
-Ts = TypeVarTuple("Ts")
 
 
 @final
@@ -47,7 +44,7 @@ class StopToken:
 
 
 @final
-class SpawnedTask(Generic[T]):
+class SpawnedTask[T]:
     """A handle returned by `TaskSpawner`. Unlike `TaskHandle`, it gives no access to the group."""
 
     __slots__ = ("_task",)
@@ -111,23 +108,25 @@ class TaskSpawner:
         """Return a new token that is set when the component stops. Call this in the Trio thread."""
         return StopToken(self._group)
 
-    def spawn(self, fn: Callable[[*Ts], Awaitable[T]], /, *args: *Ts, name: str | None = None) -> SpawnedTask[T]:
+    def spawn[*Ts, T](
+        self, fn: Callable[[*Ts], Awaitable[T]], /, *args: *Ts, name: str | None = None
+    ) -> SpawnedTask[T]:
         """See `TaskGroup.spawn`."""
         return SpawnedTask(self._group.spawn(fn, *args, name=name))
 
-    def spawn_service(
+    def spawn_service[*Ts, T](
         self, fn: Callable[[*Ts], Awaitable[T]], /, *args: *Ts, name: str | None = None
     ) -> SpawnedTask[T]:
         """See `TaskGroup.spawn_service`."""
         return SpawnedTask(self._group.spawn_service(fn, *args, name=name))
 
-    def spawn_cancellable(
+    def spawn_cancellable[*Ts, T](
         self, fn: Callable[[*Ts], Awaitable[T]], /, *args: *Ts, name: str | None = None
     ) -> SpawnedTask[T]:
         """See `TaskGroup.spawn_cancellable`."""
         return SpawnedTask(self._group.spawn_cancellable(fn, *args, name=name))
 
-    def spawn_operation(
+    def spawn_operation[*Ts, T](
         self, operation: Operation, fn: Callable[[*Ts], Awaitable[T]], /, *args: *Ts, name: str | None = None
     ) -> SpawnedTask[T]:
         """See `TaskGroup.spawn_operation`."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Generic, Literal, TypeVar, TypeVarTuple, final, get_args
+from typing import TYPE_CHECKING, Literal, final, get_args
 
 import trio
 
@@ -16,8 +16,6 @@ if TYPE_CHECKING:
 
     from ._group import TaskGroup
 
-T = TypeVar("T")
-Ts = TypeVarTuple("Ts")
 
 StopMode = Literal["stop", "drain", "kill"]
 """A stop mode: finish the current work (`stop`), finish all accepted work (`drain`), or cancel now (`kill`)."""
@@ -104,7 +102,7 @@ class GroupTask(TaskRecord):
     def request_stop(self, mode: StopMode) -> TaskGroup | None:
         return None  # cancelled through the group's shared nursery
 
-    async def run(self, fn: Callable[[*Ts], Awaitable[object]], args: tuple[*Ts]) -> None:
+    async def run[*Ts](self, fn: Callable[[*Ts], Awaitable[object]], args: tuple[*Ts]) -> None:
         """Run `fn` and settle the task exactly once, however it exits."""
         self.task = trio.lowlevel.current_task()
         group = self.group
@@ -157,7 +155,7 @@ class GroupTask(TaskRecord):
         return "panicked"
 
 
-class TaskHandle(GroupTask, Generic[T]):
+class TaskHandle[T](GroupTask):
     """A handle for cancelling a task, waiting for it and getting its result."""
 
     __slots__ = ("_aborted", "_ended", "_returned", "_scope", "_value")
@@ -222,7 +220,7 @@ class TaskHandle(GroupTask, Generic[T]):
             self._scope.cancel()
         return None
 
-    async def scoped(self, fn: Callable[[*Ts], Awaitable[T]], args: tuple[*Ts]) -> None:
+    async def scoped[*Ts](self, fn: Callable[[*Ts], Awaitable[T]], args: tuple[*Ts]) -> None:
         """Run `fn` in the task's own cancel scope and store its result."""
         with self._scope:
             if not self._scope.cancel_called:
@@ -247,7 +245,7 @@ class TaskHandle(GroupTask, Generic[T]):
 
 
 @final
-class CancellableTask(TaskHandle[T]):
+class CancellableTask[T](TaskHandle[T]):
     """A task that is cancelled as soon as its group is told to stop."""
 
     __slots__ = ()
@@ -266,7 +264,7 @@ class CancellableTask(TaskHandle[T]):
         return None
 
 
-class WatchedTask(TaskHandle[T]):
+class WatchedTask[T](TaskHandle[T]):
     """A task with a callback that can inspect or change its outcome before it is counted."""
 
     __slots__ = ("_settle",)

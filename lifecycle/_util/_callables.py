@@ -9,13 +9,11 @@ import inspect
 from annotationlib import Format
 from functools import partial, partialmethod
 from types import CoroutineType, FunctionType, MethodType
-from typing import TYPE_CHECKING, Any, Final, ParamSpec, TypeVar, cast, get_origin
+from typing import TYPE_CHECKING, Any, Final, cast, get_origin
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-P = ParamSpec("P")
-T = TypeVar("T")
 
 _MAX_LAYERS: Final = 32
 _RUNS_EVENT_LOOP: Final = frozenset({"run", "run_until_complete", "async_to_sync"})
@@ -106,7 +104,7 @@ def passes_arguments(signature: inspect.Signature) -> bool:
     return any(first.kind is first.VAR_POSITIONAL for first in list(signature.parameters.values())[:1])
 
 
-def synchronous(fn: Callable[P, T], role: str) -> Callable[P, T]:
+def synchronous[**P, T](fn: Callable[P, T], role: str) -> Callable[P, T]:
     """Return `fn` for a caller that cannot await. `role` names the argument in errors.
 
     Raises `TypeError` if `fn` is async. The returned function raises it if `fn` returns a coroutine.

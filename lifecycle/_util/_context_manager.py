@@ -7,17 +7,14 @@ from __future__ import annotations
 
 from contextlib import AbstractContextManager
 from functools import wraps
-from typing import TYPE_CHECKING, ParamSpec, TypeVar, final
+from typing import TYPE_CHECKING, final
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator
     from types import TracebackType
 
-P = ParamSpec("P")
-T = TypeVar("T")
 
-
-def contextmanager(function: Callable[P, Generator[T]]) -> Callable[P, AbstractContextManager[T]]:
+def contextmanager[**P, T](function: Callable[P, Generator[T]]) -> Callable[P, AbstractContextManager[T]]:
     """Like `contextlib.contextmanager`, for a generator that yields exactly once."""
 
     @wraps(function)
@@ -28,7 +25,7 @@ def contextmanager(function: Callable[P, Generator[T]]) -> Callable[P, AbstractC
 
 
 @final
-class _Manager(AbstractContextManager[T]):
+class _Manager[T](AbstractContextManager[T]):
     def __init__(self, generator: Generator[T]) -> None:
         self._generator = generator
 

@@ -15,15 +15,13 @@ import os
 import time
 from contextvars import ContextVar
 from random import Random, SystemRandom
-from typing import TYPE_CHECKING, Any, Final, Generic, NoReturn, Protocol, TypeVar, final
+from typing import TYPE_CHECKING, Any, Final, NoReturn, Protocol, final
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
     from contextlib import AbstractContextManager
 
     from outcome import Outcome
-
-T = TypeVar("T")
 
 
 class StoreConnection(Protocol):
@@ -40,7 +38,7 @@ class StoreConnection(Protocol):
         """Return the store's wall-clock time, which no host's skew affects."""
         ...
 
-    async def round_trip(self, request: Callable[[], T], *, may_be_late: bool = False) -> Outcome[T] | None:
+    async def round_trip[T](self, request: Callable[[], T], *, may_be_late: bool = False) -> Outcome[T] | None:
         """Run `request` at the store, even if the caller is cancelled meanwhile.
 
         Return None on a timeout, after which a request that `may_be_late` may still run.
@@ -63,7 +61,7 @@ class EntityStoreConnection(Protocol):
         """Whether the store is running."""
         ...
 
-    async def round_trip(self, request: Callable[[], T]) -> Outcome[T] | None:
+    async def round_trip[T](self, request: Callable[[], T]) -> Outcome[T] | None:
         """Run `request` at the store. Return None on a timeout, after which it may still run."""
         ...
 
@@ -162,7 +160,7 @@ def wall_time() -> float:
 
 
 @final
-class PerProcess(Generic[T]):
+class PerProcess[T]:
     """A variable, initially None, of an object that may be a module global. Each process has its own."""
 
     def __init__(self) -> None:

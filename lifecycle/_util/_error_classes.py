@@ -24,15 +24,13 @@ from ._frames import caller_frame
 TYPE_CHECKING = False  # importing typing would delay `tenure tubes`
 if TYPE_CHECKING:
     from collections.abc import Callable
-    from typing import Any, TypeVar
-
-    E = TypeVar("E", bound=BaseException)
+    from typing import Any
 
 
 _defining_modules: dict[object, str] = {}
 
 
-def exported_from(package: str) -> Callable[[type[E]], type[E]]:
+def exported_from[E: BaseException](package: str) -> Callable[[type[E]], type[E]]:
     """Return a class decorator that shows an exception as a member of `package`. Apply it outermost.
 
     The package must export the class under its `__name__`, because `pickle` looks for it there.

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from contextlib import suppress
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 from weakref import WeakSet
 
 
@@ -12,12 +12,10 @@ class _HasDescriptor(Protocol):
     def fileno(self) -> int: ...
 
 
-F = TypeVar("F", bound=_HasDescriptor)
-
 _files: Final = WeakSet[_HasDescriptor]()
 
 
-def close_in_child(file: F) -> F:
+def close_in_child[F: _HasDescriptor](file: F) -> F:
     """Return `file`, which no forked child will keep open. Its `fileno` must be negative or raise once it is closed.
 
     Otherwise a child would hold the ports, locks, connections and worker processes of a parent that has released them.

@@ -6,13 +6,11 @@ If one is all that ends a runtime, its caller gets the error, and a shutdown rep
 from __future__ import annotations
 
 from contextlib import AsyncExitStack, asynccontextmanager
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable
     from contextlib import AbstractAsyncContextManager
-
-T = TypeVar("T")
 
 
 def is_setup_error(error: BaseException | None) -> bool:
@@ -33,7 +31,9 @@ def shows_only_error(report: Any) -> bool:
 
 
 @asynccontextmanager
-async def opening(resource: Callable[[], AbstractAsyncContextManager[T]], errors: type[Exception]) -> AsyncGenerator[T]:
+async def opening[T](
+    resource: Callable[[], AbstractAsyncContextManager[T]], errors: type[Exception]
+) -> AsyncGenerator[T]:
     """Enter `resource()`, and mark any of `errors` that this raises as a setup error."""
     async with AsyncExitStack() as stack:
         try:

@@ -8,12 +8,9 @@ __all__ = ["Struct", "asdict", "field", "replace"]
 
 if TYPE_CHECKING:
     from collections.abc import Callable
-    from typing import Any, TypeVar, dataclass_transform
+    from typing import Any, dataclass_transform
 
-    T = TypeVar("T")
-    S = TypeVar("S", bound="Struct")
-
-    def field(*, default_factory: Callable[[], T]) -> T:
+    def field[T](*, default_factory: Callable[[], T]) -> T:
         """Declare a field whose default is created for each instance."""
         ...
 
@@ -21,7 +18,7 @@ if TYPE_CHECKING:
         """Return the fields by name, without copying their values."""
         ...
 
-    def replace(struct: S, /, **changes: Any) -> S:
+    def replace[S: Struct](struct: S, /, **changes: Any) -> S:
         """Return a copy with the given fields changed."""
         ...
 

@@ -101,21 +101,21 @@ class Stores:
         if "postgresql" in self.servers:
             await self._sql(_RECORD_CLAIMS["postgresql"])
         else:
-            with closing(sqlite3.connect(self.sqlite, TIMEOUT, check_same_thread=False)) as connection:
+            with closing(sqlite3.connect(self.sqlite, timeout=TIMEOUT, check_same_thread=False)) as connection:
                 await in_thread(connection.executescript, _RECORD_CLAIMS["sqlite"])
 
     async def recorded_claims(self):
         query = "SELECT at FROM claims ORDER BY at"
         if "postgresql" in self.servers:
             return [at for (at,) in await self._sql(query)]
-        with closing(sqlite3.connect(self.sqlite, TIMEOUT)) as connection:
+        with closing(sqlite3.connect(self.sqlite, timeout=TIMEOUT)) as connection:
             return [at for (at,) in connection.execute(query)]
 
     async def is_sqlite_locked(self):
         """Return whether the SQLite file is in use, and a process holds its write lock for longer than a write."""
         if not self.sqlite.exists():
             return False
-        with closing(sqlite3.connect(self.sqlite, LONGEST_WRITE, check_same_thread=False)) as connection:
+        with closing(sqlite3.connect(self.sqlite, timeout=LONGEST_WRITE, check_same_thread=False)) as connection:
             try:
                 # One call, so that the lock is not held while this task waits for its turn.
                 await in_thread(connection.executescript, "BEGIN IMMEDIATE; ROLLBACK")
@@ -161,7 +161,7 @@ class Stores:
     async def _failed_commits(self, store):
         """Hold a lock, as a migration or a forgotten session would."""
         if store == "sqlite":
-            connection, lock = sqlite3.connect(self.sqlite, TIMEOUT, check_same_thread=False), "BEGIN IMMEDIATE"
+            connection, lock = sqlite3.connect(self.sqlite, timeout=TIMEOUT, check_same_thread=False), "BEGIN IMMEDIATE"
         else:
             ((table,),) = await self._sql("SELECT coalesce(to_regclass('tenure_entity_states')::text, 'tenure_log')")
             connection, lock = await in_thread(psycopg.connect, self.servers[store].url()), f"LOCK {table}"

@@ -35,6 +35,7 @@ def import_program(program, monkeypatch, replacing=()):
     if isinstance(tree.body[-1], (ast.Expr, ast.With)):
         tree.body.pop()
     module = ModuleType("recipe")
+    del module.__spec__  # Formatting a traceback warns if it is None.
     monkeypatch.setitem(sys.modules, module.__name__, module)  # Annotations are resolved through `sys.modules`.
     exec(compile(tree, module.__name__, "exec", dont_inherit=True), vars(module))
     return module

@@ -8,12 +8,11 @@ from __future__ import annotations
 
 import gc
 import os
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-T = TypeVar("T")
 
 LARGE_BYTES: Final = 16_000
 """A smaller value rarely has enough objects to start a collection."""
@@ -21,7 +20,7 @@ LARGE_BYTES: Final = 16_000
 _pauses: Final[list[None]] = []  # Unlike a counter, a list loses no update between threads.
 
 
-def without_collections(decode: Callable[[bytes], T], data: bytes) -> T:
+def without_collections[T](decode: Callable[[bytes], T], data: bytes) -> T:
     """Return `decode(data)`, and leave the collector as it was."""
     if not gc.isenabled():
         return decode(data)

@@ -12,7 +12,7 @@ import time
 from contextvars import ContextVar
 from functools import partial
 from inspect import iscoroutine
-from typing import TYPE_CHECKING, Any, Final, TypeVar, cast, final
+from typing import TYPE_CHECKING, Any, Final, cast, final
 
 import trio
 
@@ -28,14 +28,13 @@ if TYPE_CHECKING:
 
     from actors._workers._process import Attempt
 
-J = TypeVar("J")
 
 _ATTEMPT: Final[ContextVar[tuple[Attempt, Callable[[str, str], None]]]] = ContextVar("tenure_asyncio_attempt")
 """The attempt, and the function that logs its warnings."""
 
 
 @final
-class AsyncioHandler(JobHandler[J]):
+class AsyncioHandler[J](JobHandler[J]):
     """Calls a function that awaits `await_on_asyncio`."""
 
     async def _call(self, attempt: Attempt, job: J, warn: Callable[[str, str], None]) -> None:

@@ -6,7 +6,7 @@ import time
 from contextlib import suppress
 from functools import partial
 from inspect import isawaitable
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
 
 import attrs
 import msgspec
@@ -36,7 +36,6 @@ if TYPE_CHECKING:
 
     from ._outcome import Outcome
 
-J = TypeVar("J")
 
 Call: TypeAlias = "Callable[[], object] | Exception"
 """The function with its arguments, or the reason that they are unreadable, which the attempt then raises."""
@@ -192,7 +191,7 @@ def _raise(error: Exception) -> None:
     raise error
 
 
-def job_handler(job: JobDefinition, call_of: Callable[[J], Call], *, on_loop: bool = False) -> JobHandler[J]:
+def job_handler[J](job: JobDefinition, call_of: Callable[[J], Call], *, on_loop: bool = False) -> JobHandler[J]:
     """Return the handler that makes the calls from `prepare`. With `on_loop`, even a `def` job gets no thread."""
     on_loop = on_loop or job.is_async
     handler_type, await_elsewhere = JobHandler[J], None

@@ -9,14 +9,13 @@ from __future__ import annotations
 import sys
 import threading
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Final, TypeVar, final
+from typing import TYPE_CHECKING, Any, Final, final
 
 from lifecycle._util._logs import get_logger
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-T = TypeVar("T")
 
 _thread: Final = threading.local()
 _closing: Final[set[object]] = set()  # asyncio keeps only weak references to tasks
@@ -29,7 +28,7 @@ def django_connections() -> Any:
     return connections if connections is not None and sys.modules["django.conf"].settings.configured else None
 
 
-def call_with_connections(job: str, attempt: Callable[[], T]) -> T:
+def call_with_connections[T](job: str, attempt: Callable[[], T]) -> T:
     """Call a `def` job with its hooks."""
     _release(None)
     try:

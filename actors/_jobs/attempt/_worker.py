@@ -16,7 +16,7 @@ from abc import abstractmethod
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING, Final, Never, TypeVar
+from typing import TYPE_CHECKING, Final, Never
 
 import trio
 
@@ -50,7 +50,6 @@ if TYPE_CHECKING:
     from ._attempts import Announcement, Runner, StoredCall
     from ._outcome import Outcome
 
-J = TypeVar("J")
 
 FINAL: Final = "final, kept as a failed job"
 
@@ -65,7 +64,7 @@ _is_enabled: Final = _log.logger.isEnabledFor
 _failure_log: Final = get_logger("tenure.actors")
 
 
-class AttemptWorker(QueueWorkerBase[J]):
+class AttemptWorker[J](QueueWorkerBase[J]):
     """The worker of one job of an app. Its subclass sets `_job`, `_runner` and `_stores`."""
 
     _job: JobDefinition

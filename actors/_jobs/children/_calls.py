@@ -7,7 +7,7 @@ import socket
 import threading
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, TypeVar, cast, final
+from typing import TYPE_CHECKING, Any, Final, cast, final
 
 import trio
 
@@ -23,7 +23,6 @@ if TYPE_CHECKING:
     from actors._jobs.table._values import Inserted, NewJob
     from actors.entities._for_app import KeyRange, Row
 
-T = TypeVar("T")
 
 _LENGTH_BYTES: Final = 8
 
@@ -47,7 +46,7 @@ class WorkerClient(OnDemand):
     async def scan_states(self, keys: KeyRange) -> list[Row]:
         return cast("list[Row]", await self._table.scan_states(keys))
 
-    async def run(self, feature: str, command: Command[T]) -> T:
+    async def run[T](self, feature: str, command: Command[T]) -> T:
         return await command(self._table)
 
 

@@ -158,8 +158,10 @@ def _import_script(path: str, package: str | None) -> None:
         return get_logger(name.replace(MAIN_ALIAS, MAIN))
 
     vars(logging.root.manager)["getLogger"] = get_workers_logger
-    exec(compile(Path(path).read_bytes(), path, "exec", dont_inherit=True), vars(module))
-    module.__name__ = MAIN
+    try:
+        exec(compile(Path(path).read_bytes(), path, "exec", dont_inherit=True), vars(module))
+    finally:
+        module.__name__ = MAIN  # Under any other name, formatting a traceback warns that the module has no spec.
     for each in gc.get_objects():
         if issubclass(type(each), (FunctionType, type)) and getattr(each, "__module__", None) == MAIN_ALIAS:
             each.__module__ = MAIN

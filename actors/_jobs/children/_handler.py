@@ -8,7 +8,7 @@ import time
 from contextlib import suppress
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING, Any, Final, TypeVar, cast, final
+from typing import TYPE_CHECKING, Any, Final, cast, final
 
 import trio
 
@@ -33,7 +33,6 @@ if TYPE_CHECKING:
 
     from ._pool import ChildPool, JobProcess
 
-J = TypeVar("J")
 
 KILL_AFTER: Final = 5.0
 """Seconds from the `TimeoutError` to SIGKILL."""
@@ -79,7 +78,7 @@ class _Interrupted(Exception):
 
 
 @final
-class ChildHandler(JobHandler[J]):
+class ChildHandler[J](JobHandler[J]):
     """Makes the calls from `prepare_for_child`."""
 
     def __init__(self, job: JobDefinition, call_of: Callable[[J], Call], pool: ChildPool) -> None:

@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 import logging
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
-
-T = TypeVar("T")
 
 
 class LoggerSettings(NamedTuple):
@@ -70,7 +68,7 @@ def handler_key(handler: logging.Handler) -> str:
     return f"{code_key(handler)} {place} {handler.level} {code_key(formatter)} {text} {filter_keys(handler)}"
 
 
-def without(items: Iterable[T], key: Callable[[T], str], keys: Iterable[str]) -> list[T]:
+def without[T](items: Iterable[T], key: Callable[[T], str], keys: Iterable[str]) -> list[T]:
     """Return `items`, less the first one for each of `keys`."""
     left, kept = [*keys], list[T]()
     for each in items:

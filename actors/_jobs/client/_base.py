@@ -13,7 +13,7 @@ from abc import ABC, abstractmethod
 from contextvars import ContextVar, copy_context
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING, ClassVar, Final, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, ClassVar, Final
 
 import trio
 
@@ -30,8 +30,7 @@ if TYPE_CHECKING:
     from actors._jobs.table._values import NewJob
     from actors.entities._for_app import KeyRange, Row
 
-T = TypeVar("T")
-Command: TypeAlias = "Callable[[JobControl], Awaitable[T]]"
+type Command[T] = Callable[[JobControl], Awaitable[T]]
 
 _ABANDONED: Final = ContextVar[threading.Event | None]("tenure_call_abandoned", default=None)
 """In the thread of an awaited call, an event that is set once its caller has gone."""
@@ -56,19 +55,19 @@ class Caller:
         if (abandoned := _ABANDONED.get()) is not None and abandoned.is_set():
             raise InterruptedError("the caller was cancelled")
 
-    async def limit(self, function: Callable[[], Awaitable[T]], seconds: float) -> T:
+    async def limit[T](self, function: Callable[[], Awaitable[T]], seconds: float) -> T:
         """Await `function()` here. After `seconds`, it raises `CallTimedOut` or a store error."""
         with time_limit(seconds):
             return await function()
 
-    async def call(self, client: Client, function: Callable[[], Awaitable[T]], seconds: float = inf) -> T:
+    async def call[T](self, client: Client, function: Callable[[], Awaitable[T]], seconds: float = inf) -> T:
         """Like `limit`, for a coroutine of `client`."""
         limited = partial(client.caller.limit, function, seconds)
         if self.is_async:
             return await self.limit(partial(client.call, limited), seconds + _LAST_WAIT)
         return client.call_blocking(limited)
 
-    async def run(self, client: Client, feature: str, command: Command[T], seconds: float = inf) -> T:
+    async def run[T](self, client: Client, feature: str, command: Command[T], seconds: float = inf) -> T:
         """Like `call`, for `Client.run`."""
         return await self.call(client, partial(client.run, feature, command), seconds)
 
@@ -82,7 +81,7 @@ class _OnTrio(Caller):
     async def sleep(self, seconds: float) -> None:
         await trio.sleep(seconds)
 
-    async def limit(self, function: Callable[[], Awaitable[T]], seconds: float) -> T:
+    async def limit[T](self, function: Callable[[], Awaitable[T]], seconds: float) -> T:
         with trio.move_on_after(seconds):
             return await function()
         raise CallTimedOut
@@ -101,7 +100,7 @@ class _OnAsyncio(Caller):
 
         await asyncio.sleep(seconds)
 
-    async def limit(self, function: Callable[[], Awaitable[T]], seconds: float) -> T:
+    async def limit[T](self, function: Callable[[], Awaitable[T]], seconds: float) -> T:
         import asyncio
 
         if seconds == inf:  # A test's call can run a job, whose own `TimeoutError` must pass.
@@ -140,7 +139,7 @@ class Client(ABC):
         self.registry: Registry = registry
         self.url: str = url
 
-    async def call(self, function: Callable[[], Awaitable[T]]) -> T:
+    async def call[T](self, function: Callable[[], Awaitable[T]]) -> T:
         """Await `function()` from Trio or asyncio. After a cancellation, it ends at its next sleep."""
         (context := copy_context()).run(_ABANDONED.set, abandoned := threading.Event())
         run: Callable[[], T] = partial(context.run, lambda: self.call_blocking(function))
@@ -153,7 +152,7 @@ class Client(ABC):
         finally:
             abandoned.set()
 
-    def call_blocking(self, function: Callable[[], Awaitable[T]]) -> T:
+    def call_blocking[T](self, function: Callable[[], Awaitable[T]]) -> T:
         """Like `call`, but block."""
         if cutoff() == inf:
             return run_blocking(function)
@@ -181,5 +180,5 @@ class Client(ABC):
         """Return a page of the entities' stored states. Raises like `App.states`."""
 
     @abstractmethod
-    async def run(self, feature: str, command: Command[T]) -> T:
+    async def run[T](self, feature: str, command: Command[T]) -> T:
         """Return the result of a command. Raises store errors, and `InvalidSetting` with `feature` on etcd."""

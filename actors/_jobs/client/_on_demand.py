@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from copy import copy
 from functools import partial
-from typing import TYPE_CHECKING, Final, TypeVar, final
+from typing import TYPE_CHECKING, Final, final
 from weakref import WeakKeyDictionary
 
 import trio
@@ -31,7 +31,6 @@ if TYPE_CHECKING:
     from actors._jobs.table._values import NewJob
     from actors.entities._for_app import KeyRange, Row
 
-T = TypeVar("T")
 
 _unattended: Final[WeakKeyDictionary[Registry, ManualStore]] = WeakKeyDictionary()
 
@@ -93,7 +92,7 @@ class OnDemand(Client):
 
         return await scan_on_demand(self.url, self._store("Listing entities"), keys)
 
-    async def run(self, feature: str, command: Command[T]) -> T:
+    async def run[T](self, feature: str, command: Command[T]) -> T:
         return await command(self._store(feature).control)
 
 
@@ -131,10 +130,10 @@ class _Simulated(OnDemand):
 
     caller = ON_TRIO
 
-    async def call(self, function: Callable[[], Awaitable[T]]) -> T:
+    async def call[T](self, function: Callable[[], Awaitable[T]]) -> T:
         return await function()
 
-    def call_blocking(self, function: Callable[[], Awaitable[T]]) -> T:
+    def call_blocking[T](self, function: Callable[[], Awaitable[T]]) -> T:
         return trio.from_thread.run(function)
 
     async def _insert(self, feature: str, rows: Sequence[NewJob], is_batch: bool, deadline: float) -> Inserted:
@@ -146,10 +145,10 @@ class _Simulated(OnDemand):
         async with open_entity_store(self.url, None) as store:
             return await store.scan(keys)
 
-    async def run(self, feature: str, command: Command[T]) -> T:
+    async def run[T](self, feature: str, command: Command[T]) -> T:
         return await self._with_table(feature, lambda jobs: command(jobs.control))
 
-    async def _with_table(self, feature: str, function: Callable[[JobStore], Awaitable[T]]) -> T:
+    async def _with_table[T](self, feature: str, function: Callable[[JobStore], Awaitable[T]]) -> T:
         async with open_store(self.url) as store:
             if (jobs := await open_job_store(store, self.registry.name)) is not None:
                 return await function(jobs)

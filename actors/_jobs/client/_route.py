@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from copy import copy
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING, Any, ClassVar, TypeVar, final
+from typing import TYPE_CHECKING, Any, ClassVar, final
 
 from actors._errors import InvalidSetting, SystemStopped
 from actors._jobs._framework import Framework
@@ -45,8 +45,6 @@ if TYPE_CHECKING:
 
     from ._borrowed import Inserter
 
-T = TypeVar("T")
-
 
 @final
 class RunningApp(Client):
@@ -73,10 +71,10 @@ class RunningApp(Client):
         """Return False for an entity type that was registered too late, so that only other processes can run it."""
         return entity_type in self.declared.entities
 
-    async def call(self, function: Callable[[], Awaitable[T]]) -> T:
+    async def call[T](self, function: Callable[[], Awaitable[T]]) -> T:
         return await self.bridge.call(function)
 
-    def call_blocking(self, function: Callable[[], Awaitable[T]]) -> T:
+    def call_blocking[T](self, function: Callable[[], Awaitable[T]]) -> T:
         return self.bridge.call_blocking(function)
 
     @property
@@ -102,7 +100,7 @@ class RunningApp(Client):
         client = on_demand(self.registry, self.url)  # The type was registered too late, so only other processes run it.
         return await client.call(partial(client.scan_states, keys))
 
-    async def run(self, feature: str, command: Command[T]) -> T:
+    async def run[T](self, feature: str, command: Command[T]) -> T:
         return await command(self._table(feature).control)
 
     def _table(self, feature: str) -> JobStore:
@@ -227,15 +225,15 @@ class Route:
 
     # -- calls
 
-    async def run(self, method: str, command: Command[T], *, is_read: bool = False, id: object = None) -> T:
+    async def run[T](self, method: str, command: Command[T], *, is_read: bool = False, id: object = None) -> T:
         """Await a command from Trio or asyncio. `method` names the caller for errors, and `id` a read's only job."""
         return await self._run(self.client(), async_caller(), method, command, is_read, id)
 
-    def run_blocking(self, method: str, command: Command[T], *, is_read: bool = False, id: object = None) -> T:
+    def run_blocking[T](self, method: str, command: Command[T], *, is_read: bool = False, id: object = None) -> T:
         """Like `run`, but block. `method` is the name of the caller's async twin."""
         return run_blocking(partial(self._run, self.blocking_client(method), BLOCKING, method, command, is_read, id))
 
-    async def _run(
+    async def _run[T](
         self, client: Client, caller: Caller, method: str, command: Command[T], is_read: bool, id: object
     ) -> T:
         await self.wait_for_earlier_turns(caller)
@@ -244,7 +242,9 @@ class Route:
             return await self.read(client, caller, f"{method}()", command)
         return await caller.run(client, f"{method}()", command)
 
-    async def read(self, client: Client, caller: Caller, feature: str, command: Command[T], seconds: float = inf) -> T:
+    async def read[T](
+        self, client: Client, caller: Caller, feature: str, command: Command[T], seconds: float = inf
+    ) -> T:
         """Like `Caller.run`, for a command that changes nothing. If the app stops, the next client runs it."""
         try:
             return await caller.run(client, feature, command, seconds)

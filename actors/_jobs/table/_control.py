@@ -9,7 +9,7 @@ from __future__ import annotations
 from itertools import starmap
 from math import inf, nextafter
 from operator import methodcaller
-from typing import TYPE_CHECKING, Final, Literal, NamedTuple, Protocol, TypeAlias, TypeVar, cast, get_args
+from typing import TYPE_CHECKING, Final, Literal, NamedTuple, Protocol, TypeAlias, cast, get_args
 
 from lifecycle._util._struct import Struct, replace
 
@@ -18,7 +18,6 @@ from ._values import State, StoredJob, WorkerRecord
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Sequence
 
-T = TypeVar("T")
 _start: Final = methodcaller("send", None)
 
 JobState: TypeAlias = Literal["waiting", "scheduled", "retrying", "running", "succeeded", "failed", "cancelled"]
@@ -222,7 +221,7 @@ class JobControl(Protocol):
         ...
 
 
-def add_totals(
+def add_totals[T](
     queues: dict[T, QueueOverview], overdue: Iterable[tuple[T, int, float]], succeeded: Iterable[tuple[T, int, float]]
 ) -> list[QueueOverview]:
     """Add what is counted for all queues at once: due jobs with their longest wait, and successes with their mean."""
@@ -236,7 +235,7 @@ def add_totals(
     return [*queues.values()]
 
 
-def run_blocking(function: Callable[..., Awaitable[T]], /, *args: object) -> T:
+def run_blocking[T](function: Callable[..., Awaitable[T]], /, *args: object) -> T:
     """Return the result of an async function that never suspends."""
     try:
         # No bytecode runs between the call and its start, where a signal handler could leave it unawaited.

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import threading
 from math import inf
-from typing import TYPE_CHECKING, Final, TypeVar, TypeVarTuple, final
+from typing import TYPE_CHECKING, Final, final
 
 from lifecycle._util._environment import wall_time
 
@@ -22,8 +22,6 @@ if TYPE_CHECKING:
     from ._protocol import JobStore
     from ._values import ClaimedJob, Inserted, NewJob, Settlement, StoredJob
 
-T = TypeVar("T")
-Ts = TypeVarTuple("Ts")
 
 _WORKER: Final = WorkerDeclaration(1, "test", (), 1)
 _EPOCH: Final = 1
@@ -54,7 +52,7 @@ class ManualStore(Executor):
         self._lock = threading.RLock()
         self.run_now("join", _workers.join, _WORKER, "", _EPOCH, dict[str, int]())
 
-    def run_now(self, operation: str, function: Callable[[JobTransaction, *Ts], T], /, *args: *Ts) -> T:
+    def run_now[*Ts, T](self, operation: str, function: Callable[[JobTransaction, *Ts], T], /, *args: *Ts) -> T:
         """Call a function in a transaction, in this thread."""
         with self._lock:
             transaction = JobTransaction(self._tables.connection, self._app, self.now(), 0.0, "")
@@ -106,10 +104,10 @@ class ManualStore(Executor):
 
     # -- as an `Executor`
 
-    async def read(self, operation: str, function: Callable[[JobTransaction, *Ts], T], /, *args: *Ts) -> T:
+    async def read[*Ts, T](self, operation: str, function: Callable[[JobTransaction, *Ts], T], /, *args: *Ts) -> T:
         return self.run_now(operation, function, *args)
 
-    async def write(
+    async def write[*Ts, T](
         self,
         operation: str,
         function: Callable[[JobTransaction, *Ts], T],

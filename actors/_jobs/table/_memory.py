@@ -9,7 +9,7 @@ import sqlite3
 import weakref
 from contextlib import contextmanager, nullcontext
 from math import inf
-from typing import TYPE_CHECKING, Final, TypeVar, TypeVarTuple, final
+from typing import TYPE_CHECKING, Final, final
 
 import trio
 
@@ -32,8 +32,6 @@ if TYPE_CHECKING:
     from ._protocol import JobStore
     from ._sqlite._transaction import Presence
 
-T = TypeVar("T")
-Ts = TypeVarTuple("Ts")
 
 _DAY: Final = 86400.0
 
@@ -77,7 +75,7 @@ class MemoryTables:
         self.connection.execute("PRAGMA temp_store = MEMORY")
         create_tables(self.connection, self._uid)
 
-    def run(self, operation: str, transaction: JobTransaction, function: Callable[[JobTransaction], T]) -> T:
+    def run[T](self, operation: str, transaction: JobTransaction, function: Callable[[JobTransaction], T]) -> T:
         """Call a function in a transaction, and deliver its messages and hints."""
         # A virtual clock stands still between calls, whose jobs must keep their order all the same.
         if transaction.now >= self._now:
@@ -131,11 +129,11 @@ class _MemoryExecutor(Executor):
         self._connection = connection
         self._app = app
 
-    async def read(self, operation: str, function: Callable[[JobTransaction, *Ts], T], /, *args: *Ts) -> T:
+    async def read[*Ts, T](self, operation: str, function: Callable[[JobTransaction, *Ts], T], /, *args: *Ts) -> T:
         effect = self._effect(operation, lambda tx: function(tx, *args))
         return await self._network.call(SimulatedRequest("range", effect))
 
-    async def write(
+    async def write[*Ts, T](
         self,
         operation: str,
         function: Callable[[JobTransaction, *Ts], T],
@@ -147,10 +145,10 @@ class _MemoryExecutor(Executor):
         effect = self._effect(operation, lambda tx: function(tx, *args))
         return await self._network.call(SimulatedRequest("commit", effect, write=True, may_be_late=True))
 
-    def run_now(self, operation: str, function: Callable[[JobTransaction, *Ts], T], /, *args: *Ts) -> T:
+    def run_now[*Ts, T](self, operation: str, function: Callable[[JobTransaction, *Ts], T], /, *args: *Ts) -> T:
         return self._effect(operation, lambda tx: function(tx, *args))(0.0)  # Only workers read the uptime.
 
-    def _effect(self, operation: str, function: Callable[[JobTransaction], T]) -> Callable[[float], T]:
+    def _effect[T](self, operation: str, function: Callable[[JobTransaction], T]) -> Callable[[float], T]:
         def effect(uptime: float) -> T:
             now = WallClock.of_run().now() if self._connection is None else self._connection.server_time()
             boot_id = str(self._network.server.stops) if self._connection else ""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import timedelta
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING, Generic, TypeVar, TypeVarTuple, final, overload
+from typing import TYPE_CHECKING, Generic, TypeVar, final, overload
 
 import trio
 
@@ -43,10 +43,7 @@ if TYPE_CHECKING:
     from ._system import System
     from ._timers import Mode, Timer
 
-M = TypeVar("M")
 M_contra = TypeVar("M_contra", contravariant=True)
-R = TypeVar("R")
-Ts = TypeVarTuple("Ts")
 
 
 @final
@@ -180,7 +177,7 @@ class ActorContext(Spawner, Generic[M_contra]):
         self.cell_.check_thread()
         self.cell_.end("drain", explicit=False)
 
-    def later(self, msg: Request[R] | type[Request[R]], /) -> DeferredReply[R]:
+    def later[R](self, msg: Request[R] | type[Request[R]], /) -> DeferredReply[R]:
         """Defer the reply to the current message `msg`, so that the actor can process other messages.
 
         A `@method` names itself, as in `later(Counter.add)`, so that a direct call cannot take another request's reply.
@@ -246,7 +243,7 @@ class ActorContext(Spawner, Generic[M_contra]):
     @overload
     def send_after(self, delay: float | timedelta, msg: M_contra, /) -> Timer: ...
     @overload
-    def send_after(self, delay: float | timedelta, msg: M, /, to: Ref[M]) -> Timer: ...
+    def send_after[M](self, delay: float | timedelta, msg: M, /, to: Ref[M]) -> Timer: ...
     def send_after(self, delay: float | timedelta, msg: object, /, to: AnyRef | None = None) -> Timer:
         """Send `msg` after `delay` seconds to `to`, which defaults to this actor.
 
@@ -271,7 +268,7 @@ class ActorContext(Spawner, Generic[M_contra]):
         first: float | timedelta | None = None,
     ) -> Timer: ...
     @overload
-    def send_every(
+    def send_every[M](
         self,
         period: float | timedelta,
         msg: M,
@@ -305,7 +302,7 @@ class ActorContext(Spawner, Generic[M_contra]):
             cell, cell if to is None else checked_cell_of(to, "to"), msg, delay, period, mode
         )
 
-    def start_soon(
+    def start_soon[*Ts](
         self, fn: Callable[[*Ts], Awaitable[object]], /, *args: *Ts, name: str | None = None
     ) -> TaskHandle[object]:
         """Run `fn(*args)` in a background task that is cancelled when this actor stops or restarts.
@@ -319,7 +316,7 @@ class ActorContext(Spawner, Generic[M_contra]):
         task = CancellableTask[object](name or name_of(fn), group, "service")
         return group.launch(task, run_task, self.cell_, fn, args, task)
 
-    def start_service(
+    def start_service[*Ts](
         self, fn: Callable[[*Ts], Awaitable[object]], /, *args: *Ts, name: str | None = None
     ) -> TaskHandle[object]:
         """Run `fn(*args)` in a background task that shuts down gracefully.
@@ -331,7 +328,7 @@ class ActorContext(Spawner, Generic[M_contra]):
         _check_task_function(fn)
         return self._children().group().spawn_service(run_task, self.cell_, fn, args, None, name=name or name_of(fn))
 
-    def start_thread(
+    def start_thread[R](
         self, fn: Callable[[ThreadStop], R], /, *, name: str | None = None, wake: Callable[[], object] | None = None
     ) -> DedicatedThread[R]:
         """Run the blocking function `fn(stop)` in a dedicated thread, whose exception crashes this actor.
@@ -372,9 +369,9 @@ class ActorContext(Spawner, Generic[M_contra]):
         return thread
 
     @overload
-    async def enter(self, manager: AbstractAsyncContextManager[R], /) -> R: ...
+    async def enter[R](self, manager: AbstractAsyncContextManager[R], /) -> R: ...
     @overload
-    async def enter(self, manager: AbstractContextManager[R], /) -> R: ...
+    async def enter[R](self, manager: AbstractContextManager[R], /) -> R: ...
     async def enter(self, manager: object, /) -> object:
         """Enter a context manager for the life of this instance, and return its value.
 

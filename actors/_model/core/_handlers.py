@@ -5,7 +5,7 @@ from __future__ import annotations
 import inspect
 from functools import partial, partialmethod
 from types import CoroutineType, FunctionType
-from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast, final, overload
+from typing import TYPE_CHECKING, Any, cast, final, overload
 
 import attrs
 import trio
@@ -27,9 +27,6 @@ if TYPE_CHECKING:
     from ._raises import ErrorClasses
     from ._reply import DeferredReply
 
-R = TypeVar("R")
-S = TypeVar("S")
-Q = TypeVar("Q")
 
 COROUTINE: Any = CoroutineType
 """Typed as `Any`, so that comparing a reply's type with it narrows nothing."""
@@ -49,23 +46,25 @@ class _Mark:
 
 
 @final
-class _Handles(Generic[Q, R]):
+class _Handles[Q, R]:
     def __init__(self, mark: _Mark) -> None:
         self._mark = mark
 
     @overload
-    def __call__(self, fn: Callable[[S, Q], DeferredReply[R]], /) -> Callable[[S, Q], DeferredReply[R]]: ...
+    def __call__[S](self, fn: Callable[[S, Q], DeferredReply[R]], /) -> Callable[[S, Q], DeferredReply[R]]: ...
     @overload
-    def __call__(self, fn: Callable[[S, Q], Coroutine[Any, Any, R]], /) -> Callable[[S, Q], Coroutine[Any, Any, R]]: ...
+    def __call__[S](
+        self, fn: Callable[[S, Q], Coroutine[Any, Any, R]], /
+    ) -> Callable[[S, Q], Coroutine[Any, Any, R]]: ...
     @overload
-    def __call__(
+    def __call__[S](
         self, fn: Callable[[S, Q], Coroutine[Any, Any, R | DeferredReply[R]]], /
     ) -> Callable[[S, Q], Coroutine[Any, Any, R | DeferredReply[R]]]: ...
     @overload
-    def __call__(self, fn: Callable[[S, Q], R], /) -> Callable[[S, Q], R]: ...
+    def __call__[S](self, fn: Callable[[S, Q], R], /) -> Callable[[S, Q], R]: ...
     @overload
-    def __call__(self, fn: Callable[[S, Q], R | DeferredReply[R]], /) -> Callable[[S, Q], R | DeferredReply[R]]: ...
-    def __call__(self, fn: Callable[[S, Q], object], /) -> Callable[[S, Q], object]:
+    def __call__[S](self, fn: Callable[[S, Q], R | DeferredReply[R]], /) -> Callable[[S, Q], R | DeferredReply[R]]: ...
+    def __call__[S](self, fn: Callable[[S, Q], object], /) -> Callable[[S, Q], object]:
         if isinstance(given := cast("object", fn), Method):
             raise _both_decorators(given.title)
         setattr(fn, HANDLES_MARK, self._mark)
@@ -76,11 +75,11 @@ class _Handles(Generic[Q, R]):
 
 
 @overload
-def handles(  # type: ignore[overload-overlap]  # pyright: ignore[reportOverlappingOverload]  # the first match wins
+def handles[Q, R](  # type: ignore[overload-overlap]  # pyright: ignore[reportOverlappingOverload]  # the first match wins
     message_type: type[Asked[Q, R]], /, *, raises: type[Exception] | tuple[type[Exception], ...] = ()
 ) -> _Handles[Q, R]: ...
 @overload
-def handles(
+def handles[Q](
     message_type: type[Q], /, *, raises: type[Exception] | tuple[type[Exception], ...] = ()
 ) -> _Handles[Q, None]: ...
 def handles(message_type: object, /, *, raises: object = ()) -> object:

@@ -29,7 +29,6 @@ if TYPE_CHECKING:
     from ._reply import Ask
 
 M_co = TypeVar("M_co", covariant=True)
-R = TypeVar("R")
 
 
 @final
@@ -161,7 +160,7 @@ class Inbox(Generic[M_co]):
             if item.__class__ is BudgetedEnvelope:
                 uncharge(item)
 
-    def reply(self, msg: Request[R], value: R, /) -> None:
+    def reply[R](self, msg: Request[R], value: R, /) -> None:
         """Reply to the current message `msg`. The value is dropped if no caller is waiting.
 
         Raises `ActorError` on a second reply, and `NotCurrentMessage` if `msg` is not the current message.
@@ -192,7 +191,7 @@ class Inbox(Generic[M_co]):
             self._taken = False
             cell.refuse(item)
 
-    def later(self, msg: Request[R], /) -> DeferredReply[R]:
+    def later[R](self, msg: Request[R], /) -> DeferredReply[R]:
         """Defer the reply to the current message. See `ActorContext.later`."""
         self._current_ask(msg)
         return deferred_of(self._cell).later(msg)

@@ -33,7 +33,7 @@ Rejected:
 from __future__ import annotations
 
 from math import inf
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from actors._errors import ActorCrashed
 from actors._model.mailbox._envelopes import INLINE
@@ -60,8 +60,6 @@ if TYPE_CHECKING:
     from ._message import Asked
     from ._ref import Ref
 
-M = TypeVar("M")
-R = TypeVar("R")
 
 PENDING: Final = object()
 """Returned instead of a reply if the message was stashed, deferred or failed."""
@@ -95,7 +93,7 @@ def run_inline(
     return value
 
 
-def try_ask_inline(ref: Ref[M], msg: Asked[M, R]) -> R | None:
+def try_ask_inline[M, R](ref: Ref[M], msg: Asked[M, R]) -> R | None:
     """Run the handler as `Ref.ask` would inline and return its reply. If that is not possible now, return None.
 
     Call this in the system's thread, for a handler that neither stashes nor defers nor opens a cancel scope. The caller

@@ -50,7 +50,6 @@ if TYPE_CHECKING:
     from ._message import Asked, Exit
 
 M_contra = TypeVar("M_contra", contravariant=True)
-R = TypeVar("R")
 
 
 class Ref(Generic[M_contra]):
@@ -184,7 +183,7 @@ class Ref(Generic[M_contra]):
         else:
             await box.send((msg, current_cell(), None))
 
-    async def ask(self, msg: Asked[M_contra, R], /, *, timeout: float | timedelta | None = None) -> R:  # noqa: ASYNC109
+    async def ask[R](self, msg: Asked[M_contra, R], /, *, timeout: float | timedelta | None = None) -> R:  # noqa: ASYNC109
         """Send a request and return the reply.
 
         `timeout`, in seconds or as a `timedelta`, limits the wait for mailbox space and for the reply. It acts like

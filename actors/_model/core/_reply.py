@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections import deque
 from math import inf
-from typing import TYPE_CHECKING, Any, Final, Generic, NoReturn, TypeVar, final
+from typing import TYPE_CHECKING, Any, Final, NoReturn, final
 
 import trio
 from trio.lowlevel import Abort, current_task, reschedule, wait_task_rescheduled
@@ -30,8 +30,6 @@ if TYPE_CHECKING:
 
     from ._cell import Cell
     from ._timer_queue import TimerEntry
-
-R = TypeVar("R")
 
 
 FAILED_BY_HANDLER: Final = object()
@@ -194,7 +192,7 @@ class CancellationQueue:
 
 
 @final
-class DeferredReply(Generic[R]):
+class DeferredReply[R]:
     """A deferred reply, created by `context.later`. Complete it once, from any handler or task of the actor.
 
     The actor processes other messages in the meantime. If the `DeferredReply` is garbage collected without a reply, or

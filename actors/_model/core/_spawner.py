@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from contextlib import AbstractAsyncContextManager, nullcontext
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any, Never, TypeVar, TypeVarTuple, overload
+from typing import TYPE_CHECKING, Any, Never, overload
 
 import trio
 
@@ -38,10 +38,6 @@ if TYPE_CHECKING:
     from ._namespace import ChildNamespace
     from ._ref import AnyRef, Ref
 
-K = TypeVar("K", bound="Hashable")
-M = TypeVar("M")
-Ts = TypeVarTuple("Ts")
-
 
 class Spawner:
     """Base class for objects that spawn child actors: `System` and `ActorContext`."""
@@ -52,7 +48,7 @@ class Spawner:
         raise NotImplementedError
 
     @overload
-    async def spawn(
+    async def spawn[*Ts, M](
         self,
         body: Callable[[*Ts], Actor[M]],
         /,
@@ -63,7 +59,7 @@ class Spawner:
         needs: Iterable[AnyRef] = (),
     ) -> Ref[M]: ...
     @overload
-    async def spawn(
+    async def spawn[M, *Ts](
         self,
         body: Callable[[Inbox[M], *Ts], Awaitable[None]],
         /,
@@ -162,7 +158,7 @@ class Spawner:
         return Supervision(cell.ref)
 
     @overload
-    async def pool(
+    async def pool[*Ts, M](
         self,
         body: Callable[[*Ts], Actor[M]],
         /,
@@ -176,7 +172,7 @@ class Spawner:
         needs: Iterable[AnyRef] = (),
     ) -> Pool[M]: ...
     @overload
-    async def pool(
+    async def pool[M, *Ts](
         self,
         body: Callable[[Inbox[M], *Ts], Awaitable[None]],
         /,
@@ -231,7 +227,7 @@ class Spawner:
         return Pool[Any](name or stem, supervision, supervision.children())
 
     @overload
-    async def per_key(
+    async def per_key[K: Hashable, *Ts, M](
         self,
         body: Callable[[K, *Ts], Actor[M]],
         /,
@@ -246,7 +242,7 @@ class Spawner:
         needs: Iterable[AnyRef] = (),
     ) -> PerKey[K, M]: ...
     @overload
-    async def per_key(
+    async def per_key[M, K: Hashable, *Ts](
         self,
         body: Callable[[Inbox[M], K, *Ts], Awaitable[None]],
         /,
@@ -321,7 +317,7 @@ class Spawner:
         await trio.lowlevel.checkpoint()
         return start_keys(self._children(), settings, name, tuple(needs))
 
-    def find(
+    def find[M](
         self, path: str, specimen: type[Actor[M]] | Callable[Concatenate[Inbox[M], ...], Awaitable[None]], /
     ) -> Ref[M]:
         """Look up a live actor by absolute path (`/bank/alice`) or relative path (`alice`).

@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 from collections import deque
 from datetime import timedelta
-from typing import TYPE_CHECKING, TypeVar, final, overload
+from typing import TYPE_CHECKING, final, overload
 
 import trio
 
@@ -27,7 +27,6 @@ if TYPE_CHECKING:
 
     from ._system_core import SystemCore
 
-T = TypeVar("T")
 
 _log = get_logger("tenure.actors")
 
@@ -125,9 +124,9 @@ class System(Spawner):
         return self._core.report
 
     @overload
-    async def enter(self, manager: AbstractAsyncContextManager[T], /) -> T: ...
+    async def enter[T](self, manager: AbstractAsyncContextManager[T], /) -> T: ...
     @overload
-    async def enter(self, manager: AbstractContextManager[T], /) -> T: ...
+    async def enter[T](self, manager: AbstractContextManager[T], /) -> T: ...
     async def enter(self, manager: object, /) -> object:
         """Enter a context manager for the life of the system, and return its value.
 

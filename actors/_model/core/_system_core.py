@@ -7,7 +7,7 @@ import random
 from collections import deque
 from contextlib import contextmanager, suppress
 from threading import get_ident
-from typing import TYPE_CHECKING, Any, Literal, TypeVar, final
+from typing import TYPE_CHECKING, Any, Literal, final
 from weakref import WeakKeyDictionary
 
 import attrs
@@ -57,7 +57,6 @@ if TYPE_CHECKING:
     from ._message import Exit
     from ._nesting import Nesting
 
-T = TypeVar("T")
 
 _log = get_logger("tenure.actors")
 
@@ -328,7 +327,7 @@ class SystemCore:
         except TypeError:  # not hashable, or no weak references
             return accepted_types(body)
 
-    def call_soon(self, fn: Callable[[T], object], argument: T) -> None:
+    def call_soon[T](self, fn: Callable[[T], object], argument: T) -> None:
         """Schedule `fn(argument)` in the system's thread. Thread-safe; does nothing after Trio has exited."""
         with suppress(trio.RunFinishedError):
             self._token.run_sync_soon(fn, argument)

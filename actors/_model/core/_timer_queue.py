@@ -6,21 +6,18 @@ import heapq
 import math
 import sys
 from datetime import timedelta
-from typing import Generic, TypeVar
 
 import attrs
 
 from actors._errors import InvalidSetting
 from lifecycle._util._validation import is_number
 
-P = TypeVar("P")
-
 MIN_PERIOD = 1e-6
 _MAX_FLOAT = sys.float_info.max
 
 
 @attrs.define(eq=False)
-class TimerEntry(Generic[P]):
+class TimerEntry[P]:
     """An entry in a `TimerQueue`."""
 
     due: float
@@ -28,7 +25,7 @@ class TimerEntry(Generic[P]):
     payload: P
 
 
-class TimerQueue(Generic[P]):
+class TimerQueue[P]:
     """A heap of timers, ordered by due time and then by insertion.
 
     Cancellation takes amortized constant time and releases the payload immediately. The heap never holds more cancelled

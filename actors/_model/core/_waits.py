@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import types
-from typing import TYPE_CHECKING, Any, Final, TypeVar, final
+from typing import TYPE_CHECKING, Any, Final, final
 
 from outcome import Outcome
 from trio.lowlevel import wait_task_rescheduled
@@ -12,8 +12,6 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable, Generator
 
     from trio.lowlevel import Abort
-
-T = TypeVar("T")
 
 
 @final
@@ -25,10 +23,10 @@ class _Resume(Outcome[None]):
     def unwrap(self) -> None:
         return None
 
-    def send(self, gen: Generator[T, None, object]) -> T:
+    def send[T](self, gen: Generator[T, None, object]) -> T:
         return gen.send(None)
 
-    async def asend(self, agen: AsyncGenerator[T]) -> T:
+    async def asend[T](self, agen: AsyncGenerator[T]) -> T:
         return await agen.asend(None)
 
 

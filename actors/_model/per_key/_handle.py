@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from datetime import timedelta
 from math import inf
-from typing import TYPE_CHECKING, Any, Generic, TypeVar, final
+from typing import TYPE_CHECKING, Any, final
 
 import trio
 
@@ -27,13 +27,9 @@ if TYPE_CHECKING:
 # `System.per_key` imports only this module, which a server loads before it can run out of file descriptors.
 __all__ = ["KeySettings", "PerKey", "start_keys"]
 
-K = TypeVar("K", bound="Hashable")
-M = TypeVar("M")
-R = TypeVar("R")
-
 
 @final
-class PerKey(Generic[K, M]):
+class PerKey[K: Hashable, M]:
     """An actor for each key, created by `System.per_key`. The first message for a key starts its actor.
 
     Keys compare as in a `dict`, so `1` and `"1"` differ. A sender's messages for one key arrive in order. Those that
@@ -93,7 +89,7 @@ class PerKey(Generic[K, M]):
                     raise
             ref = successor
 
-    async def ask(self, key: K, msg: Asked[M, R], /, *, timeout: float | timedelta | None = None) -> R:  # noqa: ASYNC109
+    async def ask[R](self, key: K, msg: Asked[M, R], /, *, timeout: float | timedelta | None = None) -> R:  # noqa: ASYNC109
         """Send a request to the actor of `key`, and return the reply. See `Ref.ask`.
 
         `timeout` includes the wait for the actor's start. If the actor exceeds its restart limit meanwhile, this raises

@@ -13,7 +13,7 @@ from __future__ import annotations
 import inspect
 import reprlib
 from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar, final
+from typing import TYPE_CHECKING, Any, Final, final
 
 import trio
 
@@ -35,13 +35,12 @@ if TYPE_CHECKING:
 
     from ._group import Group
 
-T = TypeVar("T")
 
 MAX_ITEM_TEXT: Final = 200
 
 
 @final
-class Batch(Generic[T]):
+class Batch[T]:
     """One pass over `items`, which awaits `function(item)` for each. The calls begin in the order of the items."""
 
     def __init__(

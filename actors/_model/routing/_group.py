@@ -38,8 +38,6 @@ if TYPE_CHECKING:
     from actors._model.mailbox._envelopes import MessageEnvelope
     from actors._model.mailbox._queue import MessageQueue
 
-M = TypeVar("M")
-R = TypeVar("R")
 T = TypeVar("T")
 M_contra = TypeVar("M_contra", contravariant=True)
 
@@ -55,7 +53,7 @@ IDLE_SEARCH = 4
 Key: TypeAlias = str | bytes | int
 
 
-class Group(Generic[M]):
+class Group[M]:
     """An ordered set of actors that accept messages of type `M`: `workers = Group[Job]("workers")`.
 
     An actor can be in several groups, and can be remote. A member leaves automatically when it is asked to stop or
@@ -186,7 +184,7 @@ class Group(Generic[M]):
 
 
 @final
-class Router(Generic[M]):
+class Router[M]:
     """A ref-like object that sends each message to one member of a group. Raises `NoMembers` if it is empty.
 
     All routers but `hash_by` skip members that are full or restarting. If every member is, `send` and `ask` wait for
@@ -254,7 +252,7 @@ class Router(Generic[M]):
                 ref = await self.group.backpressure_.wait_for_member() or ref
         await ref._mailbox.send((msg, current_cell(), None))  # `Ref.send`, inlined to save a coroutine
 
-    async def ask(self, msg: Asked[M, R], /, *, timeout: float | timedelta | None = None) -> R:  # noqa: ASYNC109
+    async def ask[R](self, msg: Asked[M, R], /, *, timeout: float | timedelta | None = None) -> R:  # noqa: ASYNC109
         """See `Ref.ask`. `timeout` includes the wait for an available member."""
         ref = self.pick(msg)
         if not ref._mailbox.is_available and self._should_wait(ref, msg):
@@ -380,7 +378,7 @@ class Route(Protocol[M_contra, T]):
         ...
 
 
-class RoundRobin(Generic[T]):
+class RoundRobin[T]:
     """A route that cycles through the members. With stable membership, their counts differ by at most one."""
 
     may_skip_: ClassVar[bool] = True
@@ -394,7 +392,7 @@ class RoundRobin(Generic[T]):
         return members[index]
 
 
-class LeastLoaded(Generic[T]):
+class LeastLoaded[T]:
     """A route to the member with the smallest depth. Ties rotate, and the scan stops at the first idle member.
 
     `find(members, start)` replaces the scan of a large, busy group. It returns the position that a scan from `start`

@@ -15,7 +15,7 @@ from contextlib import suppress
 from datetime import timedelta
 from functools import cached_property
 from itertools import chain
-from typing import TYPE_CHECKING, Any, TypeVar, final
+from typing import TYPE_CHECKING, Any, final
 
 from actors._errors import CATCH_STOPPED, ActorStopped, InvalidRoute, NoMembers
 from actors._mailbox._settings import Mailbox
@@ -40,13 +40,9 @@ if TYPE_CHECKING:
 
     from ._group import Router
 
-M = TypeVar("M")
-R = TypeVar("R")
-T = TypeVar("T")
-
 
 @final
-class Pool(Ref[M]):
+class Pool[M](Ref[M]):
     """A worker pool, created by `System.pool`. It is a `Ref` whose router picks a member for each message.
 
     It can be watched, exported, listed in `needs`, sent in a message, or given to a timer, group or topic. `stop`,
@@ -113,11 +109,11 @@ class Pool(Ref[M]):
         """See `Ref.send`."""
         await self.router.send(msg)
 
-    async def ask(self, msg: Asked[M, R], /, *, timeout: float | timedelta | None = None) -> R:  # noqa: ASYNC109
+    async def ask[R](self, msg: Asked[M, R], /, *, timeout: float | timedelta | None = None) -> R:  # noqa: ASYNC109
         """See `Ref.ask`."""
         return await self.router.ask(msg, timeout=timeout)
 
-    async def map(self, request: Callable[[T], Asked[M, R]], items: Iterable[T], /) -> list[R]:
+    async def map[T, R](self, request: Callable[[T], Asked[M, R]], items: Iterable[T], /) -> list[R]:
         """Ask `request(item)` for each item, and return the replies in the order of the items.
 
         It reads the items, fails and ends in a shutdown like `for_each`. The replies that have arrived are then lost,
@@ -147,7 +143,7 @@ class Pool(Ref[M]):
         await self.for_each(ask, items)
         return replies
 
-    async def for_each(self, function: Callable[[T], Awaitable[object]], items: Iterable[T], /) -> None:
+    async def for_each[T](self, function: Callable[[T], Awaitable[object]], items: Iterable[T], /) -> None:
         """Await `function(item)` for each item, as many at a time as keep the members busy.
 
         `function` asks the pool, and uses the reply or catches the error. One call runs for each member, or `ahead`
@@ -202,7 +198,7 @@ class _PoolStoppedError(ActorStopped, NoMembers):
 
 
 @final
-class _PoolGroup(Group[M]):
+class _PoolGroup[M](Group[M]):
     """The members of a pool."""
 
     def __init__(self, name: str, supervisor: Cell) -> None:

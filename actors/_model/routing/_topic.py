@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Generic, TypeVar, final
+from typing import TYPE_CHECKING, Any, final
 
 import attrs
 
@@ -21,8 +21,6 @@ if TYPE_CHECKING:
     from actors._model.mailbox._envelopes import MessageEnvelope
     from actors._model.mailbox._queue import MessageQueue
 
-T = TypeVar("T")
-
 
 @attrs.define(eq=False)
 class _Subscriber:
@@ -32,7 +30,7 @@ class _Subscriber:
 
 
 @final
-class Topic(Generic[T]):
+class Topic[T]:
     """A publish/subscribe topic for messages of type `T`: `prices = Topic[Price]("prices")`.
 
     Any code with a reference to the topic can publish and subscribe. A subscription ends when its actor stops. Each

@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 from math import inf
-from typing import TYPE_CHECKING, Final, Generic, TypeVar, final
+from typing import TYPE_CHECKING, Final, final
 
 import attrs
 
 if TYPE_CHECKING:
     from collections.abc import Hashable
 
-S = TypeVar("S")
 
 MIN_REPEATS: Final = 3
 """Fewer repetitions are a retry, which may have waited behind a long backlog."""
@@ -27,7 +26,7 @@ MAX_HOPS: Final = 64
 
 @final
 @attrs.frozen
-class Chain(Generic[S]):
+class Chain[S]:
     """The history of a message, each of whose predecessors was being handled when the next was sent."""
 
     began: float

@@ -19,14 +19,12 @@ from collections import defaultdict
 from enum import IntEnum, auto
 from itertools import count
 from math import inf
-from typing import TYPE_CHECKING, Generic, TypeVar, final
+from typing import TYPE_CHECKING, final
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
     from ._policy import StopPolicy
-
-T = TypeVar("T")
 
 
 class Tie(IntEnum):
@@ -39,7 +37,7 @@ class Tie(IntEnum):
 
 
 @final
-class Step(Generic[T]):
+class Step[T]:
     """Members that stop together, after the steps whose `parent` this is."""
 
     __slots__ = (
@@ -75,7 +73,7 @@ class Step(Generic[T]):
 
 
 @final
-class StopOrder(Generic[T]):
+class StopOrder[T]:
     """The progress of the steps below `root`, whose turn comes at the time `began`."""
 
     def __init__(self, root: Step[T], began: float) -> None:
@@ -178,7 +176,7 @@ class StopOrder(Generic[T]):
             heapq.heappush(self._ready, (step.rank, False))
 
 
-def link(root: Step[T]) -> list[Step[T]]:
+def link[T](root: Step[T]) -> list[Step[T]]:
     """Rank the steps in reverse start order, children first, and remove the ties that form cycles."""
     steps, todo = list[Step[T]](), [root]
     while todo:  # A stack, because a tree may be deeper than Python's recursion limit.
@@ -204,7 +202,7 @@ def link(root: Step[T]) -> list[Step[T]]:
     return steps
 
 
-def _break_cycles(steps: list[Step[T]]) -> None:
+def _break_cycles[T](steps: list[Step[T]]) -> None:
     """Remove the weakest ties of each cycle, beginning with those that contradict the ranks."""
     for weakest, only_backward in (
         (Tie.INDIRECT_REFERENCE, True),
@@ -224,7 +222,7 @@ def _break_cycles(steps: list[Step[T]]) -> None:
                     del step.followers[each]
 
 
-def _components(steps: list[Step[T]]) -> dict[int, int]:
+def _components[T](steps: list[Step[T]]) -> dict[int, int]:
     """Return the strongly connected component of each step's opening (twice its rank) and end (one more)."""
     after: defaultdict[int, list[int]] = defaultdict(list)
     before: defaultdict[int, list[int]] = defaultdict(list)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict, deque
 from datetime import timedelta
-from typing import TYPE_CHECKING, Generic, Never, TypeAlias, TypeVar, TypeVarTuple, final, overload
+from typing import TYPE_CHECKING, Generic, Never, TypeAlias, TypeVar, final, overload
 
 from actors._errors import InvalidSetting, NotABody
 from actors._model.core._actor import is_actor
@@ -26,7 +26,6 @@ if TYPE_CHECKING:
     from ._policy import RestartKind
 
 M_contra = TypeVar("M_contra", contravariant=True)
-Ts = TypeVarTuple("Ts")
 
 
 @final
@@ -52,7 +51,7 @@ class Child(Generic[M_contra]):
     """
 
     @overload
-    def __init__(
+    def __init__[*Ts](
         self,
         body: Callable[[*Ts], Actor[M_contra]],
         /,
@@ -64,7 +63,7 @@ class Child(Generic[M_contra]):
         inline: bool | None = None,
     ) -> None: ...
     @overload
-    def __init__(
+    def __init__[*Ts](
         self,
         body: Callable[[Inbox[M_contra], *Ts], Awaitable[None]],
         /,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar, final
+from typing import TYPE_CHECKING, Any, final
 
 import trio
 
@@ -32,8 +32,7 @@ LATE_START = (
     " use actors.run(..., service=True), pass the children to supervise(), or catch ActorStopped."
 )
 
-M = TypeVar("M")
-ActorType: TypeAlias = "type[Actor[M]] | Callable[Concatenate[Inbox[M], ...], Awaitable[None]]"
+type ActorType[M] = type[Actor[M]] | Callable[Concatenate[Inbox[M], ...], Awaitable[None]]
 
 
 @final
@@ -70,7 +69,7 @@ class Supervision:
         """Return the actors that a holder of this object can reach, for the order of a shutdown."""
         return (self.ref,)
 
-    def child(self, name: str, specimen: ActorType[M], /) -> Ref[M]:
+    def child[M](self, name: str, specimen: ActorType[M], /) -> Ref[M]:
         """Return the child `name`, whose class or function is `specimen`.
 
         Raises `NoSuchActor` or `ActorTypeMismatch`.
@@ -82,7 +81,7 @@ class Supervision:
                 return cell.ref
         raise NoSuchActor(children_of(self._cell).path_of(name))
 
-    async def start(self, child: Child[M], /) -> Ref[M]:
+    async def start[M](self, child: Child[M], /) -> Ref[M]:
         """Add a child at the end of the start order, and return its ref when it is ready.
 
         The temporary children that are added to a `one_for_one` supervisor stop together, before all others.
@@ -111,7 +110,7 @@ class Supervision:
         has_had_message = any(cell.handled or cell.current or cell.backlog() for cell in cells)
         return not (has_had_message or self._cell.system.handled_by_ended_)
 
-    def start_soon_(self, child: Child[M], /) -> Cell:
+    def start_soon_[M](self, child: Child[M], /) -> Cell:
         """Like `start`, but return immediately. Only for a child whose start cannot fail."""
         return self._running_supervisor().add_child_(child)
 

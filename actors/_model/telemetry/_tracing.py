@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol
 
 import attrs
 
@@ -12,8 +12,6 @@ from lifecycle._util._contents import class_only
 if TYPE_CHECKING:
     from collections.abc import Awaitable
     from contextlib import AbstractContextManager
-
-R = TypeVar("R")
 
 
 @attrs.define(eq=False)
@@ -57,7 +55,7 @@ class Tracer(Protocol):
     headers pass between them. The `message` has the job's `name`, `id` and `attempt`, which is None at the enqueue.
     """
 
-    async def traced(self, ask: TracedMessage, answer: Awaitable[R], /) -> R:
+    async def traced[R](self, ask: TracedMessage, answer: Awaitable[R], /) -> R:
         """Trace an ask: await `answer` and return its result. Runs in the caller's task."""
         ...
 

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from contextlib import nullcontext, suppress
 from functools import lru_cache, partial
-from typing import TYPE_CHECKING, Any, Final, TypeVar, final
+from typing import TYPE_CHECKING, Any, Final, final
 
 import attrs
 import msgspec
@@ -56,8 +56,6 @@ if TYPE_CHECKING:
     from actors._jobs.table._values import WorkerRecord
     from actors.entities import EntitySettings
 
-M = TypeVar("M")
-T = TypeVar("T")
 
 MAX_REPEATS: Final = 4
 """The maximum number of resubmissions: three for the owners that a fatal request can stop, and one for clock skew."""
@@ -84,7 +82,7 @@ def describe(factory: Callable[[], Any]) -> tuple[EntityType, JobDefinition]:
 
 
 @final
-class OnDemandRef(EntityRef[M]):
+class OnDemandRef[M](EntityRef[M]):
     """A ref that was made in a test or without the running app. Each call uses the app if it is running by then."""
 
     __slots__ = ("_app_route", "_job", "_settings")
@@ -288,6 +286,6 @@ class _PendingRequest:
     async def _cancel(self) -> None:
         await self._run(lambda control: control.cancel(self._job.channel, [self._id]))
 
-    async def _run(self, command: Command[T]) -> T:
+    async def _run[T](self, command: Command[T]) -> T:
         seconds = max(self._deadline - self._caller.clock(), MIN_CALL_TIME)
         return await self._caller.run(self._client, "Calling an entity", command, seconds)

@@ -6,7 +6,7 @@ from collections import deque
 from contextlib import asynccontextmanager, suppress
 from functools import partial
 from threading import get_ident
-from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar, final
+from typing import TYPE_CHECKING, Any, Final, final
 
 import msgspec
 import trio
@@ -23,13 +23,12 @@ if TYPE_CHECKING:
 
     from ._topic_feed import TopicFeed
 
-T = TypeVar("T")
 
 MAX_MESSAGE_BYTES: Final = 65_536
 
 
 @final
-class AppTopic(Generic[T]):
+class AppTopic[T]:
     """Live updates from entities to subscribers in all of an app's processes, as returned by `App.topic`.
 
     A subscribing process reads all of the topic's messages once, however many subscribers it has. Between machines, a

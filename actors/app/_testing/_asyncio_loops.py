@@ -31,7 +31,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from itertools import pairwise
 from traceback import walk_stack
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar, cast, final
+from typing import TYPE_CHECKING, Final, NamedTuple, cast, final
 
 import trio
 
@@ -50,7 +50,6 @@ if TYPE_CHECKING:
 
     from actors._jobs.registry._definition import Registry
 
-T = TypeVar("T")
 
 RESPONSE_TIMEOUT: Final = 2.0
 """Seconds after which a borrowed loop counts as blocked."""
@@ -216,11 +215,11 @@ class AsyncioLoops:
             return False
         return self._nested_waits > 0 or runner_of(borrowed.loop).is_running
 
-    def wait(self, future: futures.Future[T]) -> T:
+    def wait[T](self, future: futures.Future[T]) -> T:
         """Block for a result that may need the borrowed loop. On that loop, or if it is paused, run it meanwhile."""
         return self.submit_and_wait(lambda: future)
 
-    def submit_and_wait(self, submit: Callable[[], futures.Future[T]]) -> T:
+    def submit_and_wait[T](self, submit: Callable[[], futures.Future[T]]) -> T:
         """Like `wait`, for work that `submit` begins. A paused loop runs it in one thread until `HANDOVER_AFTER`."""
         borrowed = self.borrowed
         if borrowed is not None and _is_current(borrowed.loop) and can_nest(borrowed.loop):
@@ -236,13 +235,13 @@ class AsyncioLoops:
             future = submit()
         return future.result()
 
-    def wait_for_start(self, started: futures.Future[T]) -> T:
+    def wait_for_start[T](self, started: futures.Future[T]) -> T:
         """Like `wait`, but run the loop only once the app needs it. Each task that uses the app would nest a wait."""
         started.add_done_callback(lambda _: self._is_needed.set())
         self._is_needed.wait()
         return self.wait(started)
 
-    def start_wait(self, future: futures.Future[T]) -> futures.Future[T]:
+    def start_wait[T](self, future: futures.Future[T]) -> futures.Future[T]:
         """Like `wait`, for a task of another loop. Return the future that it must await."""
         if self.borrowed is not None and self._paused_loop() is not None and _is_occupied(self.borrowed.thread):
             return self.threads.submit(self.wait, future)

@@ -6,7 +6,7 @@ import asyncio
 import sys
 from contextlib import ExitStack, contextmanager
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, Any, ClassVar, Final, TypeVar, cast, final
+from typing import TYPE_CHECKING, Any, ClassVar, Final, cast, final
 
 import trio
 
@@ -32,7 +32,6 @@ if TYPE_CHECKING:
     from ._apps import BlockApps
     from ._runner import Runner
 
-T = TypeVar("T")
 
 _CAN_MAKE_JOBS_DUE: Final = (".cancel()", ".retry()", ".resume()")
 
@@ -77,7 +76,7 @@ class BlockClient(ManualClient, Override):
         is_on_loop = (running := self._apps.running()) is not None and running.bridge.is_own_thread
         return is_on_loop and (self.is_eager or _is_in_turn())
 
-    async def call(self, function: Callable[[], Awaitable[T]]) -> T:
+    async def call[T](self, function: Callable[[], Awaitable[T]]) -> T:
         """In an async test or view of Django, run jobs in the thread that waits for it, which has the transaction."""
         asgiref = cast("Any", sys.modules.get("asgiref.sync"))
         # While the app runs an async job, that thread is blocked.
@@ -118,7 +117,7 @@ class BlockClient(ManualClient, Override):
             if not (inserted.full_queue and may_run_jobs and self._runner.make_room(inserted.full_queue)):
                 return inserted
 
-    async def run(self, feature: str, command: Command[T]) -> T:
+    async def run[T](self, feature: str, command: Command[T]) -> T:
         result = await super().run(feature, command)
         if feature.endswith(_CAN_MAKE_JOBS_DUE):
             self._runner.notice_cancellations()

@@ -6,7 +6,7 @@ import asyncio
 import threading
 from concurrent import futures
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Final, TypeVar, final
+from typing import TYPE_CHECKING, Any, Final, final
 from weakref import WeakKeyDictionary
 
 import trio
@@ -16,7 +16,6 @@ from actors.aio._guest import host_loop
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-T = TypeVar("T")
 
 HANDOVER_AFTER: Final = 2.0
 """Seconds for which a thread keeps running a paused loop for the result of another thread."""
@@ -47,7 +46,9 @@ class PausedLoopRunner:
         with self._changed:
             return self.is_running or not loop.is_running()
 
-    def run_until(self, loop: asyncio.AbstractEventLoop, submit: Callable[[], futures.Future[T]]) -> futures.Future[T]:
+    def run_until[T](
+        self, loop: asyncio.AbstractEventLoop, submit: Callable[[], futures.Future[T]]
+    ) -> futures.Future[T]:
         """Call `submit`, keep `loop` running until its future is done, and return that. The last caller pauses `loop`.
 
         `submit` is called under the lock. Otherwise another thread could begin the work, find nobody waiting for it,

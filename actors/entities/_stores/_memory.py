@@ -13,7 +13,7 @@ from __future__ import annotations
 import sqlite3
 import weakref
 from math import inf
-from typing import TYPE_CHECKING, TypeVar, TypeVarTuple, final
+from typing import TYPE_CHECKING, final
 
 import trio
 
@@ -34,9 +34,6 @@ if TYPE_CHECKING:
     from lifecycle._util._environment import EntityStoreConnection
 
     from ._protocol import Renewal
-
-T = TypeVar("T")
-Ts = TypeVarTuple("Ts")
 
 
 @final
@@ -162,7 +159,7 @@ class MemoryEntityClient(SqliteOperations):
     async def wait_for_change(self, seen: int) -> int:
         return await self._store.changes_.wait(seen)
 
-    async def _call(
+    async def _call[*Ts, T](
         self, operation: str, function: Callable[[sqlite3.Connection, *Ts], T], /, *args: *Ts, write: bool = False
     ) -> T:
         if self._closed:
@@ -182,7 +179,7 @@ class MemoryEntityClient(SqliteOperations):
             raise (OutcomeUnknown if write else StoreUnavailable)(self.uid, operation, "the request timed out")
         return reply.unwrap()
 
-    def _transact(self, operation: str, function: Callable[[sqlite3.Connection, *Ts], T], /, *args: *Ts) -> T:
+    def _transact[*Ts, T](self, operation: str, function: Callable[[sqlite3.Connection, *Ts], T], /, *args: *Ts) -> T:
         database = self._store._database
         try:
             database.execute("BEGIN")

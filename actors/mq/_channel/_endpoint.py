@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import weakref
 from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING, Any, Generic, Literal, Self, TypeVar, final
+from typing import TYPE_CHECKING, Any, Literal, Self, final
 
 import trio
 
@@ -25,12 +25,10 @@ if TYPE_CHECKING:
     from ._engine import EndpointEngine
 
 
-E = TypeVar("E", bound="EndpointEngine")
-
 RegistryState = Literal["open", "closing", "closed"]
 
 
-class ChannelEndpoint(Generic[E]):
+class ChannelEndpoint[E: EndpointEngine]:
     """A producer or consumer handle.
 
     The actor tree does not reference the handle. If it is garbage collected without being closed, its actor stops and

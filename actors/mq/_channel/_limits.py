@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import heapq
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 import attrs
 
@@ -16,7 +16,6 @@ if TYPE_CHECKING:
 
     from leases import CoordinationStore, KeyValue, StoreLimits
 
-T = TypeVar("T")
 
 MESSAGE_OVERHEAD: Final = 64
 """Bytes that a batch needs for each message in addition to its body: framing, delivery options, a payload's name."""
@@ -40,12 +39,14 @@ class TransactionLimits:
         size = min(default.size, limits.max_value * 3 // 4, limits.max_transaction // 2)
         return cls(size, max(2, min(default.keys, limits.max_operations // 2 - 4)))
 
-    def split(self, items: Iterable[T], size_of: Callable[[T], int]) -> Iterator[list[T]]:
+    def split[T](self, items: Iterable[T], size_of: Callable[[T], int]) -> Iterator[list[T]]:
         """Yield `items` in groups that each fit one transaction."""
         return split_by_size(items, size_of, self.size, self.keys)
 
 
-def split_by_size(items: Iterable[T], size_of: Callable[[T], int], max_size: int, max_count: int) -> Iterator[list[T]]:
+def split_by_size[T](
+    items: Iterable[T], size_of: Callable[[T], int], max_size: int, max_count: int
+) -> Iterator[list[T]]:
     """Yield `items` in groups within both limits. An item above `max_size` is alone in its group."""
     group: list[T] = []
     total = 0

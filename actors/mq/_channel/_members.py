@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 import attrs
 
@@ -15,7 +15,6 @@ if TYPE_CHECKING:
 
     from leases import Change, KeyValue, PrefixView
 
-R = TypeVar("R", MemberRecord, SubChannelRecord)
 
 HAS_READY_KEY: Final = "ready-key"
 """The `MemberRecord.presence` of a client whose consumers are ready only while they have a ready key."""
@@ -134,7 +133,7 @@ class ChannelMembers:
         elif kind == "consumers" and (role := self._read(MemberRecord, item)) is not None:
             self.consumers[name] = ChannelMember(name, item.create_revision, role)
 
-    def _read(self, kind: type[R], item: KeyValue) -> R | None:
+    def _read[R: (MemberRecord, SubChannelRecord)](self, kind: type[R], item: KeyValue) -> R | None:
         try:
             record = read(kind, self._store, item)
         except LeasesError as error:

@@ -8,7 +8,7 @@ from __future__ import annotations
 import dataclasses
 import sys
 from functools import lru_cache
-from typing import TYPE_CHECKING, Any, ClassVar, Final, Protocol, TypeAlias, TypeVar, cast
+from typing import TYPE_CHECKING, Any, ClassVar, Final, Protocol, TypeAlias, cast
 
 import attrs
 import msgspec
@@ -22,7 +22,6 @@ from ._entries import Buffers, put_aside, take
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-T = TypeVar("T")
 
 MAX_FIELD_BYTES: Final = 1022 * 1024
 """The limit of `transport.wire` for a message's serialized fields. Its first `bytes` field does not count."""
@@ -164,7 +163,7 @@ def read_object(entry: ObjectEntry, buffers: Buffers) -> SerializedObject:
     return SerializedObject(entry.name, bytes(take(entry.fields, buffers)), bytes(take(entry.body, buffers)))
 
 
-def decode_as(payload: object, classes: Sequence[type[T]]) -> T:
+def decode_as[T](payload: object, classes: Sequence[type[T]]) -> T:
     """Return a payload as an instance of one of `classes`; see `Message.decode`."""
     kinds = [kind for declared in classes for kind in check_payload_class(declared)]
     if not isinstance(payload, SerializedObject):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 import attrs
 
@@ -22,7 +22,6 @@ if TYPE_CHECKING:
     from actors.mq._channel._client_context import ClientContext
     from leases import KeyValue
 
-T = TypeVar("T")
 
 MAX_PAGE_BYTES: Final = 16 * 1024 * 1024
 """A page ends with the dead letter that brings its content to this size."""
@@ -44,7 +43,7 @@ class FailedMessage:
     problem: str
     position_: tuple[int, str] | StoredJob = attrs.field(repr=False)  # its key's first revision and its key, or its row
 
-    def decode(self, cls: type[T], /, *others: type[T]) -> T:
+    def decode[T](self, cls: type[T], /, *others: type[T]) -> T:
         """Return the payload as an instance of `cls` or of one of `others`; see `Message.decode`.
 
         Raises `PayloadDamaged`, also if there is a `problem`, and `TypeError` for an unsupported class.

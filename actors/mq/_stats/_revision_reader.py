@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from actors.mq._channel._keys import PAGE_SIZE
-from actors.mq._channel._records import R, read
+from actors.mq._channel._records import Record, read
 from leases import StoreError
 
 from ._snapshots import DamagedRecord
@@ -44,7 +44,7 @@ class RevisionReader:
         """Read one key."""
         return await self._store.get(key, revision=self.revision)
 
-    def read(self, kind: type[R], item: KeyValue) -> R | None:
+    def read[R: Record](self, kind: type[R], item: KeyValue) -> R | None:
         """Decode a record, or note it as corrupt and return None."""
         try:
             return read(kind, self._store.uid, item)

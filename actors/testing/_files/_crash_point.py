@@ -6,7 +6,7 @@ import math
 import random
 from itertools import chain, combinations, product
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 import attrs
 
@@ -17,7 +17,6 @@ if TYPE_CHECKING:
 
     from ._disk import Disk, Entries, FileVersions
 
-V = TypeVar("V")
 
 _MAX_ENUMERATED_CHANGES: Final = 10  # with more unsynced name changes, `count` returns an upper bound
 
@@ -177,7 +176,7 @@ def _file_version(options: FileVersions, size: int, mode: int, blocks: dict[int,
     return _FileVersion(content, mode, content == options.content and mode == options.modes[-1])
 
 
-def _pick(versions: tuple[V, ...], age: float, rng: random.Random) -> V:
+def _pick[V](versions: tuple[V, ...], age: float, rng: random.Random) -> V:
     return versions[-1] if rng.random() >= age else rng.choice(versions)
 
 

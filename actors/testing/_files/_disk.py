@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import math
 from itertools import pairwise
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 import attrs
 
@@ -18,7 +18,6 @@ if TYPE_CHECKING:
 
     from ._memory_files import Change
 
-V = TypeVar("V")
 
 Entries = dict[int, dict[str, int]]  # directory inode -> name -> inode
 
@@ -195,5 +194,5 @@ def _torn(old: bytes, new: bytes) -> Iterator[bytes]:
             yield new[:place] + old[place:]
 
 
-def _distinct(values: Iterable[V]) -> tuple[V, ...]:
+def _distinct[V](values: Iterable[V]) -> tuple[V, ...]:
     return tuple(dict.fromkeys(values))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import errno as _errno
 import os
-from typing import TYPE_CHECKING, Literal, TypeVar, final
+from typing import TYPE_CHECKING, Literal, final
 
 import attrs
 
@@ -21,7 +21,6 @@ if TYPE_CHECKING:
 
     from lifecycle import FileData, FileLayer, FileStatus, OpenFile
 
-T = TypeVar("T")
 
 FileOperation = Literal[
     "create",
@@ -147,7 +146,7 @@ class FailingFiles:
         """See `FileLayer`."""
         self.call_("sync_directory", path, lambda: self._layer.sync_directory(path))
 
-    def call_(
+    def call_[T](
         self, operation: FileOperation, path: Path, perform: Callable[[], T], tear: Callable[[], object] | None = None
     ) -> T:
         """Count a call, and perform or fail it. `tear` performs half of a write."""
@@ -232,5 +231,7 @@ class _FailingFile:
     ) -> None:
         self.close()
 
-    def _call(self, operation: FileOperation, perform: Callable[[], T], tear: Callable[[], object] | None = None) -> T:
+    def _call[T](
+        self, operation: FileOperation, perform: Callable[[], T], tear: Callable[[], object] | None = None
+    ) -> T:
         return self._layer.call_(operation, self.path, perform, tear)

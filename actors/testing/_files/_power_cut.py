@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, Literal, TypeAlias, TypeVar, cast, final
+from typing import TYPE_CHECKING, Final, Literal, cast, final
 
 import attrs
 
@@ -24,9 +24,8 @@ if TYPE_CHECKING:
     from ._crash_states import Event
     from ._memory_files import Change
 
-T = TypeVar("T")
 
-CutRule: TypeAlias = "Literal['latest', 'log'] | Callable[[CutState, T], object]"
+type CutRule[T] = Literal["latest", "log"] | Callable[[CutState, T], object]
 """The rule for a correct recovery: *latest*, *log* or a predicate. See `PowerCut.check`."""
 
 _DATA: Final = Path("/data")
@@ -134,7 +133,7 @@ class PowerCut:
             raise InvalidSetting(f"limit must be at least 1 (got {limit})")
         return CutStates(self._new_disk, self._events, seed, limit)
 
-    def check(
+    def check[T](
         self,
         recover: Callable[[FileLayer], T],
         rule: CutRule[T] = "latest",
@@ -168,7 +167,7 @@ class PowerCut:
         return CutReport(number, states.total, states.exhaustive, seed)
 
 
-def _recover(
+def _recover[T](
     recover: Callable[[FileLayer], T], state: CutState, base: CutState, rule: CutRule[T], settled: tuple[T, ...]
 ) -> T:
     """Recover from `state`, and check the result against the values acknowledged in `base`, the first crash."""
@@ -184,7 +183,7 @@ def _recover(
     return found
 
 
-def _check_second_cut(
+def _check_second_cut[T](
     recover: Callable[[FileLayer], T], base: CutState, rule: CutRule[T], found: T, seed: int, limit: int
 ) -> int:
     second = PowerCut(start=base)
@@ -202,7 +201,7 @@ def _check_second_cut(
     return number
 
 
-def _rule_violation(state: CutState, found: T, rule: CutRule[T]) -> str | None:
+def _rule_violation[T](state: CutState, found: T, rule: CutRule[T]) -> str | None:
     if rule == "latest":
         return None if found in state.possible else f"recovery found {found!r}, expected one of {state.possible!r}"
     if rule == "log":

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from datetime import timedelta
 from itertools import combinations, count, permutations, product
-from typing import TYPE_CHECKING, Final, TypeVarTuple, cast, final
+from typing import TYPE_CHECKING, Final, cast, final
 
 import trio
 from trio.testing import wait_all_tasks_blocked
@@ -25,7 +25,6 @@ if TYPE_CHECKING:
     from ._random_faults import FaultKind
     from ._world import World
 
-Ts = TypeVarTuple("Ts")
 
 _RESERVED: Final = ("", STORE, *SERVERS, TEST, "localhost")
 
@@ -68,7 +67,7 @@ class Simulation:
         """The seed of this run."""
         return self._world.seed
 
-    async def start_host(
+    async def start_host[*Ts](
         self,
         name: str,
         main: Callable[[*Ts], Awaitable[object]],

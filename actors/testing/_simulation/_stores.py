@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, TypeVar, final
+from typing import TYPE_CHECKING, Any, Final, final
 
 import attrs
 import outcome
@@ -22,7 +22,6 @@ if TYPE_CHECKING:
 
     from ._network import Network
 
-T = TypeVar("T")
 
 REQUEST_TIMEOUT: Final = 5.0
 """Seconds until a request or watch fails after a lost packet."""
@@ -100,14 +99,14 @@ class _NetworkPath:
         self._server = server
         self._is_remote = server in SERVERS
 
-    async def round_trip(self, request: Callable[[], T], *, may_be_late: bool = False) -> outcome.Outcome[T] | None:
+    async def round_trip[T](self, request: Callable[[], T], *, may_be_late: bool = False) -> outcome.Outcome[T] | None:
         await trio.lowlevel.checkpoint_if_cancelled()
         await self._network.io_points.checkpoint(self._host)
         reply = await (self._exchange_or_stall if may_be_late else self._exchange)(request)
         await self._network.io_points.checkpoint(self._host)
         return reply
 
-    async def _exchange(self, request: Callable[[], T]) -> outcome.Outcome[T] | None:
+    async def _exchange[T](self, request: Callable[[], T]) -> outcome.Outcome[T] | None:
         clock, done = self._network.clock, trio.Event()
         timeout = clock.current_time() + REQUEST_TIMEOUT
         replies: list[outcome.Outcome[T]] = []
@@ -125,7 +124,7 @@ class _NetworkPath:
         await done.wait()
         return replies.pop() if replies else None
 
-    async def _exchange_or_stall(self, request: Callable[[], T]) -> outcome.Outcome[T] | None:
+    async def _exchange_or_stall[T](self, request: Callable[[], T]) -> outcome.Outcome[T] | None:
         clock, random = self._network.clock, self._stores.random
         reachable = self._is_remote and self._network.reaches(self._host, self._server)
         if not reachable or random.random() >= self._stores.reply_loss * LATE_REQUEST_SHARE:
@@ -176,5 +175,5 @@ class EntityConnection(_NetworkPath):
     def available(self) -> bool:
         return not self._is_remote or self._stores.available
 
-    async def round_trip(self, request: Callable[[], T], *, may_be_late: bool = True) -> outcome.Outcome[T] | None:
+    async def round_trip[T](self, request: Callable[[], T], *, may_be_late: bool = True) -> outcome.Outcome[T] | None:
         return await super().round_trip(request, may_be_late=may_be_late)

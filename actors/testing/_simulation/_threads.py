@@ -16,7 +16,7 @@ from contextlib import suppress
 from contextvars import Context
 from functools import partial
 from queue import Empty, SimpleQueue
-from typing import TYPE_CHECKING, Any, Final, TypeVar, final
+from typing import TYPE_CHECKING, Any, Final, final
 
 import outcome
 import trio
@@ -30,7 +30,6 @@ if TYPE_CHECKING:
 
     from ._process import Process
 
-T = TypeVar("T")
 
 THREAD_DELAY: Final = (0.0001, 0.005)
 """The range of seconds before a blocking call runs, and again before its caller sees the result."""
@@ -66,7 +65,7 @@ def current_thread() -> SimulatedThread | None:
     return _current.thread
 
 
-def _get_unless_idle(queue: SimpleQueue[T], max_checks: float) -> T:
+def _get_unless_idle[T](queue: SimpleQueue[T], max_checks: float) -> T:
     """Wait in real time for an item. Raise `Empty` if nothing in this process is running to provide it."""
     idle = checks = 0
     while idle < IDLE_CHECKS and checks < max_checks:
@@ -225,7 +224,7 @@ def _reached_caller(error: BaseException, unwound: object) -> bool:
     return False
 
 
-def start_simulated_thread(
+def start_simulated_thread[T](
     process: Process, work: Callable[[], T], deliver: Callable[[outcome.Outcome[T]], object], name: str | None
 ) -> None:
     """Replace `trio.lowlevel.start_thread_soon`."""

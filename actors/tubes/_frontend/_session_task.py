@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Generator
 from math import inf
-from typing import TYPE_CHECKING, Any, Literal, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Literal, TypeAlias
 
 from actors.tubes._owner._messages import OwnerLost
 
@@ -17,7 +17,6 @@ if TYPE_CHECKING:
 
     from ._dispatcher import Dispatcher
 
-T = TypeVar("T")
 
 WaitReason: TypeAlias = Literal["input", "output", "reply", "event"]
 """The reason that a session is suspended.
@@ -28,7 +27,7 @@ WaitReason: TypeAlias = Literal["input", "output", "reply", "event"]
 - *event*: a new entry in `SessionTask.events`, or the client's hangup.
 """
 
-Steps: TypeAlias = Generator[WaitReason, Any, T]
+type Steps[T] = Generator[WaitReason, Any, T]
 """An operation of a session that may wait, and returns a `T`."""
 
 

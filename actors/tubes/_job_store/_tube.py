@@ -6,14 +6,13 @@ from bisect import bisect_left, bisect_right, insort
 from collections import OrderedDict
 from itertools import chain
 from math import inf
-from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar, final
+from typing import TYPE_CHECKING, Any, Final, final
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from ._job import Job
 
-T = TypeVar("T", int, tuple[float, int])
 
 MAX_CHUNK: Final = 512
 """The number of entries above which a chunk is split."""
@@ -22,7 +21,7 @@ DEFAULT: Final = b"default"
 
 
 @final
-class SortedQueue(Generic[T]):
+class SortedQueue[T: (int, tuple[float, int])]:
     """Distinct entries in ascending order, stored in short sorted lists so that no operation visits them all.
 
     A binary heap can only mark entries as removed, and rebuilding it to drop them stalls every client of a large tube.

@@ -22,16 +22,12 @@ from ._export import decode_export
 if TYPE_CHECKING:
     from collections.abc import Callable
     from pathlib import Path
-    from typing import TypeVar, TypeVarTuple
 
     from actors.tubes._datadir._topology import Topology
     from actors.tubes._job_store._job import Job
     from actors.tubes._job_store._saved_job import SavedJob
     from actors.tubes._wal._log import SlotLog
     from lifecycle import FileLayer
-
-    T = TypeVar("T")
-    Ts = TypeVarTuple("Ts")
 
 
 CLOSE_TIMEOUT: Final = 10.0
@@ -116,7 +112,7 @@ async def _put_all(log: SlotLog, saved: list[SavedJob], jobs: dict[int, Job]) ->
     return None
 
 
-async def _run_inline(fn: Callable[[*Ts], T], /, *args: *Ts) -> T:
+async def _run_inline[*Ts, T](fn: Callable[[*Ts], T], /, *args: *Ts) -> T:
     """Run a blocking call inline: an import has no clients to delay."""
     await trio.lowlevel.checkpoint()
     return fn(*args)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 import outcome
 import trio
@@ -14,13 +14,12 @@ if TYPE_CHECKING:
 
     from lifecycle import RunBlocking
 
-T = TypeVar("T")
 
 POLL_INTERVAL: Final = 0.01
 """Seconds between checks on a slow call, and between attempts to submit one."""
 
 
-async def run_to_completion(run_blocking: RunBlocking, fn: Callable[[], T]) -> T:
+async def run_to_completion[T](run_blocking: RunBlocking, fn: Callable[[], T]) -> T:
     """Run `fn` in a thread pool and return its result or raise its error.
 
     Waits through cancellation, pool timeouts and a full pool. Raises `LifecycleError` if the pool rejects the call for

@@ -33,7 +33,7 @@ from __future__ import annotations
 
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING, Final, TypeVar, TypeVarTuple, final
+from typing import TYPE_CHECKING, Final, final
 
 import attrs
 import trio
@@ -57,8 +57,6 @@ if TYPE_CHECKING:
     from ._replay import RecoveredLog
     from ._settings import LogSettings
 
-T = TypeVar("T")
-Ts = TypeVarTuple("Ts")
 
 MAX_DIRECT_WRITE: Final = 64 * 1024
 """The size in bytes of the largest group that is written in the Trio thread."""
@@ -238,7 +236,7 @@ class SlotLog(WalBuffer):
         for one in (*self.used, *self.ahead):
             one.file.close()
 
-    async def _call(self, fn: Callable[[*Ts], T], /, *args: *Ts) -> T:
+    async def _call[*Ts, T](self, fn: Callable[[*Ts], T], /, *args: *Ts) -> T:
         assert self._run_blocking is not None
         try:
             return await run_to_completion(self._run_blocking, partial(fn, *args))

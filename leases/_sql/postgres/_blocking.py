@@ -20,7 +20,7 @@ from contextlib import closing, contextmanager, suppress
 from contextvars import ContextVar, copy_context
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING, Any, Final, TypeVar, final
+from typing import TYPE_CHECKING, Any, Final, final
 
 import psycopg
 import trio
@@ -39,7 +39,6 @@ if TYPE_CHECKING:
     from ._connection import Connection
     from ._pool import CallKind
 
-T = TypeVar("T")
 
 _MIN_TIMEOUT: Final = 1.0
 """Seconds that a statement gets, even if the caller's deadline is closer."""
@@ -73,7 +72,7 @@ class BlockingWaits(Waits):
     async def ready(self, descriptor: int, event: int, seconds: float) -> bool:
         return poll_socket(descriptor, event, self.limit(seconds))
 
-    async def call(self, function: Callable[[], T], seconds: float) -> T:
+    async def call[T](self, function: Callable[[], T], seconds: float) -> T:
         return function()
 
     async def resolve(self, host: str, seconds: float) -> Sequence[tuple[Any, ...]]:
@@ -81,7 +80,7 @@ class BlockingWaits(Waits):
         return look_up() if _CUTOFF.get() == inf else _call_in_thread(look_up, self.limit(seconds))
 
 
-def _call_in_thread(function: Callable[[], T], seconds: float) -> T:
+def _call_in_thread[T](function: Callable[[], T], seconds: float) -> T:
     """Raise `trio.TooSlowError` after `seconds`, and leave the thread behind."""
     future = Future[T]()
 
@@ -128,7 +127,7 @@ class BlockingPool(ConnectionPool):
         self._shared.users = 0
         self._shared.close_idle()
 
-    def call(self, operation: str, function: Callable[[], T], deadline: float, cutoff: float = inf) -> T:
+    def call[T](self, operation: str, function: Callable[[], T], deadline: float, cutoff: float = inf) -> T:
         """Wait for a turn, and call a function that runs statements. The times are by `time.monotonic`.
 
         `deadline` limits the wait for the turn and each statement. `cutoff` ends the whole call, except for a repair

@@ -6,7 +6,7 @@ import select
 from contextlib import suppress
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING, Any, Final, TypeVar, final
+from typing import TYPE_CHECKING, Any, Final, final
 from weakref import WeakSet
 
 import psycopg
@@ -24,7 +24,6 @@ if TYPE_CHECKING:
 
     from psycopg.pq.abc import PGcancelConn, PGconn, PGresult
 
-T = TypeVar("T")
 
 _BINARY: Final = int(pq.Format.BINARY)
 _SUCCEEDED: Final = (int(pq.ExecStatus.TUPLES_OK), int(pq.ExecStatus.COMMAND_OK))
@@ -67,7 +66,7 @@ class Waits:
             return True
         return False
 
-    async def call(self, function: Callable[[], T], seconds: float) -> T:
+    async def call[T](self, function: Callable[[], T], seconds: float) -> T:
         """Call a function that reads files. Raises `trio.TooSlowError`."""
         with trio.fail_after(seconds):
             return await trio.to_thread.run_sync(function, abandon_on_cancel=True, limiter=self._threads)

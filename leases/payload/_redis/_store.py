@@ -7,7 +7,7 @@ from functools import partial
 from importlib import import_module
 from importlib.util import find_spec
 from secrets import randbits
-from typing import TYPE_CHECKING, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, TypeAlias
 
 import trio
 
@@ -51,7 +51,6 @@ _MAX_UNSIZED_READS = _MAX_BATCH_BYTES // MAX_INLINE  # Values that can be fetche
 _MAX_BATCH_ITEMS = 1000  # Leases or names per command.
 _MAX_READ_ATTEMPTS = 5  # For a large value that is overwritten while being read.
 
-_Item = TypeVar("_Item")
 _Found: TypeAlias = "tuple[ValueDescriptor, bytes | None]"
 
 
@@ -353,5 +352,5 @@ def _display_key(lease_id: int, name: str) -> str:
     return f"{_key(lease_id).decode()} +{name}"
 
 
-def _batches(items: Sequence[_Item], most: int) -> list[Sequence[_Item]]:
+def _batches[Item](items: Sequence[Item], most: int) -> list[Sequence[Item]]:
     return [items[at : at + most] for at in range(0, len(items), most)]

@@ -265,7 +265,7 @@ def test_unused_plugin_has_no_effect(tmp_path: Path) -> None:
 
 
 def test_kit_exports_only_its_declared_names() -> None:
-    aliases = {"CutRule", "FileOperation"}  # of Literals, which have no name
+    aliases = {"FileOperation"}  # of a Literal, which has no name
     for name in actors.testing.__all__:
         assert name in aliases or getattr(actors.testing, name).__name__ == name
         assert hasattr(actors.testing, name)

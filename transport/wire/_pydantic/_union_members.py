@@ -37,7 +37,7 @@ def find_markers(fields: Any, model: Any, classes: Set[type[Any]], order: Callab
         marker: Marker = {}
         while is_root_model(type_of(original)) and data is not fields:
             original = original.root
-        # A serializer, or Pydantic 2.11 itself, may have dropped the `maxlen` of a deque.
+        # A serializer may have dropped the `maxlen` of a deque.
         cls = deque if type_of(original) is deque and type_of(data) is list else type_of(data)
         parts = _parts(original) if deque in classes else {}
         if issubclass(cls, dict):

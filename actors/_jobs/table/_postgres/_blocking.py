@@ -6,7 +6,7 @@ import codecs
 import time
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar, final
+from typing import TYPE_CHECKING, Any, final
 
 from leases import LeasesError
 from leases._sql.postgres._binary import decode_rows
@@ -32,8 +32,6 @@ if TYPE_CHECKING:
     from .._values import NewJob
     from ._encoding import Reader
     from ._store import PostgresJobs
-
-T = TypeVar("T")
 
 
 @final
@@ -87,7 +85,7 @@ class BlockingPostgres:
     def hold_for_fork(self) -> Callable[[], object]:
         return self._pool.check_process
 
-    def _call(self, operation: str, start: Callable[[PostgresJobs], Coroutine[Any, Any, T]], deadline: float) -> T:
+    def _call[T](self, operation: str, start: Callable[[PostgresJobs], Coroutine[Any, Any, T]], deadline: float) -> T:
         def run() -> T:
             return run_blocking(start, self._jobs or run_blocking(self._open))
 

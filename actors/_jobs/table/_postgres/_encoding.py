@@ -6,7 +6,7 @@ import codecs
 import json
 from math import isnan
 from struct import Struct
-from typing import TYPE_CHECKING, Final, TypeVar, final
+from typing import TYPE_CHECKING, Final, final
 
 import msgspec
 
@@ -23,7 +23,6 @@ if TYPE_CHECKING:
 
     from .._values import Failure
 
-T = TypeVar("T")
 
 _NUMBER: Final = Struct("!q")
 _JOB: Final = Struct("!dddiihh?")  # at, enqueued_at, scheduled_at, failures, crashes, state, rank, holds
@@ -151,7 +150,7 @@ class Reader:
         self._at = start + _NUMBER.unpack_from(self._data, self._at)[0]
         return unescape(self._data[start : self._at])
 
-    def rest(self, read: Callable[[Reader], T]) -> list[T]:
+    def rest[T](self, read: Callable[[Reader], T]) -> list[T]:
         """Read items up to the end, each with a method such as `Reader.text`."""
         found: list[T] = []
         while self:

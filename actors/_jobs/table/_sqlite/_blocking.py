@@ -12,7 +12,7 @@ from __future__ import annotations
 import sqlite3
 import threading
 import time
-from typing import TYPE_CHECKING, Any, Final, TypeVar, TypeVarTuple, cast, final
+from typing import TYPE_CHECKING, Any, Final, cast, final
 
 from actors._jobs.table._blocking import cutoff, signals_blocked
 from actors._jobs.table._values import Inserted
@@ -37,8 +37,6 @@ if TYPE_CHECKING:
 
     from ._transaction import JobTransaction
 
-T = TypeVar("T")
-Ts = TypeVarTuple("Ts")
 
 # In seconds. SQLite's lock has no wait queue, so a process that keeps writing must pause to let others in.
 _MIN_LOCK_RETRY: Final = 0.001
@@ -102,11 +100,11 @@ class BlockingSqlite:
     def insert_all(self, jobs: Sequence[NewJob], deadline: float) -> Inserted:
         return cast("Inserted", self.run(_Call([*jobs]), deadline))
 
-    async def read(self, operation: str, function: Callable[[JobTransaction, *Ts], T], /, *args: *Ts) -> T:
+    async def read[*Ts, T](self, operation: str, function: Callable[[JobTransaction, *Ts], T], /, *args: *Ts) -> T:
         call = _Call((), operation, (function, args), is_write=False)
         return cast("T", self.run(call, time.monotonic() + self._url.timeout))
 
-    async def write(
+    async def write[*Ts, T](
         self,
         operation: str,
         function: Callable[[JobTransaction, *Ts], T],

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import time
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final, TypeVar, TypeVarTuple, final
+from typing import TYPE_CHECKING, Final, final
 
 import trio
 
@@ -32,8 +32,6 @@ if TYPE_CHECKING:
 
     from ._transaction import Presence
 
-T = TypeVar("T")
-Ts = TypeVarTuple("Ts")
 
 _log = get_logger("tenure.leases.sqlite")
 
@@ -72,10 +70,10 @@ class _FileExecutor(Executor):
         self._app = app
         self._listeners: list[tuple[Callable[[str | None], None], int | None]] = []
 
-    async def read(self, operation: str, function: Callable[[JobTransaction, *Ts], T], /, *args: *Ts) -> T:
+    async def read[*Ts, T](self, operation: str, function: Callable[[JobTransaction, *Ts], T], /, *args: *Ts) -> T:
         return (await self._file.run_sql_(operation, self._run, function, args))[0]
 
-    async def write(
+    async def write[*Ts, T](
         self,
         operation: str,
         function: Callable[[JobTransaction, *Ts], T],
@@ -91,7 +89,7 @@ class _FileExecutor(Executor):
             self.send(hints)
         return result
 
-    def _run(
+    def _run[*Ts, T](
         self, connection: Connection, function: Callable[[JobTransaction, *Ts], T], args: tuple[*Ts]
     ) -> tuple[T, Collection[str | None]]:
         transaction = begin(connection, self._file.uid, self._app)

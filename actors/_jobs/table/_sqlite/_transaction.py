@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from contextlib import nullcontext
-from typing import TYPE_CHECKING, Final, Protocol, TypeVar, TypeVarTuple, final
+from typing import TYPE_CHECKING, Final, Protocol, final
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable
@@ -13,8 +13,6 @@ if TYPE_CHECKING:
     from actors._jobs.table._ends import EndMessage
     from actors._jobs.table._values import NewJob
 
-T = TypeVar("T")
-Ts = TypeVarTuple("Ts")
 
 BEAT_INTERVAL: Final = 5.0
 """Seconds between the heartbeats of a worker on a file."""
@@ -81,11 +79,11 @@ class Runner(Protocol):
 
     beat_interval: float
 
-    async def read(self, operation: str, function: Callable[[JobTransaction, *Ts], T], /, *args: *Ts) -> T:
+    async def read[*Ts, T](self, operation: str, function: Callable[[JobTransaction, *Ts], T], /, *args: *Ts) -> T:
         """Call a function on a snapshot, without the write lock."""
         ...
 
-    async def write(
+    async def write[*Ts, T](
         self,
         operation: str,
         function: Callable[[JobTransaction, *Ts], T],
@@ -104,7 +102,7 @@ class Executor(Runner, Protocol):
     poll_interval: float
     """The most seconds between surveys."""
 
-    def run_now(self, operation: str, function: Callable[[JobTransaction, *Ts], T], /, *args: *Ts) -> T:
+    def run_now[*Ts, T](self, operation: str, function: Callable[[JobTransaction, *Ts], T], /, *args: *Ts) -> T:
         """Like `write`, but at once and in this thread. Only a table in memory can do that."""
         raise AssertionError("only the store's thread uses the file")
 

@@ -23,7 +23,6 @@ if TYPE_CHECKING:
     from actors._model.core._raises import ErrorClasses
     from actors._model.core._reply import DeferredReply
 
-A = TypeVar("A")
 A_contra = TypeVar("A_contra", contravariant=True)
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -40,7 +39,7 @@ if TYPE_CHECKING:
         def __init__(self, *args: P.args, **kwargs: P.kwargs) -> None: ...
 
     class _Decorator(Protocol):
-        def __call__(self, fn: Callable[Concatenate[Any, P], R], /) -> Method[P, R]: ...
+        def __call__[**P, R](self, fn: Callable[Concatenate[Any, P], R], /) -> Method[P, R]: ...
 
 
 @final
@@ -124,15 +123,15 @@ class Method(Generic[P, T_co]):
 
     # The class comes from `owner`. As a type parameter of `Method`, it would make pyright reject every override.
     @overload
-    def __get__(
+    def __get__[R, A](
         self: Method[P, _Async[DeferredReply[R]]], actor: None, owner: type[A]
     ) -> type[MethodCall[A, P, R]]: ...
     @overload
-    def __get__(self: Method[P, _Async[_Reply[R]]], actor: None, owner: type[A]) -> type[MethodCall[A, P, R]]: ...
+    def __get__[R, A](self: Method[P, _Async[_Reply[R]]], actor: None, owner: type[A]) -> type[MethodCall[A, P, R]]: ...
     @overload
-    def __get__(self: Method[P, DeferredReply[R]], actor: None, owner: type[A]) -> type[MethodCall[A, P, R]]: ...
+    def __get__[R, A](self: Method[P, DeferredReply[R]], actor: None, owner: type[A]) -> type[MethodCall[A, P, R]]: ...
     @overload
-    def __get__(self: Method[P, _Reply[R]], actor: None, owner: type[A]) -> type[MethodCall[A, P, R]]: ...
+    def __get__[R, A](self: Method[P, _Reply[R]], actor: None, owner: type[A]) -> type[MethodCall[A, P, R]]: ...
     @overload
     def __get__(self, actor: object, owner: object) -> Callable[P, T_co]: ...
     def __get__(self, actor: object, owner: object = None) -> Any:
@@ -181,7 +180,7 @@ def methods_of(cls: type[object]) -> list[Method[Any, Any]]:
 
 
 @overload
-def method(fn: Callable[Concatenate[Any, P], R], /) -> Method[P, R]: ...
+def method[**P, R](fn: Callable[Concatenate[Any, P], R], /) -> Method[P, R]: ...
 @overload
 def method(
     *,

@@ -6,7 +6,7 @@ import os.path
 import sqlite3
 import time
 from contextlib import ExitStack, closing, contextmanager
-from typing import TYPE_CHECKING, Any, Final, TypeVar, final
+from typing import TYPE_CHECKING, Any, Final, final
 
 from leases._sql.sqlite._connection import GuardedConnection
 from leases._sql.sqlite._error_mapping import is_locked, store_error
@@ -19,7 +19,6 @@ if TYPE_CHECKING:
 
     from actors.entities._stores._protocol import AdminTransaction
 
-T = TypeVar("T")
 
 _LOCK_RETRY: Final = 0.001  # seconds; shorter than the pause that a busy store leaves for other writers
 
@@ -51,7 +50,7 @@ def begin(where: str, operation: str, *, write: bool) -> Generator[AdminTransact
         raise store_error(error, uid, operation, committing=committing and not is_locked(error)) from error
 
 
-def _wait(timeout: float, attempt: Callable[[], T]) -> T:
+def _wait[T](timeout: float, attempt: Callable[[], T]) -> T:
     deadline = time.monotonic() + timeout
     while True:
         try:

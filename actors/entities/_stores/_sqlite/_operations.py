@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Protocol, TypeVar, TypeVarTuple
+from typing import TYPE_CHECKING, Protocol
 
 from actors.entities._stores._common import without_skipped_channels
 from actors.entities._stores._scan import scan_sqlite
@@ -16,12 +16,9 @@ if TYPE_CHECKING:
     from actors.entities._stores._protocol import EntityId, RequestKey, StoredEntity, StoredMessage, StoredReply
     from actors.entities._stores._scan import KeyRange, Row
 
-T = TypeVar("T")
-Ts = TypeVarTuple("Ts")
-
 
 class _Run(Protocol):
-    async def __call__(
+    async def __call__[*Ts, T](
         self, operation: str, function: Callable[[Connection, *Ts], T], /, *args: *Ts, write: bool = False
     ) -> T: ...
 

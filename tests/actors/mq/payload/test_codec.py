@@ -188,7 +188,7 @@ class Tensor:
         (Color.RED, "type Color is not supported"),
         (Name("x"), "type Name is not supported"),
         (memoryview(bytes(8))[::2], "not C-contiguous; use a contiguous copy"),
-        (array.array("u", "x"), "buffer format 'w' is not supported"),
+        (array.array("w", "x"), "buffer format 'w' is not supported"),
         (struct, "type module is not supported"),
     ],
 )
