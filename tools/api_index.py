@@ -87,9 +87,11 @@ def _definition(module: str, name: str) -> tuple[Path, str]:
             case ast.ClassDef() | ast.FunctionDef() | ast.AsyncFunctionDef() if node.name == name:
                 if text := ast.get_docstring(node):  # An overload has none.
                     return path, text
-            case ast.Assign(targets=[ast.Name(id=target)]) | ast.AnnAssign(target=ast.Name(id=target)) if (
-                target == name
-            ):
+            case (
+                ast.Assign(targets=[ast.Name(id=target)])
+                | ast.AnnAssign(target=ast.Name(id=target))
+                | ast.TypeAlias(name=ast.Name(id=target))
+            ) if target == name:
                 if isinstance(node.value, ast.Name) and (original := _definition(module, node.value.id))[1]:
                     return original
                 if isinstance(following, ast.Expr) and isinstance(following.value, ast.Constant):

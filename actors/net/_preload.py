@@ -29,8 +29,8 @@ MODULES: Final = (
 )
 """Modules that functions import, and that no export does."""
 
-OPTIONAL_MODULES: Final = ("_suggestions", "annotationlib", "ast", "cronsim", "difflib", "tokenize", "unicodedata")
-"""Modules of an extra, and those with which some versions of Python read annotations and format tracebacks."""
+OPTIONAL_MODULES: Final = ("_colorize", "_suggestions", "ast", "cronsim", "difflib", "tokenize", "unicodedata")
+"""A module of an extra, and those with which Python formats tracebacks, which another version may lack."""
 
 
 def preload() -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, get_origin
 
 from sphinx.ext.napoleon import Config
 from sphinx.ext.napoleon.docstring import GoogleDocstring
@@ -28,6 +28,8 @@ def setup(app: Sphinx) -> None:
 
 def _read_docstring(app: Sphinx, what: str, name: str, obj: object, options: object, lines: list[str]) -> None:
     """Convert Google-style sections to reStructuredText, and escape plurals such as "`Ref`s"."""
+    if what == "data" and get_origin(obj) is not None:
+        lines.clear()  # An alias such as `Ref[Never]` has only the docstring of a class in `typing`.
     if what in ("class", "exception", "function", "method"):
         lines[:] = GoogleDocstring(lines, SECTIONS, app, what, name, obj, options).lines()
     lines[:] = [PLURAL.sub(lambda match: "\\ ".join(filter(None, match.groups())), line) for line in lines]

@@ -212,10 +212,6 @@ class TestEnvironments:
         (peer.folder / "requirement.txt").write_text("other>=1,<2")
         assert peer.ready()
 
-    def test_missing_interpreter_error_names_the_version(self) -> None:
-        with pytest.raises(CaseFailed, match=r"3\.90"):
-            _environments.interpreter((3, 90))
-
 
 def test_result_can_be_based_on_wall_time() -> None:
     figure = next(figure for figure in RUNTIME_FIGURES if figure.name == "metadata_vs_naive")

@@ -32,8 +32,8 @@ def test_every_imported_package_is_declared():
             imported.update(alias.name.partition(".")[0] for alias in node.names)
         elif isinstance(node, ast.ImportFrom) and not node.level:
             imported.add(node.module.partition(".")[0])
-    # _typeshed exists only for type checkers.
-    imported -= {*PACKAGES, "_tenure", *sys.stdlib_module_names, "_typeshed"}
+    # _typeshed exists only for type checkers, and django_tasks is imported only if the project has installed it.
+    imported -= {*PACKAGES, "_tenure", *sys.stdlib_module_names, "_typeshed", "django_tasks"}
     declared = {canonicalize_name(requirement.name) for requirement in requirements()}
     providers = packages_distributions()
     assert "trio" in imported

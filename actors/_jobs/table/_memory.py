@@ -6,7 +6,6 @@ No thread is involved, so nothing holds up a virtual clock, and a simulation sta
 from __future__ import annotations
 
 import sqlite3
-import weakref
 from contextlib import contextmanager, nullcontext
 from math import inf
 from typing import TYPE_CHECKING, Final, final
@@ -14,6 +13,7 @@ from typing import TYPE_CHECKING, Final, final
 import trio
 
 from leases import ServerError
+from leases._sql.sqlite._in_memory import MemoryDatabase
 from leases.memory._network import SimulatedRequest
 from lifecycle._util._wall_clock import WallClock
 
@@ -69,10 +69,7 @@ class MemoryTables:
 
     def clear(self) -> None:
         """Start with an empty database."""
-        # The garbage collector closes it, in any thread.
-        self.connection: sqlite3.Connection = sqlite3.connect(":memory:", isolation_level=None, check_same_thread=False)
-        weakref.finalize(self, self.connection.close).atexit = False
-        self.connection.execute("PRAGMA temp_store = MEMORY")
+        self.connection: sqlite3.Connection = MemoryDatabase()
         create_tables(self.connection, self._uid)
 
     def run[T](self, operation: str, transaction: JobTransaction, function: Callable[[JobTransaction], T]) -> T:

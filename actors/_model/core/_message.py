@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, ClassVar, Literal, Protocol, Self, TypeVar
+from typing import TYPE_CHECKING, Any, ClassVar, Generic, Literal, Protocol, Self, TypeVar
 
 import attrs
 
@@ -14,6 +14,7 @@ if TYPE_CHECKING:
 
     from ._ref import AnyRef
 
+R = TypeVar("R")  # Invariant, or a type checker would accept a reply of any type for a `Request[R]`.
 R_co = TypeVar("R_co", covariant=True)
 M_co = TypeVar("M_co", covariant=True)
 
@@ -23,7 +24,7 @@ DeadReason = Literal[
 ]
 
 
-class Request[R]:
+class Request(Generic[R]):
     """Base class for messages that have a reply of type `R`, as in `class Balance(Request[int])`.
 
     Any object can be a message, but `ask` requires a `Request`. Sender and receiver share the object, so make messages

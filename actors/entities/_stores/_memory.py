@@ -11,7 +11,6 @@ stays deterministic.
 from __future__ import annotations
 
 import sqlite3
-import weakref
 from math import inf
 from typing import TYPE_CHECKING, final
 
@@ -19,6 +18,7 @@ import trio
 
 from actors._jobs.table._ends import MESSAGE_TYPE as JOB_ENDED, EndMessage
 from leases import OutcomeUnknown, ServerError, StoreClosed, StoreUnavailable
+from leases._sql.sqlite._in_memory import MemoryDatabase
 from lifecycle._util._struct import replace
 
 from ._common import is_empty
@@ -71,10 +71,8 @@ class MemoryEntityStore:
         self._owner_changes = Changes()
         self._clock: trio.abc.Clock | None = None
         self._offset = self._last_reading = 0.0
-        # The garbage collector closes it, in any thread.
-        self._database = sqlite3.connect(":memory:", isolation_level=None, check_same_thread=False)
-        weakref.finalize(self, self._database.close).atexit = False
-        for statement in ("PRAGMA temp_store = MEMORY", *SCHEMA):
+        self._database = MemoryDatabase()
+        for statement in SCHEMA:
             self._database.execute(statement)
 
     def next_due_(self) -> float:

@@ -11,7 +11,6 @@ from __future__ import annotations
 
 from contextlib import suppress
 from functools import partial
-from os.path import commonprefix
 from typing import TYPE_CHECKING, Final
 
 import trio
@@ -227,9 +226,10 @@ class BatchReader:
 
     async def _read(self, page: BacklogPage) -> list[BatchRecord]:
         key_of = partial(self._membership.keys.batch, self._sub, page.progress.producer)
-        last = key_of(page.last_batch)
+        prefix, last = key_of(page.first_batch), key_of(page.last_batch)
         # etcd counts the whole prefix of a range, so the prefix is as narrow as possible.
-        prefix = commonprefix([key_of(page.first_batch), last])  # noqa: RUF071, ASYNC240 (keys, not paths)
+        while not last.startswith(prefix):
+            prefix = prefix[:-1]
         after = key_of(page.first_batch - 1) if page.first_batch else ""
         found = await self._store.range(prefix, after=after, limit=page.batches)
         records = (decode(self._membership, self._prefix, item) for item in found.items if item.key <= last)

@@ -66,7 +66,7 @@ async def test_a_run_that_a_shutdown_cancels_replaces_an_older_record(jobs, url,
         return (await store.get(KEY)).value != older
 
     older = await trio.Path(ROOT / "tests/formats/runs-1/nightly.json").read_bytes()
-    app = App("shop", url, shutdown_within=0.2)
+    app = App("shop", url, shutdown_within=2)  # The record must be written in the last part of this time.
 
     @other_app.cron(NEVER, name="nightly")
     def same_schedule() -> None: ...

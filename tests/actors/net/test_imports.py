@@ -99,8 +99,8 @@ def test_server_leaves_no_import_for_later():
     with Child("-c", LAZY_IMPORTS, fork=False) as scan:
         status, output, errors = scan.finish()
     assert (status, errors) == (0, "")
-    # Only some Pythons have the first. The others are imported when metrics are set up, and by the test kit.
-    allowed = {"annotationlib", "prometheus_client", "time_machine"}
+    # These are imported when metrics are set up, and by the test kit.
+    allowed = {"prometheus_client", "time_machine"}
     assert {name for name in output.split() if name.partition(".")[0] not in allowed} == set()
 
 

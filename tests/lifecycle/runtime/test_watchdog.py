@@ -98,7 +98,8 @@ def test_explicit_wait_disables_the_watchdog(program):
 
 def test_signal_to_a_forked_child_does_not_end_the_parent(program):
     child = program("""
-        import os, signal
+        import os, signal, warnings
+        warnings.filterwarnings("ignore", "This process .* is multi-threaded")
         async def main(context):
             if not os.fork():
                 signal.raise_signal(signal.SIGTERM)
