@@ -29,7 +29,16 @@ MODULES: Final = (
 )
 """Modules that functions import, and that no export does."""
 
-OPTIONAL_MODULES: Final = ("_colorize", "_suggestions", "ast", "cronsim", "difflib", "tokenize", "unicodedata")
+OPTIONAL_MODULES: Final = (
+    "_colorize",
+    "_suggestions",
+    "ast",
+    "cronsim",
+    "difflib",
+    "importlib.resources.readers",
+    "tokenize",
+    "unicodedata",
+)
 """A module of an extra, and those with which Python formats tracebacks, which another version may lack."""
 
 

@@ -85,6 +85,8 @@ class Site:
         (folder / "shop/jobs.py").write_text("from actors.app import App\n\napp = App('shop')\n")
         with (folder / "shop/settings/base.py").open("a") as file:
             file.write(OFFLINE + documented_settings(url))
+            if url:  # Wagtail's search needs it.
+                file.write("INSTALLED_APPS += ['django.contrib.postgres']\n")
         self.run("manage.py", "migrate")
         self.run("manage.py", "createsuperuser", "--noinput", "--username", "editor", "--email", "editor@example.com")
 

@@ -271,9 +271,10 @@ def _evaluate(annotation: object, function: Callable[..., object], prefix: str) 
     """Return the type that an annotation of `function` names. Raises `InvalidSetting`, whose text `prefix` begins."""
     scopes: list[dict[str, Any]] = [getattr(one, "__globals__", {}) for one in layers(function)[::-1]]
     scope = next(filter(None, scopes), scopes[0])
+    parameters = {each.__name__: each for one in layers(function) for each in getattr(one, "__type_params__", ())}
     holder = type("Holder", (), {"__annotations__": {"value": annotation}})
     try:
-        return typing.get_type_hints(holder, scope, scope, include_extras=True)["value"]
+        return typing.get_type_hints(holder, scope, scope | parameters, include_extras=True)["value"]
     except Exception as error:
         advice = "Define or import the type at module level before the job, and not only under TYPE_CHECKING."
         raise InvalidSetting(f"{prefix}: its annotation cannot be evaluated ({error}). {advice}") from None

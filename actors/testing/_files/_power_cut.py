@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, Literal, cast, final
@@ -17,7 +18,7 @@ from ._disk import Disk
 from ._memory_files import MemoryFiles
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Sequence
 
     from lifecycle import FileLayer
 

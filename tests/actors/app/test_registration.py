@@ -75,6 +75,13 @@ def test_only_the_annotations_of_parameters_must_be_defined(app):
         app.job(scope["bad"])
 
 
+def test_a_type_parameter_is_refused_as_such(app):
+    def first[T](items: list[T]): ...
+
+    with pytest.raises(InvalidSetting, match="type variable T has no value"):
+        app.job(first)
+
+
 def test_a_name_is_used_once_among_jobs_schedules_and_actors(app):
     @app.job
     def work(): ...
