@@ -13,8 +13,9 @@ import random
 import sys
 import threading
 import time
-from contextlib import ExitStack, contextmanager
-from types import BuiltinFunctionType, FunctionType, ModuleType
+from contextlib import ExitStack, contextmanager, suppress
+from functools import reduce
+from types import BuiltinFunctionType, FunctionType, LazyImportType, ModuleType
 from typing import TYPE_CHECKING, Any, Final, NoReturn, final
 
 from actors._errors import extra_missing
@@ -27,7 +28,7 @@ from lifecycle._util._patching import (
     replace_attribute,
     time_machine_travel,
 )
-from lifecycle._util._tracebacks import module_of
+from lifecycle._util._tracebacks import TENURE, module_of
 from lifecycle._util._trio_internals import find_internal, require_internals
 
 from ._escapes import FILE, SOCKET, THREAD, current_stack, install_audit_hook, is_tooling, report_escape, report_file
@@ -56,6 +57,15 @@ def _calling_process() -> Process | None:
 
 def _in_stdlib(module: str) -> bool:
     return module.partition(".")[0] in sys.stdlib_module_names
+
+
+def _is_exempt(module: str) -> bool:
+    return _in_stdlib(module) or module.startswith((KIT, "trio.", "_pytest", "time_machine"))
+
+
+def _is_application(module: str) -> bool:
+    """Return whether a module may be the application's, which can be installed like its libraries."""
+    return not _is_exempt(module) and module.partition(".")[0] not in (*TENURE, "_tenure")
 
 
 def _has_real_concurrency(process: Process) -> bool:
@@ -139,13 +149,14 @@ def simulated_machine() -> Generator[None]:
     """Install the replacements for the block. Raise `RuntimeError` if the installed Trio version is unsupported."""
     require_internals("Simulation", *_TRIO_WRAPPERS, "trio._threads.Run.queue", "trio._threads.RunSync.queue")
     install_audit_hook()
+    _resolve_lazy_imports()
     with ExitStack() as stack:
         has_wall_clock = stack.enter_context(_simulated_datetime())
         replacements = _REPLACEMENTS if has_wall_clock else _REPLACEMENTS | _WALL_CLOCK
         module_level: dict[int, object] = {}
         # This also reaches `from time import sleep`. What the test has mocked is left alone.
         for module_name, module in list(sys.modules.items()):
-            is_exempt = _in_stdlib(module_name) or module_name.startswith((KIT, "trio.", "_pytest", "time_machine"))
+            is_exempt = _is_exempt(module_name)
             if type(module) is ModuleType and (module in (time, os, random) or not is_exempt):
                 namespace: dict[str, object] = vars(module).copy()
                 for name, value in namespace.items():
@@ -163,6 +174,35 @@ def simulated_machine() -> Generator[None]:
             module_name, _, name = path.rpartition(".")
             replace_attribute(stack, find_internal(module_name), name, wrap(find_internal(path)))
         yield
+
+
+def _resolve_lazy_imports() -> None:
+    """Complete the application's lazy imports, because a module that a host imports gets no replacements or copies."""
+    tried: set[tuple[str, str]] = set()
+    while paths := _lazy_paths() - tried:  # An imported module may have lazy imports of its own.
+        tried |= paths
+        for module, attribute in sorted(paths):
+            with suppress(Exception):  # An optional import must fail only where the application uses it.
+                reduce(getattr, attribute.split("."), sys.modules[module])
+
+
+def _lazy_paths() -> set[tuple[str, str]]:
+    """Return the application's unresolved imports, each as the name of a module and a dotted attribute of it."""
+    paths: set[tuple[str, str]] = set()
+    packages: set[int] = set()
+    for module_name, module in list(sys.modules.items()):
+        if type(module) is ModuleType and _is_application(module_name):
+            for name, value in vars(module).copy().items():
+                if type(value) is LazyImportType:
+                    paths.add((module_name, name))
+                elif type(value) is ModuleType:
+                    packages.add(id(value))
+    # `lazy import shop.jobs` binds only `shop`, and no namespace shows that `jobs` is pending.
+    for path in list(sys.lazy_modules):
+        package, _, rest = path.partition(".")
+        if rest and _is_application(package) and id(sys.modules.get(package)) in packages:
+            paths.add((package, rest))
+    return paths
 
 
 @contextmanager
