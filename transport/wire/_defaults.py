@@ -12,7 +12,15 @@ import inspect
 from collections import deque
 from enum import Enum
 from functools import cached_property, partial
-from types import BuiltinMethodType, CodeType, FunctionType, MethodDescriptorType, MethodType, ModuleType
+from types import (
+    BuiltinMethodType,
+    CodeType,
+    FunctionType,
+    LazyImportType,
+    MethodDescriptorType,
+    MethodType,
+    ModuleType,
+)
 from typing import TYPE_CHECKING, Any, Final
 
 import attrs
@@ -175,6 +183,8 @@ def _parts_of(used: Any) -> list[Any]:
     cls = used.__class__
     if _is_known_pure(used) or cls is ModuleType:
         return []
+    if cls is LazyImportType:  # A global of a function that has not run yet.
+        return [used.resolve()]
     if origin := origin_of(used):
         return [origin]
     if cls is partial:

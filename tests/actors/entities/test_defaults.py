@@ -298,3 +298,16 @@ SETTINGS = Settings()
 async def test_a_field_can_be_removed_while_it_has_the_result_of_a_method(autojump_clock, serve, faults, factory):
     assert await count_writes(serve, faults, as_dataclass(list[str], factory)) == 1
     assert await count_writes(serve, faults, make_dataclass("State", [])) <= 1
+
+
+@pytest.mark.parametrize(("name", "writes"), [("today", 1), ("first_day", 0)])
+async def test_a_lazy_import_does_not_hide_that_a_new_field_is_generated(
+    autojump_clock, serve, faults, tmp_path, monkeypatch, name, writes
+):
+    source = "from datetime import date\ntoday = date.today\nfirst_day = lambda: date.min"
+    (tmp_path / f"lazy_{name}.py").write_text(source)
+    monkeypatch.syspath_prepend(tmp_path)
+    exec(f"lazy from lazy_{name} import {name}\nfactory = lambda: {name}()", scope := {})
+    old = make_dataclass("State", [("began", date, field(default_factory=date.today))])
+    new = as_dataclass(date, scope["factory"], bases=(old,))
+    assert [await count_writes(serve, faults, state) for state in (old, new)] == [1, writes]
