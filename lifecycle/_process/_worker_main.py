@@ -8,6 +8,7 @@ ends the worker.
 from __future__ import annotations
 
 import io
+import linecache
 import os
 import pickle
 import signal
@@ -40,7 +41,7 @@ IMPORTING = "__tenure_importing__"
 """An attribute that the main script has while a worker imports it."""
 
 SCRIPT = "__mp_main__"
-"""The name of the main script in a worker. It is that of `multiprocessing`, which libraries know."""
+"""The name under which a worker imports the main script. It is that of `multiprocessing`, which libraries know."""
 
 _BOOT = sys.modules["__main__"]
 
@@ -93,11 +94,15 @@ def _main_script() -> ModuleType:
         raise _NotPortable(UNGUARDED)
     sys.modules["__main__"] = sys.modules[SCRIPT] = module
     setattr(module, IMPORTING, True)
+    # Formatting a traceback warns about a module without a spec, unless it is named "__main__" or its lines are cached.
+    linecache.getlines(code.co_filename)
     try:
         exec(code, vars(module))
     except BaseException:
         sys.modules["__main__"] = _BOOT  # The next call must not get half of the script.
         raise
+    finally:
+        module.__name__ = "__main__"
     delattr(module, IMPORTING)
     return module
 
@@ -211,7 +216,7 @@ def _call(fn: Callable[..., object], args: tuple[object, ...]) -> object:
 
 
 def _traceback_text(exc: BaseException) -> str:
-    # Python warns that the main script has no spec, which under `-W error` would end this worker.
+    # Python warns about code from a module without a spec, which under `-W error` would end this worker.
     with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
         try:
             return "".join(traceback.format_exception(exc))

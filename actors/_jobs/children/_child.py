@@ -6,6 +6,7 @@ import atexit
 import faulthandler
 import gc
 import inspect
+import linecache
 import logging
 import os
 import signal
@@ -158,10 +159,12 @@ def _import_script(path: str, package: str | None) -> None:
         return get_logger(name.replace(MAIN_ALIAS, MAIN))
 
     vars(logging.root.manager)["getLogger"] = get_workers_logger
+    # Formatting a traceback warns about a module without a spec, unless it is named "__main__" or its lines are cached.
+    linecache.getlines(path)
     try:
         exec(compile(Path(path).read_bytes(), path, "exec", dont_inherit=True), vars(module))
     finally:
-        module.__name__ = MAIN  # Under any other name, formatting a traceback warns that the module has no spec.
+        module.__name__ = MAIN
     for each in gc.get_objects():
         if issubclass(type(each), (FunctionType, type)) and getattr(each, "__module__", None) == MAIN_ALIAS:
             each.__module__ = MAIN

@@ -133,3 +133,23 @@ if __name__ == "__main__":
 
 def test_script_loads_what_a_worker_has_pickled(run):
     assert run(LOADS_A_PICKLE) == "True\n"
+
+
+FORMATS_A_TRACEBACK = """
+import linecache, traceback
+
+def failing_line(clears_cache=True):
+    if clears_cache:  # As Python does for a file that a deploy has replaced.
+        linecache.clearcache()
+    try:
+        1 / 0
+    except ZeroDivisionError:
+        return traceback.format_exc().splitlines()[2].strip()
+"""
+
+
+@pytest.mark.parametrize("command", ["script.py", "-m script"])
+@pytest.mark.parametrize("top_level", ["", "failing_line(False)\n"], ids=["call", "import"])
+def test_script_formats_a_traceback_without_a_warning(run, command, top_level):
+    main = GUARD + "    print(*trio.run(call_each, (failing_line,)))"
+    assert run(DEFINITIONS + FORMATS_A_TRACEBACK + top_level + main, *command.split()) == "imported\nimported\n1 / 0\n"

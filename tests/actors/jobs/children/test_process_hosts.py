@@ -120,6 +120,14 @@ def test_a_child_finds_the_app_of_a_script(command):
     assert notes() == [["hooked", str(script.process.pid)]]
 
 
+def test_a_script_formats_a_traceback_without_a_warning_while_a_child_imports_it():
+    optional = "import traceback\ntry:\n    import not_installed\nexcept ImportError:\n    traceback.format_exc()\n"
+    Path("script.py").write_text(optional + FILES["script.py"])
+    with python("script.py") as script:
+        status, _, errors = script.finish()
+    assert (status, errors) == (0, "working\n")
+
+
 def test_a_script_that_a_child_cannot_import_fails_with_advice():
     with python("invalid.py") as script:
         status, _, errors = script.finish()
