@@ -17,9 +17,11 @@ DEFINED_IN: Final = "__tenure_defined_in__"
 
 def evaluate(annotation: object, cls: type[object], *, include_extras: bool = True) -> Any:
     """Resolve the strings and forward references in one annotation of `cls`. Raises whatever evaluating it raises."""
+    method = vars(vars(cls)[DEFINED_IN]).get(cls.__name__) if DEFINED_IN in vars(cls) else None
     cls = vars(cls).get(DEFINED_IN, cls)
     module = getattr(sys.modules.get(cls.__module__), "__dict__", {})
-    parameters = {parameter.__name__: parameter for parameter in getattr(cls, "__type_params__", ())}
+    scopes = cls, getattr(method, "fn", None)  # The method that defines a message may be generic too.
+    parameters = {each.__name__: each for scope in scopes for each in getattr(scope, "__type_params__", ())}
     holder = type("Holder", (), {"__annotations__": {"value": annotation}})
     attributes, outer = dict(vars(cls)), {**module, **parameters}
     if any(_is_method(value) for base in cls.__mro__ for value in vars(base).values()):

@@ -290,8 +290,9 @@ def _unsupported_reason(kind: Kind) -> str:
     name, cls = _text(kind), runtime_class(kind)
     if isinstance(kind, TypeVar):
         return (
-            f"the type variable {kind.__name__} has no value; use a concrete type where the class is declared, as in "
-            "Actor[Batch[int]], or a subclass such as `class IntBatch(Batch[int])`"
+            f"the type variable {kind.__name__} has no value; in a job or a method that is generic itself, replace it "
+            "with a concrete type, a union or Any; for a generic class, use a concrete type where it is declared, as "
+            "in Actor[Batch[int]], or a subclass such as `class IntBatch(Batch[int])`"
         )
     if kind is object:
         return f"{name} is not supported; use a concrete type, or Any for JSON and other plain data"

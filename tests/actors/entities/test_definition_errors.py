@@ -8,7 +8,7 @@ from functools import cached_property, partial
 
 import pytest
 
-from actors import ActorCrashed, InvalidSetting, handles
+from actors import ActorCrashed, Call, InvalidSetting, handles, method
 from actors.entities import Entity, InvalidState
 
 from ._journal import Write
@@ -48,6 +48,30 @@ async def test_declared_exceptions_are_refused_because_a_failed_turn_must_roll_b
 
     with pytest.raises(InvalidSetting, match=r"Declaring\.write cannot use raises="):
         async with serve(Declaring):
+            pass
+
+
+class Echo(Entity[Call["Echo"], Tally]):
+    @method
+    def echo[T](self, value: T) -> T: ...
+
+
+class Sink(Entity[Call["Sink"], Tally]):
+    @method
+    def add[T](self, values: list[T]) -> None: ...
+
+
+class Source(Entity[Call["Source"], Tally]):
+    @method
+    async def take[T](self) -> list[T]: ...
+
+
+@pytest.mark.parametrize(
+    ("cls", "place"), [(Echo, "Echo.echo: field 'value'"), (Sink, "Sink.add: field 'values'"), (Source, "Source.take")]
+)
+async def test_a_type_parameter_of_a_method_is_refused_as_such(serve, cls, place):
+    with pytest.raises(InvalidSetting, match=f"{place}: the type variable T has no value; in a job or a method"):
+        async with serve(cls):
             pass
 
 
