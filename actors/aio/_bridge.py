@@ -15,7 +15,6 @@ from trio.lowlevel import RunVar
 from actors import aio
 from actors._errors import SystemStopped
 from actors._model.core._internals import queue_of
-from actors._model.core._methods._ref_errors import explain_calls_on, explains_calls
 from actors._model.core._raises import declared_for, log_unreceived
 from actors._model.core._ref import Ref
 from lifecycle._util._environment import simulated_environment
@@ -183,8 +182,6 @@ class BridgedRef(Ref[M_contra]):
         super().__init__(queue_of(ref))
         self._ref = ref
         self._bridge = bridge
-        if explains_calls(ref):
-            explain_calls_on(self)
 
     def __eq__(self, other: object) -> bool:
         return other is self or other is self._ref

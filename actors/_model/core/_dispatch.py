@@ -13,8 +13,6 @@ from actors._errors import InvalidSetting
 from actors._model.mailbox._envelopes import uncharge
 from actors._model.mailbox._queue import NO_HANDLERS, NONE_INLINE
 
-from ._methods._ref_errors import explain_calls_on
-
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -40,8 +38,6 @@ def bind(cell: Cell, target: Actor[Any]) -> None:
     if cell.mailbox.charged:
         _wrap_handlers(cell, _releasing_sync, _releasing_async)
     target.context = cell.context
-    if table.explains_calls:
-        explain_calls_on(cell.ref)
     if cell.mailbox.inline is not NO_HANDLERS:
         dispatch_inline(cell)
 

@@ -39,6 +39,7 @@ from ._deadlock import TrackedWait, begin_ask, end_ask, stop_edges
 from ._deferred import take_inline_ask
 from ._inline import PENDING, run_inline
 from ._internals import cell_of
+from ._methods._ref_errors import missing_attribute
 from ._open_scopes import INNERMOST_SCOPE, IS_CANCELLED
 from ._reply import Ask, check_timeout, raise_timeout
 
@@ -94,9 +95,15 @@ class Ref(Generic[M_contra]):
         raise TypeError(f"Cannot pickle the ref of {self.path}. Send it in a message to another process instead.")
 
     def _actor_class(self) -> type[object] | None:
-        """Return the class of the recipient, for errors, or None unless it is a running class actor of this process."""
-        actor = self._mailbox.cell.original_instance
-        return type(actor) if actor is not None and actor.handlers_.explains_calls else None
+        """Return the class whose methods an error may suggest: `object` if there is none, or None if it is unknown."""
+        made: Any = self._mailbox.cell.body.implementation
+        has_methods = isinstance(made, type) and getattr(getattr(made, "handlers_", None), "explains_calls", False)
+        return cast("type[object] | None", made) if made is None or has_methods else object
+
+    if not TYPE_CHECKING:
+
+        def __getattr__(self, name: str) -> NoReturn:
+            raise missing_attribute(self, name)
 
     @property
     def name(self) -> str:

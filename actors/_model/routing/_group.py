@@ -14,7 +14,7 @@ from collections.abc import Callable
 from datetime import timedelta
 from math import inf
 from threading import get_ident
-from typing import TYPE_CHECKING, Any, ClassVar, Generic, Protocol, TypeAlias, TypeVar, final
+from typing import TYPE_CHECKING, Any, ClassVar, Generic, NoReturn, Protocol, TypeAlias, TypeVar, final
 
 import trio
 
@@ -22,7 +22,7 @@ from actors._errors import ActorCrashed, AskCycle, InvalidRoute, NoMembers
 from actors._model.core._current import current_cell
 from actors._model.core._deadlock import TrackedWait
 from actors._model.core._links import links_of
-from actors._model.core._methods._ref_errors import explain_calls_on, explains_calls
+from actors._model.core._methods._ref_errors import missing_attribute
 from actors._model.core._ref import checked_cell_of
 from actors._model.core._reply import check_timeout, raise_timeout
 from actors._model.mailbox._envelopes import marked
@@ -194,8 +194,6 @@ class Router[M]:
     def __init__(self, group: Group[M], route: Route[Any, Ref[M]]) -> None:
         self.group = group
         self._route = route
-        if group.members and explains_calls(group.members[0]):
-            explain_calls_on(self)
 
     def __repr__(self) -> str:
         return f"<Router {type(self._route).__name__} over {self.group!r}>"
@@ -203,6 +201,11 @@ class Router[M]:
     def _actor_class(self) -> type[object] | None:  # pyright: ignore[reportUnusedFunction]
         """See `Ref._actor_class`."""
         return self.group.members[0]._actor_class() if self.group.members else None
+
+    if not TYPE_CHECKING:
+
+        def __getattr__(self, name: str) -> NoReturn:
+            raise missing_attribute(self, name)
 
     def recipients_(self) -> tuple[Ref[Any], ...]:
         """Return the actors that a holder of this object can reach, for the order of a shutdown."""

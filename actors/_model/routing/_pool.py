@@ -21,7 +21,6 @@ from actors._errors import CATCH_STOPPED, ActorStopped, InvalidRoute, NoMembers
 from actors._mailbox._settings import Mailbox
 from actors._model.core._cell import UNAVAILABLE_LOAD, Cell
 from actors._model.core._links import links_of
-from actors._model.core._methods._ref_errors import explain_calls_on, explains_calls
 from actors._model.core._ref import Ref
 from actors._model.mailbox._queue import MessageQueue
 from lifecycle._util._callables import is_async, name_of
@@ -79,8 +78,6 @@ class Pool[M](Ref[M]):
         self._supervisor = supervision.ref._mailbox.cell
         if self._supervisor.as_supervisor is not None:
             self._supervisor.as_supervisor.pool_ = self
-        if explains_calls(self.router):
-            explain_calls_on(self)
 
     @cached_property
     def _mailbox(self) -> MessageQueue:  # type: ignore[override]  # pyright: ignore[reportIncompatibleVariableOverride]

@@ -1,9 +1,5 @@
 """Explain `counter.add(5)`, which users of Pykka and Ray will write on a ref.
 
-Design: Only the ref of an actor with methods gets a `__getattr__`, by becoming an instance of a subclass. Python
-does not specialize all attribute access on a class that defines it, so `Ref.__getattr__` would slow every `tell` and
-`ask` of every actor.
-
 Rejected: An attribute on `Ref` for each name of a method, which raises when it is read. That costs nothing, but
 `Mock(spec=Ref)` and runtime-checkable protocols would take it for a real method.
 """
@@ -11,8 +7,7 @@ Rejected: An attribute on `Ref` for each name of a method, which raises when it 
 from __future__ import annotations
 
 import inspect
-from functools import cache
-from typing import Any, Final, NoReturn, cast
+from typing import Any, Final, cast
 
 from ._message_class import Call
 
@@ -22,43 +17,16 @@ HANDLES_MARK: Final = "__tenure_handles__"
 _MAX_SPELLINGS: Final = 3
 
 
-def explain_calls_on(ref: Any) -> None:
-    """Make a missing attribute of `ref`, whose class defines `_actor_class`, raise `missing_attribute`."""
-    if not explains_calls(ref):
-        ref.__class__ = _explaining_subclass(ref.__class__)
-
-
-def explain_calls_on_remote(ref: object) -> None:
-    """Like `explain_calls_on`, for an actor whose class is unknown. A program without methods is left alone."""
-    if _message_classes():
-        explain_calls_on(ref)
-
-
-def explains_calls(ref: object) -> bool:
-    """Return whether `explain_calls_on` has been applied to `ref`."""
-    return vars(type(ref)).get("__getattr__") is _raise_missing_attribute
-
-
 def _message_classes() -> list[type[object]]:
     base: type[object] = cast("Any", Call)
     return base.__subclasses__()
 
 
-@cache
-def _explaining_subclass(cls: type[object]) -> Any:
-    body = {"__slots__": (), "__module__": cls.__module__, "__getattr__": _raise_missing_attribute}
-    return type(cls.__name__, (cls,), body)
-
-
-def _raise_missing_attribute(ref: Any, name: str) -> NoReturn:
-    raise missing_attribute(ref, name)
-
-
 def missing_attribute(ref: Any, name: str) -> AttributeError:
-    """Return the error for `ref.<name>`, with the right spelling if the recipient has a method of that name."""
+    """Return the error for `ref.<name>`, with the right spelling if `ref._actor_class()` has a method of that name."""
     problem = f"{type(ref).__name__!r} object has no attribute {name!r}"
     is_public = not (name.startswith("_") or name.endswith("_"))  # Libraries probe objects for the other names.
-    advice = _advice(ref._actor_class(), name) if is_public else None
+    advice = _advice(cls, name) if is_public and (cls := ref._actor_class()) is not object else None
     return AttributeError(problem if advice is None else f"{problem}. {advice}", name=name, obj=ref)
 
 
