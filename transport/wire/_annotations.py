@@ -19,6 +19,7 @@ import attrs
 
 from lifecycle._util._annotations import evaluate, expand, is_alias, runtime_class, substitute
 
+from ._builtins import MAPS
 from ._custom import (
     INHERITING,
     REGISTERED,
@@ -42,6 +43,7 @@ _BARE: Final[dict[Any, Any]] = {
     set: set[Any],
     frozenset: frozenset[Any],
     dict: dict[str, Any],
+    frozendict: frozendict[str, Any],
 }
 _QUALIFIERS: Final = ("Final", "Required", "NotRequired", "ReadOnly")
 """By name, because `typing_extensions` has its own."""
@@ -153,8 +155,10 @@ def members(kind: Kind) -> list[Kind]:
 
 def _with_item_types(kind: Kind) -> Kind:
     origin, arguments = origin_of(kind) or kind, arguments_of(kind)
-    if origin is dict and len(arguments) == 2 and arguments[0] is Any:
-        return types.GenericAlias(dict, (str, arguments[1]))
+    if origin is frozendict and origin in REGISTERED:  # Stored data may depend on the application's own format.
+        return kind
+    if origin in MAPS and len(arguments) == 2 and arguments[0] is Any:
+        return types.GenericAlias(origin, (str, arguments[1]))
     # `typing.Tuple` has no `__args__`, as opposed to `tuple[()]`.
     return _BARE[origin] if isinstance(origin, type) and origin in _BARE and not hasattr(kind, "__args__") else kind
 

@@ -245,7 +245,7 @@ def _parts_of_class(cls: Any) -> list[Any]:
 
 def _items(value: Any) -> list[Any]:
     """Return the contents of a built-in collection."""
-    if issubclass(value.__class__, dict):
+    if issubclass(value.__class__, dict | frozendict):
         return [*value, *value.values()]
     return [*value] if issubclass(value.__class__, _COLLECTIONS) else []
 

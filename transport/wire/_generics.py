@@ -21,7 +21,7 @@ from ._annotations import (
     members,
     origin_of,
 )
-from ._builtins import SEQUENCES, pack
+from ._builtins import MAPS, SEQUENCES, pack
 from ._codec import TypeCodec
 from ._custom import nearest
 from ._invalid import TOO_DEEP
@@ -124,7 +124,7 @@ def _collect(kind: Kind, values: list[Any], found: dict[Any, list[Any]]) -> None
             found[one] += values
             continue
         cls, arguments = origin_of(one) or one, arguments_of(one)
-        accepted = SEQUENCES if cls in SEQUENCES else cls if isinstance(cls, type) else ()
+        accepted = SEQUENCES if cls in SEQUENCES else MAPS if cls in MAPS else cls if isinstance(cls, type) else ()
         matching: list[Any] = [value for value in values if isinstance(value, accepted)]
         values = [value for value in values if not isinstance(value, accepted)]
         if not matching or not getattr(one, "__parameters__", ()):
@@ -132,7 +132,7 @@ def _collect(kind: Kind, values: list[Any], found: dict[Any, list[Any]]) -> None
         if class_of(one):
             for name, field in _fields_of(one).items():
                 _collect(field, [getattr(value, name) for value in matching], found)
-        elif cls is dict:
+        elif cls in MAPS:
             found[arguments[0], "key"] = []  # Keys have no tags.
             _collect(arguments[0], [key for value in matching for key in value], found)
             _collect(arguments[1], [item for value in matching for item in value.values()], found)
@@ -148,7 +148,7 @@ def _union_of(values: list[Any], *, is_key: bool = False) -> Kind:
     for value in values:
         cls = value.__class__
         custom = None if has_own_format(cls) else nearest(cls)
-        groups[custom.cls if custom else list if cls in SEQUENCES else cls].append(value)
+        groups[custom.cls if custom else list if cls in SEQUENCES else dict if cls in MAPS else cls].append(value)
     kinds: list[Kind] = []
     for cls, group in groups.items():
         if cls is list and {type(one) for one in group} == {tuple} and len(set(map(len, group))) == 1:

@@ -77,8 +77,9 @@ class FixedTuple(_Node, eq=False):
 
 @final
 class Map(_Node, eq=False):
-    """A `dict`."""
+    """A `dict` or a `frozendict`."""
 
+    cls: type[Any]
     keys: Node
     values: Node
 

@@ -30,7 +30,7 @@ from ._annotations import (
     origin_of,
     required,
 )
-from ._builtins import SEQUENCES
+from ._builtins import MAPS, SEQUENCES
 from ._classes import class_support
 from ._custom import NOT_STORABLE, CustomType, ReferenceType, SecretType
 from ._nodes import (
@@ -113,7 +113,7 @@ class _Parser:
             return self._with_fields(kind)
         if (hooks := custom_of(kind)) is not None:
             return self._custom(kind, hooks)
-        if origin is dict or origin in SEQUENCES:
+        if origin in MAPS or origin in SEQUENCES:
             return self._container(kind)
         if origin is Literal or (isinstance(kind, type) and issubclass(kind, Enum) and not issubclass(kind, Flag)):
             _check_by_msgspec(kind)
@@ -123,10 +123,10 @@ class _Parser:
     def _container(self, kind: Kind) -> Node:
         _check_arguments(kind)
         origin, arguments = origin_of(kind), arguments_of(kind)
-        if origin is dict:
+        if origin in MAPS:
             _check_key(arguments[0])
             keys, values = map(self.parse, arguments)
-            return Map(kind, min(keys.support, values.support), keys, values)
+            return Map(kind, min(keys.support, values.support), origin, keys, values)
         if origin is tuple and Ellipsis not in arguments:
             items = [self.parse(one) for one in arguments]
             return FixedTuple(kind, min((one.support for one in items), default=Support.BOTH), items)
@@ -246,7 +246,7 @@ def _check_hashable(kind: Kind) -> None:
         origin = origin_of(one) or one
         if getattr(origin, "__hash__", None) is None:
             raise UnsupportedType(f"{_text(one)} is unhashable and cannot be a set item")
-        if origin is tuple:
+        if origin in (tuple, frozendict):
             for item in arguments_of(one):
                 _check_hashable(item)
 
@@ -268,7 +268,7 @@ def _check_arguments(kind: Kind) -> None:
     """Raise `UnsupportedType` unless a container type has the right number of item types."""
     origin, arguments = origin_of(kind), arguments_of(kind)
     if origin is not tuple:
-        valid = len(arguments) == (2 if origin is dict else 1)
+        valid = len(arguments) == (2 if origin in MAPS else 1)
     else:
         valid = Ellipsis not in arguments or (len(arguments) == 2 and arguments[0] is not Ellipsis)
     if not valid or getattr(kind, "__unpacked__", False):
@@ -299,7 +299,7 @@ def _unsupported_reason(kind: Kind) -> str:
     if isinstance(kind, type) and issubclass(kind, Flag):
         return f"{name} is a flag enum; use int, or register it with transport.wire.register_type()"
     if getattr(origin_of(kind), "__module__", "") == "collections.abc":
-        return f"{name} is abstract; use list, tuple, set, frozenset or dict"
+        return f"{name} is abstract; use list, tuple, set, frozenset, dict or frozendict"
     if cls is not None and cls.__module__.startswith("pydantic"):
         remedy = f"declare a built-in type such as str, or call transport.wire.register_type({cls.__name__}, ...)"
         return f"{name} is supported only in a field of a Pydantic model; {remedy}"

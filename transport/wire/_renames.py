@@ -64,7 +64,7 @@ def _check(data: Any, value: Any, extras: list[str]) -> None:
         if _CONTAINERS.isdisjoint(map(type, fields.values())):
             return None
         parts = [(name, item, getattr(value, name, None)) for name, item in fields.items() if name in names.sent]
-    elif data.__class__ is dict and issubclass(cls, dict) and len(data) == len(value):
+    elif data.__class__ is dict and issubclass(cls, dict | frozendict) and len(data) == len(value):
         if _CONTAINERS.isdisjoint(map(type, data.values())):
             return None
         # A key may have been converted, and Pydantic loads a `TypedDict` in the order of its class.

@@ -419,3 +419,10 @@ def test_value_without_a_schema_is_refused_only_if_it_would_lose_a_field():
     assert load({"n": 1, "note": "x"}, record(n=int, namespace={"removed_fields": ("note",)})).n == 1
     with pytest.raises(ValueError, match=r"unknown fields \['x.note'\]"):
         load({"n": 1, "note": ""}, Old)
+
+
+@pytest.mark.parametrize(("old", "new"), [(dict, frozendict), (frozendict, dict), (frozendict, frozendict)])
+async def test_a_frozendict_is_stored_like_a_dict(autojump_clock, serve, old, new):
+    before, after = record(price=int), record(price=Decimal, tags=(frozendict[str, int], frozendict(a=1)))
+    await write(serve, old[int, before], old({1: before(5)}))
+    assert repr(await read(serve, new[int, after])) == repr(new({1: after(Decimal(5))}))

@@ -82,6 +82,7 @@ EXACT = {
     "key": lambda: KeyError("tea"),
     "uuid key": lambda: KeyError(UUID(int=7)),
     "tuple key": lambda: KeyError(("tea", 2)),
+    "frozendict key": lambda: KeyError(frozendict(item="tea")),
     "file": lambda: FileNotFoundError(2, "No such file", "menu.txt"),
     "json": lambda: raised_by(lambda: json.loads("{")),
     "unicode": lambda: raised_by(b"\xff".decode),
