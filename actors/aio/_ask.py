@@ -8,12 +8,12 @@ from math import inf
 from threading import get_ident
 from typing import TYPE_CHECKING, Final, overload
 
+import sniffio
 from trio.lowlevel import in_trio_task
 
 from actors._model.core._current import current_cell
 from actors._model.core._deferred import take_inline_ask
 from actors._model.core._inline import PENDING, run_inline
-from actors._model.core._internals import queue_of
 from actors._model.core._ref import Ref
 from actors._model.core._reply import check_timeout
 from actors._model.mailbox._envelopes import INLINE
@@ -86,12 +86,12 @@ async def ask[M, R](
         if isinstance(ref, Ref):
             raise TypeError(f"request_id requires an EntityRef; actor {ref.path} does not deduplicate requests")
         return await call(ref.ask(msg, request_id=request_id, timeout=timeout))
-    if in_trio_task():
+    if sniffio.thread_local.name == "trio" and in_trio_task():  # Outside Trio, the second check alone is slow.
         return await ref.ask(msg, timeout=timeout)
     is_plain = getattr(type(ref), "ask", None) is _PLAIN_ASK  # unlike a pool, an entity or a mock
-    if not (is_plain and isinstance(ref, Ref) and queue_of(ref).slice.thread == get_ident() and current_cell() is None):
+    box = ref._mailbox if is_plain and isinstance(ref, Ref) else None  # pyright: ignore[reportPrivateUsage]
+    if box is None or box.slice.thread != get_ident() or current_cell() is not None:
         return await call(ref.ask(msg, timeout=timeout))
-    box = ref._mailbox  # pyright: ignore[reportPrivateUsage]
     cell, slice_ = box.cell, box.slice
     seconds = inf if timeout is None else check_timeout(timeout)
     expires_at = inf if timeout is None else cell.system.clock_() + seconds

@@ -8,6 +8,7 @@ cgroup namespace, so they can be joined.
 from __future__ import annotations
 
 import re
+from functools import lru_cache
 from typing import TYPE_CHECKING
 
 import attrs
@@ -183,14 +184,15 @@ def cgroup_directories(machine: LocalMachine, controller: str) -> CgroupDirector
     return CgroupDirectories(tuple(v2), tuple(v1))
 
 
-def _mounts(mountinfo: str) -> list[_Mount]:
+@lru_cache(maxsize=1)  # Each runtime asks twice, and a test suite opens one for each test.
+def _mounts(mountinfo: str) -> tuple[_Mount, ...]:
     by_point: dict[str, _Mount] = {}
     for line in mountinfo.splitlines():
         mount = _mount(line)
         if mount is not None:
             by_point.pop(mount.point, None)
             by_point[mount.point] = mount  # a later mount hides an earlier one at the same point
-    return list(by_point.values())
+    return tuple(by_point.values())
 
 
 def _mount(line: str) -> _Mount | None:

@@ -2,7 +2,8 @@
 
 A round polls for I/O and checks the timers, which costs more than a small handler. So a message puts its receiver's
 task in the system's own queue, and one Trio task takes the steps of that queue for a time slice. An ask goes further,
-and takes the step of an idle receiver at once. If the handler does not suspend, its caller does not either.
+and takes the step of an idle receiver at once. If the handler does not suspend, its caller does not either. A spawn
+does the same for the start of its actor, and the end of an asyncio call for the actor that awaits it.
 
 Only the order of runnable tasks differs from Trio's, which does not specify one. `_task_steps` defines a step.
 
@@ -127,6 +128,30 @@ class Dispatcher:
         if steps.instruments and caller is not None:  # The handler has added one.
             self._announce_return(caller)
         return left < 0 or slice_.clock() > end
+
+    @enable_ki_protection
+    def take_first_step(self, name: str) -> None:
+        """Run a task that the caller has just started up to its first wait, if that is possible now."""
+        slice_, caller = self._slice, trio.lowlevel.current_task()
+        if self._may_step(caller) and (task := self._steps.claim_new_task(name)) is not None:
+            left, end = slice_.left, slice_.end
+            self._steps.step(task, caller, None)
+            slice_.left, slice_.end = left, end
+            if self._steps.instruments:  # The task has added one.
+                self._announce_return(caller)
+
+    @enable_ki_protection
+    def resume_from_host(self, task: Task) -> None:
+        """Resume a waiting task from a callback of asyncio, and take its step now if possible."""
+        if self._may_step(task) and self._steps.claim_for_nested_step(task):
+            self._slice.renew()
+            self._steps.step(task, None)
+        else:
+            self.wake(task)
+
+    def _may_step(self, woken: Task) -> bool:
+        """Return whether the dispatcher is on, and a step would overtake no receiver. `deliver_ask` inlines this."""
+        return not (self._thread == _CLOSED or self._queue or (self._slice.backlogs and self._has_backlog(woken)))
 
     # -- the dispatcher's task
 

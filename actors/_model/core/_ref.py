@@ -268,6 +268,8 @@ class Ref(Generic[M_contra]):
         try:
             if tracer is not None:
                 return cast("R", await self._ask_traced(tracer, ask))
+            if not box.fast_path_limit and box.waiter is not None and box.waiter is not DORMANT:
+                box.open()  # The first request to an idle actor can then take its step too.
             if box.waiter is None or len(box.data) >= box.fast_path_limit or type(msg) not in box.data_types:
                 self._enqueue(ask)
             elif box.slice.dispatcher.deliver_ask(box, ask, task) and ask.done:

@@ -160,14 +160,17 @@ def enter_tree(cell: Cell, needs: Iterable[AnyRef] = ()) -> None:
         cell.system.shutdown_.intake.gate(cell)
 
 
-async def await_ready(cell: Cell) -> None:
-    """Wait until the actor is ready, or raise `StartFailed`. If cancelled, kill the actor and wait for it."""
+async def await_ready(cell: Cell, *, may_step: bool = False) -> None:
+    """Wait until the actor is ready, or raise `StartFailed`. If cancelled, kill the actor and wait for it.
+
+    With `may_step`, this is no checkpoint: it takes the first step of the actor's new task, which may make it ready.
+    """
     try:
         if CURRENT.get() is None:  # only an actor can be part of a deadlock
-            await _wait_ready(cell)
+            await _wait_ready(cell, may_step)
         else:
             with TrackedWait(lambda: [] if cell.is_ready else [(cell,)]):
-                await _wait_ready(cell)
+                await _wait_ready(cell, may_step)
     except BaseException:
         if cell.exit is None:
             links_of(cell).exit_callbacks.append(_log_failed_start)
@@ -190,12 +193,17 @@ async def await_ready(cell: Cell) -> None:
         raise StartFailed(cell.path, cause) from cause
 
 
-async def _wait_ready(cell: Cell) -> None:
-    """Wait until the first start succeeds or the actor terminates. This is a checkpoint."""
-    if cell.is_ready:
+async def _wait_ready(cell: Cell, may_step: bool) -> None:
+    """Wait until the first start succeeds or the actor terminates."""
+    slice_ = cell.system.slice
+    if may_step:
+        slice_.dispatcher.take_first_step(cell.name)
+    elif cell.is_ready:
         await trio.lowlevel.checkpoint()
     while cell.instance == "never_started" and cell.exit is None:
         await cell.wait_change()
+        if may_step and cell.is_ready:
+            slice_.renew()
 
 
 def _log_failed_start(cell: Cell) -> None:

@@ -36,7 +36,8 @@ _DETACH: Final = find_internal(f"{_RUN}.PermanentlyDetachCoroutineObject")
 _NAMES: Final = (
     *("GLOBAL_RUN_CONTEXT.runner", "GLOBAL_RUN_CONTEXT.runner.instruments.data"),
     *("WaitTaskRescheduled", "CancelShieldedCheckpoint", "PermanentlyDetachCoroutineObject"),
-    *("Runner.ki_pending", "Runner.main_task", "Runner.task_exited", "CancelStatus.effectively_cancelled"),
+    *("Runner.ki_pending", "Runner.main_task", "Runner.runq", "Runner.task_exited"),
+    "CancelStatus.effectively_cancelled",
     *("Task._abort_func", "Task._cancel_points", "Task._cancel_status", "Task._next_send_fn", "Task._schedule_points"),
     *("Task._attempt_delivery_of_any_pending_cancel", "Task._attempt_delivery_of_pending_ki"),
 )
@@ -76,16 +77,27 @@ class TaskSteps:
         # The caller's wait delivers a pending Ctrl-C. An exception that it is handling would become the task's context.
         if self.instruments or self._runner.ki_pending or sys.exception() is not None:
             return False
-        try:
-            sys._getframe(MAX_CALLER_DEPTH)
-        except ValueError:  # The stack has fewer frames. Nothing else tells that without a loop.
-            task._abort_func = task.custom_sleep_data = None
-            return True
-        return False
+        if sys._getframemodulename(MAX_CALLER_DEPTH) is not None:  # Unlike `_getframe`, it raises no exception.
+            return False
+        task._abort_func = task.custom_sleep_data = None
+        return True
+
+    def claim_new_task(self, name: str) -> Task | None:
+        """Like `claim_for_nested_step` for the task that was started last, if it has that name and has never run."""
+        runnable = self._runner.runq
+        task = runnable[-1] if runnable else None
+        if task is None or task.name != name or task._schedule_points or not self.claim_for_nested_step(task):
+            return None
+        task._next_send_fn = None
+        claimed: Task = runnable.pop()
+        return claimed
 
     @enable_ki_protection
-    def step(self, task: Any, caller: Task | None) -> None:
-        """Take the step of a claimed task. `caller` is the task that is running, or None in a callback of asyncio."""
+    def step(self, task: Any, caller: Task | None, sent: object = RESUME) -> None:
+        """Take the step of a claimed task. `caller` is the task that is running, or None in a callback of asyncio.
+
+        `sent` must be None for a task that has never run.
+        """
         runner, state = self._runner, _THREAD_STATE
         state.task = task
         if self.instruments:
@@ -93,7 +105,7 @@ class TaskSteps:
         trap: Any = None
         ending: outcome.Outcome[object] | None = None
         try:
-            trap = task.context.run(task.coro.send, RESUME)
+            trap = task.context.run(task.coro.send, sent)
         except StopIteration as returned:
             ending = outcome.Value(returned.value)
         except BaseException as raised:  # noqa: ASYNC103 (the task's nursery raises it)

@@ -294,6 +294,13 @@ class MessageQueue:
 
     def offer_quietly(self, item: MessageEnvelope) -> bool:
         """Try to enqueue, and return whether that succeeded. A closed mailbox produces no error or dead letter."""
+        has_room = len(self.data) < self.fast_path_limit and type(item[0]) in self.data_types
+        if has_room and self.slice.thread == get_ident():  # the fast path of `Ref.tell`, for each subscriber of a topic
+            if self.waiter is None:
+                self.slice.backlogs[self] = None
+            self.data.append(item)
+            self.wake()
+            return True
         dropped = self.dropped
         try:
             if (self.closed and not self.accepts_late(item)) or not self.offer(item):

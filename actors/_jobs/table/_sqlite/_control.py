@@ -39,8 +39,9 @@ if TYPE_CHECKING:
 
 _QUEUES: Final = "FROM tenure_job_queues WHERE app = :app AND (name = :name OR :name IS NULL)"
 _NOT_DUE: Final = f"FROM tenure_jobs WHERE state = {SCHEDULED} AND queue = ? AND +at > ? AND {DELAY_CAUSE} = ?"
+# The state is no parameter, because SQLite would prepare the statement again for each value, to choose a partial index.
 _KEPT_JOBS: Final = """
-    FROM tenure_jobs WHERE queue = ? AND state = ? AND result_expires_at IS NOT NULL AND +result_expires_at > ?"""
+    FROM tenure_jobs WHERE queue = ? AND state = {} AND result_expires_at IS NOT NULL AND +result_expires_at > ?"""
 _NEWEST_FIRST: Final = "ORDER BY at DESC, id DESC LIMIT ?"
 # CROSS JOIN keeps the order of `:rowids`. ORDER BY would read all arguments before the first row, also beyond a page.
 _DETAILS: Final = f"""
@@ -161,7 +162,7 @@ def _candidates(
             if one == FAILED:
                 yield from page(FAILED_JOBS, queue)
             elif one > FAILED:
-                yield from page(_KEPT_JOBS, queue, one.value, tx.now)
+                yield from page(_KEPT_JOBS.format(one.value), queue, tx.now)
             else:
                 jobs = f"FROM tenure_jobs WHERE {IS_ACTIVE} AND state = {one.value} AND queue = ? AND rank = ?"
                 for rank, _ in ranks(tx, queue, one.value):
@@ -250,14 +251,14 @@ def _counted(tx: JobTransaction, queue: int, overview: QueueOverview) -> QueueOv
 
     declined, due = execute(f"SELECT count(*), min(scheduled_at) {_NOT_DUE}", (queue, tx.now, DECLINED)).fetchone()
     due = min(inf if due is None else due, *(first_due(tx, queue, state) for state in (READY, SUSPECT, BLOCKED)))
-    mean = f"SELECT avg(at - started_at) FROM (SELECT at, started_at {_KEPT_JOBS} {_NEWEST_FIRST})"
+    mean = f"SELECT avg(at - started_at) FROM (SELECT at, started_at {_KEPT_JOBS.format(SUCCEEDED)} {_NEWEST_FIRST})"
     return replace(
         overview,
         overdue=declined,
         wait=None if due == inf else tx.now - due,
         retrying=count(_NOT_DUE, queue, tx.now, RETRYING),
         recent_failures=count(f"{FAILED_JOBS} AND at > ?", queue, tx.now - RECENT),
-        cancelled=count(_KEPT_JOBS, queue, CANCELLED, tx.now),
-        succeeded=count(_KEPT_JOBS, queue, SUCCEEDED, tx.now),
-        mean_duration=execute(mean, (queue, SUCCEEDED, tx.now, DURATION_SAMPLE)).fetchone()[0],
+        cancelled=count(_KEPT_JOBS.format(CANCELLED), queue, tx.now),
+        succeeded=count(_KEPT_JOBS.format(SUCCEEDED), queue, tx.now),
+        mean_duration=execute(mean, (queue, tx.now, DURATION_SAMPLE)).fetchone()[0],
     )

@@ -6,6 +6,7 @@ the same time.
 
 from __future__ import annotations
 
+import asyncio
 import signal
 import types
 from contextlib import suppress
@@ -17,7 +18,7 @@ from random import Random
 import trio
 from trio.lowlevel import current_task
 
-from actors import Actor, ActorCrashed, Call, Child, Inbox, Request, method, one_for_one
+from actors import Actor, ActorCrashed, Call, Child, Inbox, Request, StartFailed, aio, method, one_for_one
 
 VARIABLE = ContextVar("variable", default=None)
 
@@ -33,8 +34,9 @@ LOCAL = (
     "cancel",
     "nursery",
     "instrument",
+    "asyncio",
 )
-SHARED = ("ask", "ask", "ask", "ask", "ask", "lock", "deep")
+SHARED = ("ask", "ask", "ask", "ask", "ask", "lock", "deep", "spawn")
 TIMED = ("sleep", "sleep", "timeout", "shield")
 TIMED_AND_SHARED = ("tell", "timed ask", "contended lock")
 NESTING = {"catch", "handling", "cancel", "nursery", "timeout", "shield", *SHARED, *TIMED_AND_SHARED}
@@ -120,6 +122,12 @@ async def runner(inbox: Inbox[Run], world) -> None:
             inbox.fail(message, error)
 
 
+async def starter(inbox, world, steps) -> None:
+    await world.run(steps)
+    async for _ in inbox:
+        pass
+
+
 @types.coroutine
 def foreign_wait():
     yield "a future of another library"
@@ -147,8 +155,10 @@ class World:
     refs: list = field(default_factory=list)
     locks: list = field(default_factory=lambda: [trio.Lock() for _ in range(2)])
     is_interrupted: bool = False
+    system: object = None
 
     async def start(self, system):
+        self.system = system
         supervision = await system.supervise(one_for_one(on={Exception: "resume"}))
         for number in range(ACTORS):
             self.refs.append(await supervision.start(Child(runner if number % 2 else Runner, self, name=str(number))))
@@ -233,6 +243,16 @@ class World:
                         await self.run(step.body)
                 await self.settle(step)
                 return scope.cancelled_caught
+            case "spawn":
+                try:
+                    child = await self.system.spawn(starter, self, step.body, name=f"child-{step.number}")
+                except StartFailed as error:
+                    await self.settle(step)
+                    return describe(error.cause)
+                with trio.CancelScope(shield=True):
+                    await child.stop()
+            case "asyncio" if not self.is_timed:
+                return await aio.call_asyncio(asyncio.sleep(0, step.number))
             case "deep":
                 return await self.descend(step.choice * 50, step.body)
             case "instrument" if step.choice == 0:

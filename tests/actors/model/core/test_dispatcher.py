@@ -12,10 +12,11 @@ import threading
 import time
 import traceback
 import weakref
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from unittest.mock import AsyncMock
 
 import pytest
+import sniffio
 import trio
 from trio.testing import MockClock
 
@@ -27,6 +28,8 @@ from actors import (
     Call,
     Group,
     Mailbox,
+    StartFailed,
+    SystemStopped,
     Topic,
     aio,
     method,
@@ -37,7 +40,9 @@ from tests._scale import scaled
 
 from ._random_programs import Checker, Declared, World, describe, protected_interrupt, random_program
 
-RANDOM_ERRORS = pytest.mark.actor_system(unread_failures=(KeyError, Declared, AskCycle, RuntimeError, ActorStopped))
+RANDOM_ERRORS = pytest.mark.actor_system(
+    unread_failures=(KeyError, Declared, AskCycle, RuntimeError, ActorStopped, SystemStopped)
+)
 
 SEEDS = range(scaled(40, 400))
 
@@ -132,6 +137,36 @@ async def started(system):
 async def test_an_ask_takes_the_step_of_an_idle_actor(options, is_nested):
     async with open_system(**options) as system:
         assert ("ask" in await (await started(system)).ask(Doer.do(callers))) is is_nested
+
+
+@pytest.mark.parametrize(
+    ("options", "is_nested"), [({}, True), ({"inline": False}, False), ({"slices": "count"}, False)], ids=repr
+)
+async def test_a_spawn_takes_the_first_step_of_its_actor(options, is_nested):
+    async def note_callers(inbox):
+        found.extend(await callers())
+        inbox.ready()
+
+    found = []
+    async with open_system(**options) as system:
+        await trio.testing.wait_all_tasks_blocked()
+        await system.spawn(note_callers)
+    assert ("spawn" in found) is is_nested
+
+
+@pytest.mark.parametrize("fails", [False, True])
+async def test_a_loop_of_spawns_lets_timers_fire(fails):
+    async def body(inbox):
+        if fails:
+            raise KeyError
+        inbox.ready()
+
+    async with open_system() as system:
+        with trio.move_on_after(0.01) as scope:
+            for _ in range(100_000):
+                with suppress(StartFailed):
+                    await system.spawn(body)
+    assert scope.cancelled_caught
 
 
 async def test_a_handler_has_the_whole_stack_however_deep_its_caller_is():
@@ -396,6 +431,48 @@ def test_a_handler_does_not_run_in_the_asyncio_task_of_its_caller():
         return [await aio.ask(doer, Doer.do(look)) for _ in range(3)][-1]
 
     assert on_asyncio(test) == (None, True)
+
+
+def test_a_handler_continues_outside_any_asyncio_task_after_an_asyncio_call():
+    async def look():
+        await aio.call_asyncio(asyncio.sleep(0))
+        return asyncio.current_task(), sniffio.current_async_library()
+
+    async def test(doer):
+        return await aio.ask(doer, Doer.do(look))
+
+    assert on_asyncio(test) == (None, "trio")
+
+
+@pytest.mark.parametrize("limit", ["ask", "scope"])
+def test_a_timeout_applies_although_an_asyncio_call_has_blocked_the_loop(limit):
+    async def block():
+        time.sleep(0.1)  # noqa: ASYNC251
+
+    async def handle():
+        with trio.move_on_after(0.05 if limit == "scope" else 60):
+            await aio.call_asyncio(block())
+            await trio.lowlevel.checkpoint_if_cancelled()
+            continued.append(None)
+
+    async def test(doer):
+        with pytest.raises(trio.TooSlowError) if limit == "ask" else nullcontext():
+            await aio.ask(doer, Doer.do(handle), timeout=0.05 if limit == "ask" else None)
+
+    continued = []
+    on_asyncio(test)
+    assert continued == []
+
+
+def test_an_eager_task_factory_does_not_run_an_asyncio_call_inside_a_trio_task():
+    async def look():
+        return trio.lowlevel.in_trio_task()
+
+    async def test(doer):
+        asyncio.get_running_loop().set_task_factory(asyncio.eager_task_factory)
+        return await aio.ask(doer, Doer.do(lambda: aio.call_asyncio(look())))
+
+    assert on_asyncio(test) is False
 
 
 def test_a_loop_of_asks_sends_nothing_after_its_task_is_cancelled():
