@@ -15,7 +15,8 @@ Invariants:
   later runs only within the slice, so timers and I/O get their turn however many messages follow.
 - A step inside an ask is charged to the caller's slice.
 - While a message that was sent to a busy actor waits for a round, so does every wake-up. Otherwise a loop of asks and
-  tells would outrun a receiver whose handler suspends, and overflow its mailbox.
+  tells would outrun a receiver whose handler suspends, and overflow its mailbox. A mailbox for one message has
+  no room for a sender that gets ahead at all, so any message in it counts.
 
 It is off with `inline=False`, where slices are counted, and if Trio lacks a private name. A wake-up is then a call of
 `reschedule`. The test kit counts slices, because stored replays depend on the order of tasks.
@@ -89,7 +90,8 @@ class Dispatcher:
                 continue
             reader = box.cell.task
             is_due = reader is woken or box.postponed is not None or is_claimed_or_running(reader)
-            if not is_due or box.slice is not self._slice:  # Another system's dispatcher needs a round too.
+            # Another system's dispatcher needs a round too.
+            if not is_due or box.slice is not self._slice or box.spec.limit == 1:
                 backlogs[box] = None
                 return True
         return False

@@ -115,8 +115,8 @@ class TimeSlice:
         """Whether a loop is running `def` handlers, whose tells add idle actors to `told` instead of waking them."""
         self.told: deque[MessageQueue] = deque()
         self.backlogs: dict[MessageQueue, None] = _BACKLOGS.get({})
-        """The open mailboxes of all systems in the run that have got a message while their actor was busy or dormant;
-        see `Dispatcher`. `set.pop` would be slow after a burst, because it scans the table."""
+        """The open mailboxes of all systems in the run that have got a message while their actor was busy or dormant,
+        or that hold only one; see `Dispatcher`. `set.pop` would be slow after a burst, because it scans the table."""
         _BACKLOGS.set(self.backlogs)
         self.dispatcher: Dispatcher = Dispatcher(self)
         self.wakeups: DelayedWakeups | None = DelayedWakeups(self.clock) if by == "time" else None

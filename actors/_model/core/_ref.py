@@ -151,7 +151,7 @@ class Ref(Generic[M_contra]):
                 else:
                     box.slice.dispatcher.wake(waiter)
                 box.waiter = None
-            else:
+            if waiter is None or box.fast_path_limit == 1:
                 box.slice.backlogs[box] = None
             data.append((msg, current_cell(), None))
         elif not box.offer((msg, current_cell(), None)):
@@ -184,7 +184,7 @@ class Ref(Generic[M_contra]):
             if (waiter := box.waiter) is not None:
                 box.slice.dispatcher.wake(waiter)
                 box.waiter = None
-            elif box.spec.policy != "wait":  # With backpressure, it cannot overflow.
+            if box.spec.policy != "wait" and (waiter is None or box.fast_path_limit == 1):  # "wait" cannot overflow.
                 box.slice.backlogs[box] = None
             data.append((msg, current_cell(), None))
         else:

@@ -254,7 +254,7 @@ class MessageQueue:
             raise WrongThread(self.cell.path)
         if (self.closed or self.is_filtered) and not self._accepts_during_stop(item):
             return True
-        if (self.waiter is None or self.waiter is DORMANT) and not self.closed:
+        if (self.waiter is None or self.waiter is DORMANT or self.spec.limit == 1) and not self.closed:
             self.slice.backlogs[self] = None
         message, _, _ = item
         if self.is_control[type(message)]:
@@ -296,7 +296,7 @@ class MessageQueue:
         """Try to enqueue, and return whether that succeeded. A closed mailbox produces no error or dead letter."""
         has_room = len(self.data) < self.fast_path_limit and type(item[0]) in self.data_types
         if has_room and self.slice.thread == get_ident():  # the fast path of `Ref.tell`, for each subscriber of a topic
-            if self.waiter is None:
+            if self.waiter is None or self.fast_path_limit == 1:
                 self.slice.backlogs[self] = None
             self.data.append(item)
             self.wake()

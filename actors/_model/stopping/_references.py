@@ -60,8 +60,9 @@ def _search(values: list[Any], *, is_in_record: bool = False) -> References:
             found.add(cell_of(value).stop_target)
         elif hasattr(kind, "recipients_"):
             found.add(value)
-        elif kind in (list, tuple, set, frozenset, dict):
-            items = [*islice(value, MAX_SEARCHED), *islice(value.values() if kind is dict else (), MAX_SEARCHED)]
+        elif kind in (list, tuple, set, frozenset, dict, frozendict):
+            mapped = value.values() if kind in (dict, frozendict) else ()
+            items = [*islice(value, MAX_SEARCHED), *islice(mapped, MAX_SEARCHED)]
             values += [each for each in items if issubclass(type(each), Ref)]
         elif kind is MethodType:  # such as `store.tell`
             values.append(value.__self__)

@@ -124,6 +124,11 @@ def test_a_model_keeps_a_frozendict_in_a_union_with_a_dict():
     assert repr(transfer(message)) == repr(message)
 
 
+def test_a_model_in_a_frozendict_keeps_its_unset_fields():
+    message = model_with(frozendict[str, Item])(field=frozendict(a=Item(), b=Item(count=0)))
+    assert [item.model_fields_set for item in transfer(message).field.values()] == [set(), {"count"}]
+
+
 def test_a_renamed_field_in_a_frozendict_is_refused():
     old, new = (attrs.make_class("Row", {name: attrs.field(type=int, default=0)}) for name in ("old", "new"))
     sent, received = (message_with(frozendict[str, cls]) for cls in (old, new))

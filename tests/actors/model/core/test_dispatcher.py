@@ -293,8 +293,11 @@ async def test_a_loop_of_asks_does_not_outrun_a_receiver_whose_handler_suspends(
     assert len(seen) == 500
 
 
-@pytest.mark.parametrize("where", ["same system", "behind a relay", "another system"])
-async def test_a_loop_of_tells_and_asks_does_not_overflow_a_small_mailbox(where):
+@pytest.mark.parametrize(
+    ("where", "limit"),
+    [("same system", 8), ("behind a relay", 8), ("another system", 8), ("same system", 1), ("another system", 1)],
+)
+async def test_a_loop_of_tells_and_asks_does_not_overflow_a_small_mailbox(where, limit):
     async def note():
         await trio.lowlevel.checkpoint()
         seen.append(None)
@@ -308,7 +311,8 @@ async def test_a_loop_of_tells_and_asks_does_not_overflow_a_small_mailbox(where)
     seen = []
     async with open_system() as system, open_system() as other:
         service, relay = await started(system), await started(system)
-        sink = await (other if where == "another system" else system).spawn(Doer, mailbox=Mailbox(8))
+        sink = await (other if where == "another system" else system).spawn(Doer, mailbox=Mailbox(limit))
+        await sink.ask(Doer.do(nothing))
         for _ in range(500):
             if where == "behind a relay":
                 relay.tell(Doer.do(pass_on))

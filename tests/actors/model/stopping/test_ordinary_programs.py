@@ -251,3 +251,21 @@ async def test_hook_that_sends_against_the_order_is_told_what_to_do(autojump_clo
     assert (await shut_down(build, []))[:2] == (False, False)
     assert "start the recipient first and pass its ref to the sender, or list it in the sender's needs=" in caplog.text
     assert await shut_down(build, ["outside"]) == (True, True, ())
+
+
+@pytest.mark.parametrize("mapping", [dict, frozendict])
+async def test_later_store_outlasts_a_hook_that_has_its_ref_in_a_mapping(autojump_clock, mapping):
+    class Holder(Actor[object]):
+        @handles(object)
+        def keep(self, stores):
+            self.stores = stores
+
+        async def stopping(self, reason):
+            await trio.sleep(1)
+            await self.stores["main"].ask(Save("last"))
+
+    disk = []
+    async with open_system() as system:
+        holder = await system.spawn(Holder)
+        holder.tell(mapping(main=await system.spawn(Store, disk)))
+    assert disk == ["last"]
