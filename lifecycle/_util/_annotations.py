@@ -17,8 +17,9 @@ DEFINED_IN: Final = "__tenure_defined_in__"
 
 def evaluate(annotation: object, cls: type[object], *, include_extras: bool = True) -> Any:
     """Resolve the strings and forward references in one annotation of `cls`. Raises whatever evaluating it raises."""
-    method = vars(vars(cls)[DEFINED_IN]).get(cls.__name__) if DEFINED_IN in vars(cls) else None
-    cls = vars(cls).get(DEFINED_IN, cls)
+    owner: type[object] = vars(cls).get(DEFINED_IN, cls)
+    method: object = None if owner is cls else vars(owner).get(cls.__name__)
+    cls = owner
     module = getattr(sys.modules.get(cls.__module__), "__dict__", {})
     scopes = cls, getattr(method, "fn", None)  # The method that defines a message may be generic too.
     parameters = {each.__name__: each for scope in scopes for each in getattr(scope, "__type_params__", ())}

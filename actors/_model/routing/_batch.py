@@ -13,7 +13,6 @@ from __future__ import annotations
 import inspect
 import reprlib
 from contextlib import contextmanager, suppress
-from types import CoroutineType
 from typing import TYPE_CHECKING, Any, Final, final
 
 import trio
@@ -153,12 +152,12 @@ class Batch[T]:
         if not self._group.members:  # The function may catch this error, and would then do so for every item.
             raise self._group.no_members_()
         call: object = self._function(item)
-        if type(call) is not CoroutineType and not inspect.isawaitable(call):
+        if not inspect.isawaitable(call):
             raise TypeError(
                 f"for_each() requires an async function, but {name_of(self._function)}() returned"
                 f" {type(call).__qualname__}. Use map() to ask with its result."
             )
-        if type(result := await call) is CoroutineType:
+        if inspect.iscoroutine(result := await call):
             result.close()
             raise TypeError(f"{name_of(self._function)}() returned a coroutine that would never run. Add an await.")
         self._finished += 1

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from trio.lowlevel import cancel_shielded_checkpoint, current_task
+from trio.lowlevel import cancel_shielded_checkpoint, current_task, disable_ki_protection, enable_ki_protection
 
 from actors._model.core._current import CURRENT
 from actors._model.core._ended import break_cycles
@@ -26,8 +26,13 @@ def start_task(cell: Cell) -> None:
     cell.group.start_registered(cell, run, cell)
 
 
+@enable_ki_protection
 async def run(cell: Cell) -> None:
-    """Run the actor until it has terminated."""
+    """Run the actor until it has terminated.
+
+    Ctrl-C can interrupt only the two calls that run the application's code. Anywhere else, it would keep the exit from
+    being published, and the system would wait for the actor forever.
+    """
     cell.task = task = current_task()
     if cell.runner == "dormant":
         # A copy would not do, because a handler may reset a variable with a token from an earlier one.
@@ -52,6 +57,7 @@ async def run(cell: Cell) -> None:
         break_cycles(cell)
 
 
+@disable_ki_protection
 async def _run_incarnations(cell: Cell) -> Exit:
     """Run incarnations until one is not followed by a restart, and return its exit."""
     fresh = True

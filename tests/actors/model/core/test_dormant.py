@@ -364,6 +364,8 @@ async def press_ctrl_c_in_a_start(kind, body, position):
     return bool(events)
 
 
+# Ctrl-C can come between the call of any async function and its `await`.
+@pytest.mark.filterwarnings("ignore:coroutine 'read_all' was never awaited")
 @pytest.mark.parametrize("body", [Doer, read_all])
 @pytest.mark.parametrize("kind", ["spawn", "child", "key"])
 def test_ctrl_c_anywhere_in_a_start_ends_the_system(kind, body):
@@ -374,6 +376,7 @@ def test_ctrl_c_anywhere_in_a_start_ends_the_system(kind, body):
             position += 1
     finally:
         gc.enable()
+        gc.collect()
     assert position > 20
 
 
