@@ -276,10 +276,9 @@ def _check_context(cell: Cell, target: Actor[Any]) -> None:
 def _check_no_handler_is_replaced(target: Actor[Any]) -> None:
     """Refuse a mock or another function on the instance, because a message would run the real handler anyway."""
     # Reading `__dict__` creates it, for the life of the instance. Until then, the referents include the attributes.
-    for value in get_referents(target):
-        if issubclass(type(value), dict) or (callable(value) and value is not type(target)):
-            break
-    else:
+    referents = get_referents(target)
+    is_only_its_class_callable = sum(map(callable, referents)) == 1
+    if is_only_its_class_callable and dict not in map(type, referents):
         return
     attributes: dict[str, object] = getattr(target, "__dict__", {})
     for name in target.handlers_.names:

@@ -224,7 +224,7 @@ async def serve(cell: Cell, is_new_task: bool = False) -> None:
                 handler = cell.sync_handlers.get(type(message))
                 if handler is not None:  # synchronous: no other task runs until it returns
                     if ask is None:
-                        if type(value := handler(cell.target, message)) is COROUTINE:
+                        if (value := handler(cell.target, message)) is not None and type(value) is COROUTINE:
                             refuse_coroutine(value, handler, PLAIN_HANDLER)
                     elif not ask.abandoned:
                         value = handler(cell.target, message)

@@ -150,8 +150,10 @@ class Ref(Generic[M_contra]):
                     box.slice.told.append(box)
                 else:
                     box.slice.dispatcher.wake(waiter)
+                    if box.fast_path_limit == 1:
+                        box.slice.backlogs[box] = None
                 box.waiter = None
-            if waiter is None or box.fast_path_limit == 1:
+            else:
                 box.slice.backlogs[box] = None
             data.append((msg, current_cell(), None))
         elif not box.offer((msg, current_cell(), None)):

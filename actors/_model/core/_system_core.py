@@ -67,6 +67,17 @@ MAX_UNSEEN_FAILURES = 100
 class SystemCore:
     """The state that the actors of one system share, and its shutdown. `System` documents the public members."""
 
+    # Python looks up an attribute more slowly if an instance without slots has this many.
+    __slots__ = (
+        "__weakref__", "_accepted", "_asked", "_failures", "_inner_reports", "_is_ended_by_block", "_mode",
+        "_owns_runtime", "_reason", "_report", "_token", "_tracebacks", "abandoned_calls_", "advises_wait_idle_",
+        "block_", "body_scope_", "can_read_deadlines_", "census", "changes", "clock_", "components_", "control_types",
+        "crashes", "dead_letters", "dormant_", "group", "handled_by_ended_", "has_failed_manager_", "inline",
+        "interrupted_errors", "interrupts", "is_worker_paused_", "late_replies", "nesting_", "node_id", "opened_at",
+        "public", "random", "resources_", "root", "service", "shutdown_", "slice", "starts_", "timers", "tracer",
+        "unseen_failures", "warning_for_service_", "warnings_", "within_",
+    )  # fmt: skip
+
     def __init__(
         self,
         service: ServiceContext,
