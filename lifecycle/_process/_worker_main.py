@@ -41,7 +41,7 @@ IMPORTING = "__tenure_importing__"
 """An attribute that the main script has while a worker imports it."""
 
 SCRIPT = "__mp_main__"
-"""The name under which a worker imports the main script. It is that of `multiprocessing`, which libraries know."""
+"""The name of the main script in a worker. It is that of `multiprocessing`, which libraries know."""
 
 _BOOT = sys.modules["__main__"]
 
@@ -101,8 +101,6 @@ def _main_script() -> ModuleType:
     except BaseException:
         sys.modules["__main__"] = _BOOT  # The next call must not get half of the script.
         raise
-    finally:
-        module.__name__ = "__main__"
     delattr(module, IMPORTING)
     return module
 

@@ -135,7 +135,7 @@ class Dispatcher:
     def take_first_step(self, name: str) -> None:
         """Run a task that the caller has just started up to its first wait, if that is possible now."""
         slice_, caller = self._slice, trio.lowlevel.current_task()
-        if self._may_step(caller) and (task := self._steps.claim_new_task(name)) is not None:
+        if self.may_step(caller) and (task := self._steps.claim_new_task(name)) is not None:
             left, end = slice_.left, slice_.end
             self._steps.step(task, caller, None)
             slice_.left, slice_.end = left, end
@@ -144,16 +144,17 @@ class Dispatcher:
 
     @enable_ki_protection
     def resume_from_host(self, task: Task) -> None:
-        """Resume a waiting task from a callback of asyncio, and take its step now if possible."""
-        if self._may_step(task) and self._steps.claim_for_nested_step(task):
+        """Resume a waiting task from a callback of asyncio. `may_step` must be true. Take its step now if possible."""
+        if self._steps.claim_for_nested_step(task):
             self._slice.renew()
             self._steps.step(task, None)
         else:
             self.wake(task)
 
-    def _may_step(self, woken: Task) -> bool:
-        """Return whether the dispatcher is on, and a step would overtake no receiver. `deliver_ask` inlines this."""
-        return not (self._thread == _CLOSED or self._queue or (self._slice.backlogs and self._has_backlog(woken)))
+    def may_step(self, woken: Task) -> bool:
+        """Return whether the dispatcher is on in this thread, and a step of `woken` would overtake no receiver."""
+        is_on = self._thread == get_ident()
+        return is_on and not (self._queue or (self._slice.backlogs and self._has_backlog(woken)))
 
     # -- the dispatcher's task
 

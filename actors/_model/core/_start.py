@@ -163,7 +163,7 @@ def enter_tree(cell: Cell, needs: Iterable[AnyRef] = ()) -> None:
 async def await_ready(cell: Cell, *, may_step: bool = False) -> None:
     """Wait until the actor is ready, or raise `StartFailed`. If cancelled, kill the actor and wait for it.
 
-    With `may_step`, this is no checkpoint: it takes the first step of the actor's new task, which may make it ready.
+    With `may_step`, it takes the first step of the actor's new task, and does not yield if that makes it ready.
     """
     try:
         if CURRENT.get() is None:  # only an actor can be part of a deadlock

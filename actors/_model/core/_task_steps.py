@@ -37,7 +37,7 @@ _NAMES: Final = (
     *("GLOBAL_RUN_CONTEXT.runner", "GLOBAL_RUN_CONTEXT.runner.instruments.data"),
     *("WaitTaskRescheduled", "CancelShieldedCheckpoint", "PermanentlyDetachCoroutineObject"),
     *("Runner.ki_pending", "Runner.main_task", "Runner.runq", "Runner.task_exited"),
-    "CancelStatus.effectively_cancelled",
+    *("Runner.force_guest_tick_asap", "Runner.waiting_for_idle", "CancelStatus.effectively_cancelled"),
     *("Task._abort_func", "Task._cancel_points", "Task._cancel_status", "Task._next_send_fn", "Task._schedule_points"),
     *("Task._attempt_delivery_of_any_pending_cancel", "Task._attempt_delivery_of_pending_ki"),
 )
@@ -129,6 +129,8 @@ class TaskSteps:
             self.tell_instruments("after_task_step", task)
         if caller is None:
             del state.task
+            if runner.waiting_for_idle:  # Only a round ends `wait_all_tasks_blocked`, and none may be due.
+                runner.force_guest_tick_asap()
         else:
             state.task = caller
 

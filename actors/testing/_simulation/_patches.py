@@ -13,7 +13,7 @@ import random
 import sys
 import threading
 import time
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager
 from functools import reduce
 from types import BuiltinFunctionType, FunctionType, LazyImportType, ModuleType
 from typing import TYPE_CHECKING, Any, Final, NoReturn, final
@@ -182,8 +182,12 @@ def _resolve_lazy_imports() -> None:
     while paths := _lazy_paths() - tried:  # An imported module may have lazy imports of its own.
         tried |= paths
         for module, attribute in sorted(paths):
-            with suppress(Exception):  # An optional import must fail only where the application uses it.
+            try:
                 reduce(getattr, attribute.split("."), sys.modules[module])
+            except KeyboardInterrupt:
+                raise
+            except BaseException:  # noqa: ASYNC103 (an import must fail, exit or skip only where it is used)
+                pass
 
 
 def _lazy_paths() -> set[tuple[str, str]]:

@@ -335,7 +335,6 @@ BAG["key"] = 1
         (dict[Any, Any], {("a",): 1}, "convert it"),
         (UNANNOTATED, nested(65, lambda inner: (inner,)), "nested over 64 levels"),
         (Envelope, Envelope((1, 2)), "tuple is not plain data"),
-        (Envelope, Envelope(frozendict()), "frozendict is not plain data"),
         (Envelope, Envelope(Size.LARGE), r"Size is not plain data.*\.value"),
         (dict, {"counts": {1: 2}}, r"at counts\[1\]: the key is int.*dict\[int, Any\]"),
         (dict, {"id": 2**64}, "at id: the integer exceeds 64 bits; use a str"),

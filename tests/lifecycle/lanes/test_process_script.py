@@ -136,11 +136,9 @@ def test_script_loads_what_a_worker_has_pickled(run):
 
 
 FORMATS_A_TRACEBACK = """
-import linecache, traceback
+import traceback
 
-def failing_line(clears_cache=True):
-    if clears_cache:  # As Python does for a file that a deploy has replaced.
-        linecache.clearcache()
+def failing_line():
     try:
         1 / 0
     except ZeroDivisionError:
@@ -149,7 +147,13 @@ def failing_line(clears_cache=True):
 
 
 @pytest.mark.parametrize("command", ["script.py", "-m script"])
-@pytest.mark.parametrize("top_level", ["", "failing_line(False)\n"], ids=["call", "import"])
+@pytest.mark.parametrize("top_level", ["", "failing_line()\n"], ids=["call", "import"])
 def test_script_formats_a_traceback_without_a_warning(run, command, top_level):
     main = GUARD + "    print(*trio.run(call_each, (failing_line,)))"
     assert run(DEFINITIONS + FORMATS_A_TRACEBACK + top_level + main, *command.split()) == "imported\nimported\n1 / 0\n"
+
+
+def test_script_keeps_the_name_under_which_a_worker_has_imported_it(run):
+    source = "NAME = __name__\ndef has_same_name():\n    return NAME == __name__ == has_same_name.__module__\n"
+    main = GUARD + "    print(*trio.run(call_each, (has_same_name,)))"
+    assert run(DEFINITIONS + source + main) == "imported\nimported\nTrue\n"

@@ -82,10 +82,9 @@ def test_a_field_can_change_between_dict_and_frozendict():
 
 
 @pytest.mark.parametrize("make", [message_with, model_with])
-@pytest.mark.parametrize(("kind", "value"), [(Any, frozendict(a=1)), (dict, {"a": [frozendict()]})])
-def test_a_frozendict_is_not_plain_data(make, kind, value):
-    with pytest.raises((MessageRefused, MessageUnfit), match=r"field.*frozendict"):
-        transfer(make(kind)(field=value))
+@pytest.mark.parametrize(("kind", "value"), [(Any, frozendict(a={})), (dict, {"a": frozendict()})])
+def test_a_frozendict_in_plain_data_arrives_as_a_dict_like_any_other_mapping(make, kind, value):
+    assert repr(transfer(make(kind)(field=value)).field) == "{'a': {}}"
 
 
 @pytest.mark.parametrize(
@@ -117,6 +116,11 @@ def test_a_type_that_cannot_be_restored_is_refused(kind):
 @pytest.mark.parametrize("kind", [dict[str, Any], Mapping[str, int]], ids=str)
 def test_a_frozendict_can_be_the_default_of_a_mapping_in_a_model(kind):
     assert transfer(pydantic.create_model("Message", field=(kind, frozendict(a=1)))()).field == {"a": 1}
+
+
+def test_a_default_of_a_model_can_have_a_nested_frozendict():
+    field = Mapping[str, Mapping[str, int]], frozendict(a=frozendict(b=1))
+    assert transfer(pydantic.create_model("Message", field=field)()).field == {"a": {"b": 1}}
 
 
 def test_a_model_keeps_a_frozendict_in_a_union_with_a_dict():

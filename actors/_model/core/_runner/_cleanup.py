@@ -85,6 +85,7 @@ async def kill_old_children(cell: Cell, exit_: Exit) -> Exit:
     return exit_with_failures(cell, exit_)
 
 
+@trio.lowlevel.disable_ki_protection
 async def call_hook(cell: Cell, instance: Actor[Any], name: str, argument: object) -> Exception | None:
     """Call a lifecycle hook in a shielded scope, and return its exception, if any."""
     if name not in instance.hooks_:

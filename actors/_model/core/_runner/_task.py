@@ -30,8 +30,8 @@ def start_task(cell: Cell) -> None:
 async def run(cell: Cell) -> None:
     """Run the actor until it has terminated.
 
-    Ctrl-C can interrupt only the two calls that run the application's code. Anywhere else, it would keep the exit from
-    being published, and the system would wait for the actor forever.
+    Ctrl-C can interrupt its incarnations and its hooks, which run the application's code. In the rest of its start and
+    termination, it would leave children running or the exit unpublished, and the system would wait forever.
     """
     cell.task = task = current_task()
     if cell.runner == "dormant":

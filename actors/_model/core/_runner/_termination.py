@@ -39,7 +39,6 @@ if TYPE_CHECKING:
     from lifecycle import Outcome, StopMode, TaskGroup
 
 
-@trio.lowlevel.disable_ki_protection
 async def finish(cell: Cell, exit_: Exit) -> Exit:
     """Clean up the actor, and return its final exit. Runs even if the task is being cancelled."""
     exit_ = stop_taking_messages(cell, exit_)

@@ -468,6 +468,57 @@ def test_a_timeout_applies_although_an_asyncio_call_has_blocked_the_loop(limit):
     assert continued == []
 
 
+def test_a_loop_of_asyncio_calls_does_not_outrun_a_receiver_whose_handler_suspends():
+    async def note():
+        for _ in range(2):
+            await trio.lowlevel.checkpoint()
+
+    async def nothing():
+        pass
+
+    async def main():
+        async def forward():
+            for _ in range(1000):
+                await aio.call_asyncio(nothing())
+                sink.tell(Doer.do(note))
+            return sink.depth
+
+        async with aio.open_system() as system:
+            sink = await aio.call(started(system))
+            return await aio.ask(await aio.call(started(system)), Doer.do(forward))
+
+    assert asyncio.run(main()) < 50
+
+
+def test_an_asyncio_call_in_a_thread_of_an_actor_belongs_to_the_run_of_that_thread():
+    async def call_twice():
+        return [await aio.call_asyncio(asyncio.sleep(0, number)) for number in range(2)]
+
+    async def in_thread():
+        async with aio.open_system():
+            return await aio.call(call_twice())
+
+    async def test(doer):
+        return await aio.ask(doer, Doer.do(lambda: trio.to_thread.run_sync(lambda: asyncio.run(in_thread()))))
+
+    assert on_asyncio(test) == [0, 1]
+
+
+@pytest.mark.parametrize("calls_asyncio", [False, True])
+def test_a_handler_that_asyncio_has_resumed_can_wait_until_all_tasks_are_blocked(calls_asyncio):
+    async def wait():
+        if calls_asyncio:
+            await aio.call_asyncio(asyncio.sleep(0.01))
+        await trio.testing.wait_all_tasks_blocked()
+        return "idle"
+
+    async def test(doer):
+        await asyncio.sleep(0.01)
+        return await aio.ask(doer, Doer.do(wait), timeout=10)
+
+    assert on_asyncio(test) == "idle"
+
+
 def test_an_eager_task_factory_does_not_run_an_asyncio_call_inside_a_trio_task():
     async def look():
         return trio.lowlevel.in_trio_task()

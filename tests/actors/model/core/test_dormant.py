@@ -380,6 +380,49 @@ def test_ctrl_c_anywhere_in_a_start_ends_the_system(kind, body):
     assert position > 20
 
 
+async def press_ctrl_c_in_a_termination(position):
+    """Send SIGINT at the call with this number after an actor with a child has returned. Return whether it came."""
+    calls, events = itertools.count(), []
+
+    def profile(frame, event, _):
+        # Python also reports a call when it resumes an `await`, but handles no signal there.
+        if event == "call" and frame.f_lineno == frame.f_code.co_firstlineno and next(calls) == position:
+            sys.setprofile(None)
+            events.append("sent")
+            signal.raise_signal(signal.SIGINT)
+
+    async def parent(inbox):
+        await inbox.context.spawn(read_all)
+        async for _ in inbox:
+            pass
+        sys.setprofile(profile)
+
+    try:
+        async with open_system() as system:
+            try:
+                await (await system.spawn(parent)).stop()
+            finally:
+                sys.setprofile(None)
+            await trio.sleep(1)
+    except* KeyboardInterrupt:
+        events.append("raised")
+    assert events in ([], ["sent", "raised"])
+    return bool(events)
+
+
+@pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
+def test_ctrl_c_anywhere_in_a_termination_ends_the_system():
+    position = 0
+    gc.disable()
+    try:
+        while trio.run(press_ctrl_c_in_a_termination, position, clock=MockClock(autojump_threshold=0)):
+            position += 1
+    finally:
+        gc.enable()
+        gc.collect()
+    assert position > 50
+
+
 STEPS = {
     "add": add,
     "crash": crash,

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import importlib
 import sys
+from pathlib import Path
 from types import ModuleType
 
 import pytest
@@ -76,6 +77,19 @@ def test_a_lazy_import_that_fails_raises_where_it_is_used(load):
             main.use()
 
     run_simulation(test, seeds=1, check_replay=False)
+
+
+def test_an_unused_lazy_import_that_exits_does_not_end_the_run(load):
+    main = load("lazy from .cli import STATUS")
+    Path(main.__file__).with_name("cli.py").write_text("raise SystemExit(2)")
+    importlib.invalidate_caches()
+    ran = []
+
+    async def test(simulation):
+        ran.append(True)
+
+    run_simulation(test, seeds=1, check_replay=False)
+    assert ran == [True]
 
 
 def test_the_lazy_imports_of_tenure_stay_unresolved(load, monkeypatch):
