@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import uuid
 from dataclasses import dataclass
 from functools import partial
 from importlib.metadata import version
@@ -22,7 +21,7 @@ class Start:
 
 
 async def measure(workload: Workload, url: str, watch: Stopwatch, n: int) -> int:
-    app, each = App(f"steps-{uuid.uuid4().hex[:8]}", url), max(1, n // workload.keys)
+    app, each = App("steps", url), max(1, n // workload.keys)
     finished = trio.Semaphore(0)
 
     @app.job
