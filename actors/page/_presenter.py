@@ -91,12 +91,16 @@ class Presenter:
 
     def find(self, path: str, tree: FlatTree) -> Cell | None:
         """Return the actor that the client knows as `path`, or None. `tree` is a result of `self.tree`."""
-        cell = core_of(self._system).root.find(path)  # The tree may not have the newest actors yet.
-        if cell is not None and not (self.redacted and _entity_of(cell) is not None):
+        if (cell := self.find_live(path)) is not None:  # The tree may not have the newest actors yet.
             return cell
         position = tree.find(path)
         cell = None if position is None else tree.cells[position]
         return cell if cell is not None and (cell.exit is None or awaits_replacement(cell)) else None
+
+    def find_live(self, path: str) -> Cell | None:
+        """Return the actor whose real path this is, unless the client must not learn that path."""
+        cell = core_of(self._system).root.find(path)
+        return None if cell is None or (self.redacted and _entity_of(cell) is not None) else cell
 
 
 def _entity_of(cell: Cell) -> Cell | None:

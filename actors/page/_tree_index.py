@@ -24,8 +24,11 @@ if TYPE_CHECKING:
 TIME_SLICE: Final = 0.001
 """Maximum seconds of work between checkpoints."""
 
+MAX_SMALL_TREE: Final = 1000
+"""A tree of up to this many actors is always current. Its rebuild is slow only if the process was interrupted."""
+
 COOLDOWN_FACTOR: Final = 50
-"""After a slow rebuild, wait this multiple of its duration before the next one."""
+"""After the rebuild of a larger tree, wait this multiple of its duration before the next one."""
 
 MAX_COOLDOWN: Final = 5.0
 """The limit of that wait, in seconds. Under load, most of a rebuild's duration is the time of other tasks."""
@@ -105,16 +108,20 @@ class TreeIndex:
         """Whether no actor has started or stopped since the last rebuild began."""
         return self._changes == core_of(self._system).changes
 
-    async def refresh(self) -> FlatTree:
-        """Return the tree, rebuilding it if it changed. Always a checkpoint; yields once per time slice."""
+    async def refresh(self, needed: Cell | None = None) -> FlatTree:
+        """Return the tree, rebuilding it if it changed. Always a checkpoint; yields once per time slice.
+
+        A large tree can be out of date during its cooldown, but not if it then lacks the actor `needed`.
+        """
         async with self._lock:
             began, changes = time.perf_counter(), core_of(self._system).changes
-            if self._changes != changes and began >= self._next_rebuild_at:
+            may_rebuild = began >= self._next_rebuild_at or (needed is not None and needed not in self.tree.cells)
+            if self._changes != changes and may_rebuild:
                 self.tree = await read_tree(self._system)
                 self._changes = changes
                 took = time.perf_counter() - began
                 cooldown = min(took * COOLDOWN_FACTOR, MAX_COOLDOWN)
-                self._next_rebuild_at = began + took + cooldown if took > TIME_SLICE else 0.0
+                self._next_rebuild_at = began + took + cooldown if len(self.tree) > MAX_SMALL_TREE else 0.0
         return self.tree
 
 

@@ -32,7 +32,6 @@ CART = "/entities/host/active/Cart:[redacted]#1"
 @pytest.fixture(autouse=True)
 def no_cooldowns(monkeypatch):
     """Keep the samples current. The pauses between them depend on real CPU time."""
-    monkeypatch.setattr("actors.page._tree_index.COOLDOWN_FACTOR", 0)
     monkeypatch.setattr("actors.page._sampler.COOLDOWN_FACTOR", 0)
 
 

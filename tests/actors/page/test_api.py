@@ -9,7 +9,7 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 
 from actors import Child, StartFailed, one_for_all, one_for_one, rest_for_one
-from actors.page import LivePage, PageSettings, PageSources
+from actors.page import LivePage, PageSettings, PageSources, _tree_index
 from actors.testing import eventually
 from lifecycle import ServiceLifecycle, open_runtime
 from tests.actors._systems import Crash
@@ -274,3 +274,43 @@ async def test_metrics_and_probes_are_on_the_same_port(tmp_path: Path) -> None:
                 assert service.state in ("draining", "stopped")
     async with served(pages={"/metrics": lambda: (200, "text/plain", b"up 1\n")}) as page:
         assert (await page.get("/metrics")).body == b"up 1\n"
+
+
+@pytest.fixture
+def slow_listing(monkeypatch):
+    """Make each listing of the actors slow, as on a loaded machine, and any cooldown after it endless."""
+    read_tree = _tree_index.read_tree
+
+    async def read_slowly(system):
+        await trio.sleep(0.01)
+        return await read_tree(system)
+
+    monkeypatch.setattr(_tree_index, "read_tree", read_slowly)
+    monkeypatch.setattr(_tree_index, "COOLDOWN_FACTOR", 1e9)
+    monkeypatch.setattr(_tree_index, "MAX_COOLDOWN", 1e9)
+
+
+@pytest.mark.usefixtures("slow_listing")
+async def test_small_tree_is_current_after_a_slow_listing() -> None:
+    async with served() as page:
+        await page.json("/tree.json")
+        await page.system.spawn(Doer, name="new")
+        found = await page.json("/tree.json")
+        assert found["actors"][-1]["path"] == "/new"
+        assert "listed_age" not in found
+
+
+@pytest.mark.usefixtures("slow_listing")
+@pytest.mark.parametrize("token", [TOKEN, ""])
+async def test_under_finds_an_actor_that_is_newer_than_the_list_of_a_large_tree(token: str) -> None:
+    async with served() as page:
+        for _ in range(1000):
+            await page.system.spawn(Doer)
+        total = (await page.json("/tree.json?limit=1", token))["total"]
+        for body, *args in (Doer,), (Recorder, []):  # The second takes the path of a listed actor.
+            ref = await page.system.spawn(body, *args, name="new")
+            assert "listed_age" in await page.json("/tree.json?limit=1", token)
+            found = await page.json("/tree.json?under=/new", token)
+            assert ([row["body"] for row in found["actors"]], found["total"]) == ([body.__name__], total + 1)
+            await ref.stop()
+        assert (await page.get("/tree.json?under=/never", token)).status == 400

@@ -64,7 +64,6 @@ async def test_rates_cover_interval_between_samples(actor_system: System) -> Non
     assert sampler.last.rate == 0  # never negative
 
 
-@pytest.mark.usefixtures("rebuild_cooldown")
 async def test_total_rate_includes_actors_that_start_and_stop_between_samples(
     actor_system: System, monkeypatch
 ) -> None:
@@ -78,6 +77,7 @@ async def test_total_rate_includes_actors_that_start_and_stop_between_samples(
 
     monkeypatch.setattr(_tree_index, "time", clock)
     monkeypatch.setattr(_tree_index, "read_tree", read_slowly)
+    monkeypatch.setattr(_tree_index, "MAX_SMALL_TREE", 0)
 
     async def churn():
         refs = []
