@@ -12,16 +12,15 @@ import attrs
 import msgspec
 
 from actors._errors import ActorError
-from actors._jobs.table._control import UNFINISHED_STATES, JobState as JobState, Position
-from actors._jobs.table._values import AttemptRecord
+from actors._jobs.table._control import UNFINISHED_STATES, JobState as JobState
 from actors._model.core._current import current_cell
 from lifecycle._util._error_classes import exported_from
 from lifecycle._util._error_observers import NOT_THE_TEST, report_job_read
 from transport.wire._values import MASK, shown_value
 
 if TYPE_CHECKING:
-    from actors._jobs.table._control import JobDetails
-    from actors._jobs.table._values import StoredJob
+    from actors._jobs.table._control import JobSummary
+    from actors._jobs.table._values import AttemptRecord
 
     from .registry._definition import ArgumentCodec, JobDefinition
 
@@ -74,8 +73,8 @@ class JobInfo:
     """When it succeeded, failed permanently or was cancelled."""
     attempts: tuple[AttemptInfo, ...]
     """The last ten that failed, oldest first, and then the one that is running or has succeeded."""
-    position_: ClassVar[Position | None] = None
-    """Its place in a list. It is set on each instance, but is no field, so that serializers omit it."""
+    position_: ClassVar[tuple[float, float, str] | None] = None
+    """Its `Position` in a list. It is set on each instance, but is no field, so that serializers omit it."""
 
 
 @exported_from("actors.app")
@@ -92,30 +91,30 @@ class JobFailed(ActorError):
         return f"Job {info.name} {info.id} has failed" + (f": {info.attempts[-1].error}" if info.attempts else "")
 
 
-def job_info(job: JobDefinition, details: JobDetails) -> JobInfo:
+def job_info(job: JobDefinition, row: JobSummary) -> JobInfo:
     """Describe one of the calls of `job` for the application, which thereby learns of its failed attempts."""
-    row, state = details.job, details.state
+    state, codec = row.state, job.arguments
     # A test that polls a job until it succeeds reads its failed attempts without looking at them.
     report_job_read(row.id, current_cell() if state == "failed" else NOT_THE_TEST)
     arguments: dict[str, object] = {}
-    for name, data in stored_arguments(row).items():
+    for name, data in stored_arguments(row.arguments).items():
         try:
-            arguments[name] = job.arguments.decode_one(name, data)
+            arguments[name] = codec.decode_one(name, data)
         except KeyError, ValueError:  # It is from another version of the function.
-            arguments[name] = shown_argument(name, data, row.secret, job.arguments)
-    info = object.__new__(JobInfo)
-    vars(info).update(  # The initializer of a frozen dataclass takes three times as long.
-        id=row.id,
-        name=job.name,
-        state=state,
-        arguments=arguments,
-        priority=row.priority,
-        enqueued_at=utc_time(row.enqueued_at),
-        scheduled_at=utc_time(row.scheduled_at),
-        finished_at=None if state in UNFINISHED_STATES else utc_time(row.at),
-        attempts=tuple(map(_attempt_info, attempts_of(details))),
-        position_=details.position,
-    )
+            arguments[name] = shown_argument(name, data, row.secret, codec)
+    enqueued_at, attempts = utc_time(row.enqueued_at), row.attempts()
+    # The initializer of a frozen dataclass would take three times as long, and `dict.update` twice.
+    fields = (info := object.__new__(JobInfo)).__dict__
+    fields["id"] = row.id
+    fields["name"] = job.name
+    fields["state"] = state
+    fields["arguments"] = arguments
+    fields["priority"] = row.priority
+    fields["enqueued_at"] = enqueued_at
+    fields["scheduled_at"] = enqueued_at if row.scheduled_at == row.enqueued_at else utc_time(row.scheduled_at)
+    fields["finished_at"] = None if state in UNFINISHED_STATES else utc_time(row.at)
+    fields["attempts"] = tuple(map(_attempt_info, attempts)) if attempts else ()
+    fields["position_"] = row.time, row.at, row.id
     return info
 
 
@@ -135,18 +134,10 @@ def _attempt_info(record: AttemptRecord) -> AttemptInfo:
     )
 
 
-def attempts_of(details: JobDetails) -> tuple[AttemptRecord, ...]:
-    """Return the failed attempts, and the one that is running or has succeeded."""
-    if details.state not in ("running", "succeeded"):
-        return details.job.attempts
-    ended_at = None if details.state == "running" else details.job.at
-    return *details.job.attempts, AttemptRecord(worker=details.worker, started_at=details.started_at, ended_at=ended_at)
-
-
-def stored_arguments(job: StoredJob) -> dict[str, bytes]:
+def stored_arguments(data: bytes) -> dict[str, bytes]:
     """Return a row's serialized arguments, or none if they are gone or were not written by `enqueue`."""
     try:
-        return _decode_arguments(job.arguments)
+        return _decode_arguments(data)
     except msgspec.MsgspecError, UnicodeError:
         return {}
 

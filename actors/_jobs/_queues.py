@@ -102,21 +102,21 @@ class JobRequest(Struct, kw_only=True):
     def row(self, registry: Registry, now: float) -> NewJob:
         """Return it as a row of the job table."""
         due = None if self.due is msgspec.UNSET else self.due
-        return NewJob(
+        return NewJob(  # Keywords would double the cost of this call, which a batch makes for each job.
             self.id,
-            queue=self.channel,
-            arguments=_encode(self.arguments),
-            capacity=registry.capacity(self.channel),
-            priority=self.priority,
-            delay=(self.held_for or self.delay_left(now)) if due is None else 0.0,
-            scheduled_at=self.at,
-            secret=self.secret or "",
-            module=self.module or "",
-            headers=json.dumps(self.headers) if self.headers else "",
-            lock_key=self.lock or "",
-            unique_key=self.unique or "",
-            entity=self.entity or "",
-            due=due,
+            self.channel,
+            _encode(self.arguments),
+            registry.capacity(self.channel),
+            self.priority,
+            (self.held_for or self.delay_left(now)) if due is None else 0.0,
+            self.at,
+            self.secret or "",
+            self.module or "",
+            json.dumps(self.headers) if self.headers else "",
+            self.lock or "",
+            self.unique or "",
+            self.entity or "",
+            due,
         )
 
 

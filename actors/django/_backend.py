@@ -163,7 +163,7 @@ class TaskBackend(BaseTaskBackend):
             raise exceptions.TaskResultDoesNotExist(result_id)
         has_value = found.state == "succeeded" and found.result
         value = job.result.codec.decode(found.result) if has_value and job.result is not None else None
-        return result_of(job_info(job, found), loaded_value(value))
+        return result_of(job_info(job, found.summary()), loaded_value(value))
 
     def check(self, **kwargs: Any) -> list[checks.CheckMessage]:
         """Return the problems for Django's system checks."""

@@ -57,6 +57,8 @@ class Caller:
 
     async def limit[T](self, function: Callable[[], Awaitable[T]], seconds: float) -> T:
         """Await `function()` here. After `seconds`, it raises `CallTimedOut` or a store error."""
+        if seconds == inf:  # `Client.call_blocking` has removed any outer limit.
+            return await function()
         with time_limit(seconds):
             return await function()
 

@@ -13,7 +13,7 @@ import trio
 
 from actors._errors import InvalidSetting
 from actors._jobs._info import JobFailed, JobInfo, job_info, stored_id
-from actors._jobs.table._control import JOB_STATES, START, WHOLE
+from actors._jobs.table._control import JOB_STATES, START, WHOLE, Position
 from leases import LeasesError
 from lifecycle._util._durations import to_optional_seconds
 from lifecycle._util._validation import is_integer, is_number
@@ -43,7 +43,7 @@ MIN_CALL_TIME: Final = 1.0
 
 async def get(job: JobDefinition, id: str, control: JobControl) -> JobInfo | None:
     found = await _find(job, id, True, control)
-    return None if found is None else job_info(job, found)
+    return None if found is None else job_info(job, found.summary())
 
 
 async def _find(job: JobDefinition, id: str, with_arguments: bool, control: JobControl) -> JobDetails | None:
@@ -66,12 +66,12 @@ async def newest(
         raise InvalidSetting(f"state must be None or one of {', '.join(map(repr, JOB_STATES))} (got {state!r})")
     if not is_integer(limit, 1, MAX_LIMIT):
         raise InvalidSetting(f"limit must be an integer from 1 to {MAX_LIMIT:,} (got {limit!r}). Page with after=.")
-    position = START if after is None else after.position_ if type(after) is JobInfo else None
-    if position is None:
+    place = START if after is None else after.position_ if type(after) is JobInfo else None
+    if place is None:
         raise InvalidSetting(f"after must be the last JobInfo of the previous page (got {type(after).__name__})")
-    found: list[JobInfo] = []
+    position, found = Position(*place), list[JobInfo]()
     while (room := limit - len(found)) and (
-        page := await control.newest(job.channel, state, min(room, _PAGE), position)
+        page := await control.summaries(job.channel, state, min(room, _PAGE), position)
     ):
         found += [job_info(job, each) for each in page]
         position = page[-1].position
@@ -126,7 +126,7 @@ async def result(route: Route, job: JobDefinition, id: str, within: float | time
                 return job.decode_result(found.job.id, found.result)
             if found.state in ("failed", "cancelled"):
                 if with_arguments:
-                    raise JobFailed(job_info(job, found))
+                    raise JobFailed(job_info(job, found.summary()))
                 with_arguments = True
                 continue
         if (now := clock()) >= deadline:

@@ -13,7 +13,7 @@ from unicodedata import normalize
 
 import attrs
 
-from actors._jobs._info import attempts_of, shown_argument, stored_arguments, stored_id
+from actors._jobs._info import shown_argument, stored_arguments, stored_id
 from actors._jobs.registry._definition import SECRET_RESULT
 from actors._jobs.table._control import UNFINISHED_STATES, JobDetails
 from actors._jobs.table._ends import Recipient
@@ -101,7 +101,7 @@ class JobView:
             name=name,
             state=state,
             enqueued_at=row.enqueued_at,
-            attempts=attempts_of(details),
+            attempts=details.summary().attempts(),
             failures=row.failures,
             source=details,
             definition=definition,
@@ -187,7 +187,7 @@ class JobView:
         stored: Any
         if isinstance(source, JobDetails):
             secret, data = source.job.secret, source.job.arguments
-            stored = stored_arguments(source.job) if len(data) == source.size else _leading_arguments(data)
+            stored = stored_arguments(data) if len(data) == source.size else _leading_arguments(data)
         else:
             secret, stored = source.secret, source.payload
         items = stored.items() if stored.__class__ is dict else ()

@@ -32,7 +32,7 @@ from ._origin import origin_of
 from ._rate_limit import ACCEPTED_FORMS, start_gap
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Mapping
+    from collections.abc import Awaitable, Callable, Iterable, Mapping
 
     from actors import Child
     from lifecycle import Cron
@@ -319,7 +319,7 @@ class ArgumentCodec:
     def encode(self, args: tuple[object, ...], kwargs: Mapping[str, object]) -> dict[str, bytes]:
         """Serialize the arguments of a call. Raises `TypeError`."""
         encoded: dict[str, bytes] = {}
-        for name, value in self._bind(args, kwargs).items():
+        for name, value in self._bind(args, kwargs):
             try:
                 encoded[name] = _NIL if value is None and name in self._optional else self._codecs[name].encode(value)
             except ValueError as error:
@@ -334,13 +334,15 @@ class ArgumentCodec:
         """Return a stored argument. Raises `KeyError` for an unknown parameter, and `ValueError`."""
         return None if name in self._optional and data == _NIL else self._codecs[name].decode(data)
 
-    def _bind(self, args: tuple[object, ...], kwargs: Mapping[str, object]) -> Mapping[str, object]:
+    def _bind(self, args: tuple[object, ...], kwargs: Mapping[str, object]) -> Iterable[tuple[str, object]]:
         if self._is_plain:  # `Signature.bind` would be a tenth of the cost of an enqueue.
+            if not kwargs and len(args) == len(self._named) == len(self._codecs):
+                return zip(self._named, args, strict=True)
             arguments = dict(zip(self._named, args, strict=False)) | dict(kwargs)
             if len(arguments) == len(args) + len(kwargs) and self._required <= arguments.keys() <= self._codecs.keys():
-                return arguments
+                return arguments.items()
         try:
-            return self._signature.bind(*args, **kwargs).arguments
+            return self._signature.bind(*args, **kwargs).arguments.items()
         except TypeError as error:
             raise TypeError(f"Cannot enqueue {self._name}: {error}") from None
 

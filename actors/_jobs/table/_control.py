@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final, Literal, NamedTuple, Protocol, TypeAlia
 
 from lifecycle._util._struct import Struct, replace
 
-from ._values import State, StoredJob, WorkerRecord
+from ._values import AttemptRecord, State, StoredJob, WorkerRecord
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Sequence
@@ -88,6 +88,35 @@ START: Final = Position(inf, inf, "")
 OLDEST: Final = Position(-1e300, -1e300, "")
 
 
+class JobSummary(Struct, gc=False):
+    """What `JobInfo` shows of a job. SQLite reads it several times as fast as `JobDetails`, whose fields these are."""
+
+    id: str
+    state: JobState
+    time: float
+    """As in `Position`."""
+    at: float
+    enqueued_at: float
+    scheduled_at: float
+    priority: int
+    secret: str
+    arguments: bytes
+    worker: str
+    started_at: float | None
+    failures: tuple[AttemptRecord, ...]
+
+    @property
+    def position(self) -> Position:
+        return Position(self.time, self.at, self.id)
+
+    def attempts(self) -> tuple[AttemptRecord, ...]:
+        """Return the failed attempts, and the one that is running or has succeeded."""
+        if self.state not in ("running", "succeeded"):
+            return self.failures
+        ended_at = None if self.state == "running" else self.at
+        return *self.failures, AttemptRecord(worker=self.worker, started_at=self.started_at, ended_at=ended_at)
+
+
 class JobDetails(Struct, frozen=True, kw_only=True):
     """A job as operators see it at the time `now`."""
 
@@ -122,6 +151,23 @@ class JobDetails(Struct, frozen=True, kw_only=True):
         if self.is_delayed and not self.result:
             return "retrying" if self.job.failures or self.job.crashes else "scheduled"
         return _STATE_NAMES[self.job.state]
+
+    def summary(self) -> JobSummary:
+        job = self.job
+        return JobSummary(
+            id=job.id,
+            state=self.state,
+            time=self.position.time,
+            at=job.at,
+            enqueued_at=job.enqueued_at,
+            scheduled_at=job.scheduled_at,
+            priority=job.priority,
+            secret=job.secret,
+            arguments=job.arguments,
+            worker=self.worker,
+            started_at=self.started_at,
+            failures=job.attempts,
+        )
 
 
 class Release(NamedTuple):
@@ -170,6 +216,10 @@ class JobControl(Protocol):
         A page also ends with the job that brings it to `MAX_PAGE_BYTES`. Its cost does not grow with the number of
         jobs, except that it can read all succeeded ones that keep no result, which `clean_up` limits.
         """
+        ...
+
+    async def summaries(self, queue: str, state: JobState | None, limit: int, after: Position) -> list[JobSummary]:
+        """Like `newest`, with only what an application can see."""
         ...
 
     async def oldest_failed(self, queue: str, limit: int, after: Position, prefix: int = WHOLE) -> list[JobDetails]:

@@ -19,7 +19,7 @@ from ._insert import RELEASE
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence
 
-    from .._control import Action, JobDetails, JobState, Position, Release
+    from .._control import Action, JobDetails, JobState, JobSummary, Position, Release
 
 COUNTING_TIME: Final = 30.0
 """Extra seconds for a call that counts whole queues."""
@@ -69,6 +69,9 @@ class PostgresControl:
             *(double(after.time), double(after.at), text(after.id), double(at), text(job_id), bigint(prefix)),
         )
         return reply.rest(Reader.details)
+
+    async def summaries(self, queue: str, state: JobState | None, limit: int, after: Position) -> list[JobSummary]:
+        return [each.summary() for each in await self.newest(queue, state, limit, after)]
 
     async def oldest_failed(self, queue: str, limit: int, after: Position, prefix: int = WHOLE) -> list[JobDetails]:
         arguments = text(queue), bigint(limit), double(after.at), text(after.id), bigint(prefix)

@@ -17,7 +17,7 @@ from ._transaction import STEP
 from ._workers import by_queue
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Sequence
 
     from actors._jobs.table._values import State, StoredJob
 
@@ -86,16 +86,12 @@ def _oldest(tx: JobTransaction, queue: int, state: int) -> float | None:
     return None if at == inf or (state == SCHEDULED and at > tx.now) else max(tx.now - at, 0.0)
 
 
-def ranks(tx: JobTransaction, queue: int, state: int) -> Iterator[tuple[int, float]]:
-    """Yield each rank that has a job in an unfinished state, with its lowest `at`. It reads one job of each."""
-    query, row = _RANKS.format(state), (-(2**63), 0.0)
-    while row := tx.connection.execute(query, (queue, row[0])).fetchone():
-        yield row
-
-
 def first_due(tx: JobTransaction, queue: int, state: int) -> float:
-    """Return the lowest `at` of a queue's jobs in an unfinished state, or infinity."""
-    return min((at for _, at in ranks(tx, queue, state)), default=inf)
+    """Return the lowest `at` of a queue's jobs in an unfinished state, or infinity. It reads one job of each rank."""
+    query, rank, first = _RANKS.format(state), -(2**63), inf
+    while row := tx.connection.execute(query, (queue, rank)).fetchone():
+        rank, first = row[0], min(first, row[1])
+    return first
 
 
 def apps(tx: JobTransaction) -> list[str]:

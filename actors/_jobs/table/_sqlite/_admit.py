@@ -13,40 +13,39 @@ from typing import TYPE_CHECKING, Final
 
 from leases._sql.sqlite._connection import execute_rows
 
-from ._insert import HAS_ROOM, INSERTS, ensure_queue, insert_statement
+from ._insert import HAS_ROOM, INSERT_PARAMETERS, INSERTS, ensure_queue, insert_statement
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Sequence
 
     from actors._jobs.table._values import NewJob
 
     from ._transaction import JobTransaction
 
 _VIEW: Final = "tenure_admitted_jobs"
-_PARAMETER: Final = re.compile(r":(\w+)")
+_PARAMETER: Final = re.compile(r"\?(\d+)")
 
 
 def admit(tx: JobTransaction, jobs: Sequence[NewJob]) -> None:
     for queue, capacity in {job.queue: job.capacity for job in jobs}.items():
         ensure_queue(tx, queue, capacity)
     rows: list[tuple[object, ...]] = []
-    parameters: dict[str, object] = {}
     for job in jobs:
         statement, parameters = insert_statement(tx.app, job, tx.now, tx.take_at())
-        rows.append((INSERTS.index(statement), *parameters.values()))
+        rows.append((INSERTS.index(statement), *parameters))
         tx.hint(job.due_hint)
     # A rollback can have removed it again.
     if not tx.connection.execute("SELECT 1 FROM sqlite_temp_master WHERE name = ?", (_VIEW,)).fetchall():
-        _create_view(tx, parameters.keys())
+        _create_view(tx)
     execute_rows(tx.connection, f"INSERT INTO {_VIEW} VALUES {{}}", rows)
 
 
-def _create_view(tx: JobTransaction, parameters: Iterable[str]) -> None:
+def _create_view(tx: JobTransaction) -> None:
     """Its first column is the index of a statement, and the others are the parameters."""
     execute = tx.connection.execute
-    columns = ", ".join(f"NULL AS {name}" for name in ("statement", *parameters))
-    execute(f"CREATE TEMP VIEW {_VIEW} AS SELECT {columns}")
+    parameters = ", ".join(f"NULL AS parameter{index + 1}" for index in range(len(INSERT_PARAMETERS)))
+    execute(f"CREATE TEMP VIEW {_VIEW} AS SELECT NULL AS statement, {parameters}")
     for index, statement in enumerate(INSERTS):
-        body = _PARAMETER.sub(r"new.\1", statement.replace(HAS_ROOM, ""))
+        body = _PARAMETER.sub(r"new.parameter\1", statement.replace(HAS_ROOM, ""))
         execute(f"""CREATE TEMP TRIGGER {_VIEW}_{index} INSTEAD OF INSERT ON {_VIEW} WHEN new.statement = {index}
             BEGIN {body}; END""")

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import heapq
-import json
 from contextlib import closing
 from math import inf
 from typing import TYPE_CHECKING, Any, Final, final
@@ -14,7 +12,6 @@ from actors._jobs.table._control import (
     DURATION_SAMPLE,
     RECENT,
     RETRYING,
-    SELECTIONS,
     WHOLE,
     JobDetails,
     QueueOverview,
@@ -23,35 +20,41 @@ from actors._jobs.table._control import (
 from actors._jobs.table._values import MAX_PAGE_BYTES
 from lifecycle._util._struct import replace
 
-from ._admin import FAILED_JOBS, FINISHED_JOBS, first_due, ranks, retry_one, retry_rows
+from ._admin import FAILED_JOBS, FINISHED_JOBS, first_due, retry_one, retry_rows
 from ._insert import ensure_queue, release
+from ._listing import NAMED_QUEUES, newest_parameters, newest_query, summaries
 from ._locks import NEWLY_DUE_STATE, admit, end_as_cancelled, holder_of
 from ._rows import JOB_COLUMNS, stored_job
-from ._schema import BLOCKED, CANCELLED, FAILED, HELD, IS_ACTIVE, READY, RUNNING, SCHEDULED, SUCCEEDED, SUSPECT
+from ._schema import BLOCKED, CANCELLED, FAILED, HELD, READY, RUNNING, SCHEDULED, SUCCEEDED, SUSPECT
 from ._workers import by_queue
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
+    from collections.abc import Mapping, Sequence
 
-    from actors._jobs.table._control import Action, JobState, Position, Release
+    from actors._jobs.table._control import Action, JobState, JobSummary, Position, Release
 
     from ._transaction import JobTransaction, Runner
 
-_QUEUES: Final = "FROM tenure_job_queues WHERE app = :app AND (name = :name OR :name IS NULL)"
 _NOT_DUE: Final = f"FROM tenure_jobs WHERE state = {SCHEDULED} AND queue = ? AND +at > ? AND {DELAY_CAUSE} = ?"
 # The state is no parameter, because SQLite would prepare the statement again for each value, to choose a partial index.
 _KEPT_JOBS: Final = """
     FROM tenure_jobs WHERE queue = ? AND state = {} AND result_expires_at IS NOT NULL AND +result_expires_at > ?"""
 _NEWEST_FIRST: Final = "ORDER BY at DESC, id DESC LIMIT ?"
-# CROSS JOIN keeps the order of `:rowids`. ORDER BY would read all arguments before the first row, also beyond a page.
+# CROSS JOIN keeps the order of the inner query. ORDER BY would read all arguments before the first row.
 _DETAILS: Final = f"""
     SELECT wanted, queue_name, worker, started_at, is_cancelled, result_expires_at, runs, length(arguments),
         CASE WHEN :with_result OR state != {SUCCEEDED} THEN result END,
         {JOB_COLUMNS.replace("arguments", "CASE WHEN length(arguments) <= :prefix THEN arguments ELSE x'' END")}
-    FROM (SELECT value AS wanted FROM json_each(:rowids))
+    FROM ({{}})
         CROSS JOIN tenure_jobs ON tenure_jobs.rowid = wanted
         CROSS JOIN (SELECT id AS queue_id, name AS queue_name FROM tenure_job_queues) ON queue_id = queue
     WHERE result_expires_at IS NULL OR result_expires_at > :now"""
+_BY_ID: Final = _DETAILS.format(
+    f"SELECT rowid AS wanted FROM tenure_jobs WHERE app = :app AND id = :id AND state != {HELD}"
+)
+_OLDEST_FAILED: Final = _DETAILS.format(f"""
+    SELECT rowid AS wanted {FAILED_JOBS.replace("?", ":queue")}
+    AND (at, id) > (:at, :id) ORDER BY at, id LIMIT :limit""")
 
 
 @final
@@ -68,6 +71,9 @@ class SqliteControl:
         self, queue: str | None, state: JobState | None, limit: int, after: Position, prefix: int = WHOLE
     ) -> list[JobDetails]:
         return await self._runner.read("list", _newest, queue, state, limit, after, prefix)
+
+    async def summaries(self, queue: str, state: JobState | None, limit: int, after: Position) -> list[JobSummary]:
+        return await self._runner.read("list", summaries, queue, state, limit, after)
 
     async def oldest_failed(self, queue: str, limit: int, after: Position, prefix: int = WHOLE) -> list[JobDetails]:
         return await self._runner.read("list", _oldest_failed, queue, limit, after, prefix)
@@ -95,8 +101,7 @@ class SqliteControl:
 
 
 def _find(tx: JobTransaction, id: str, prefix: int) -> JobDetails | None:
-    query = f"SELECT rowid FROM tenure_jobs WHERE app = ? AND id = ? AND state != {HELD}"
-    found = _page(tx, tx.connection.execute(query, (tx.app, id)).fetchone() or (), prefix, with_result=True)
+    found = _page(tx, _BY_ID, {"app": tx.app, "id": id}, prefix, with_result=True)
     return found[0] if found else None
 
 
@@ -124,56 +129,26 @@ def _details(tx: JobTransaction, row: Sequence[Any], prefix: int) -> JobDetails:
 def _newest(
     tx: JobTransaction, queue: str | None, state: JobState | None, limit: int, after: Position, prefix: int
 ) -> list[JobDetails]:
-    found = heapq.nlargest(limit, _candidates(tx, queue, state, limit, after))
-    return _page(tx, [each[-1] for each in found], prefix)
+    return _page(tx, newest_query(_DETAILS, state), newest_parameters(tx, queue, limit, after), prefix)
 
 
 def _oldest_failed(tx: JobTransaction, queue: str, limit: int, after: Position, prefix: int) -> list[JobDetails]:
-    query = f"SELECT rowid {FAILED_JOBS} AND (at, id) > (?, ?) ORDER BY at, id LIMIT ?"
-    rows = tx.connection.execute(query, (tx.queue_id(queue), after.at, after.id, limit)).fetchall()
-    return _page(tx, (rowid for (rowid,) in rows), prefix)
+    parameters = {"queue": tx.queue_id(queue), "at": after.at, "id": after.id, "limit": limit}
+    return _page(tx, _OLDEST_FAILED, parameters, prefix)
 
 
-def _page(tx: JobTransaction, rowids: Iterable[int], prefix: int, *, with_result: bool = False) -> list[JobDetails]:
-    """Read jobs up to `MAX_PAGE_BYTES`, except those that have expired or have outlived their queue."""
-    parameters = {"rowids": json.dumps([*rowids]), "with_result": with_result, "now": tx.now, "prefix": prefix}
+def _page(
+    tx: JobTransaction, query: str, parameters: Mapping[str, object], prefix: int, *, with_result: bool = False
+) -> list[JobDetails]:
+    """Read jobs with `_DETAILS` up to `MAX_PAGE_BYTES`, except those that have expired or have outlived their queue."""
+    parameters = {**parameters, "with_result": with_result, "now": tx.now, "prefix": prefix}
     page, size = list[JobDetails](), 0
-    with closing(tx.connection.execute(_DETAILS, parameters)) as rows:
+    with closing(tx.connection.execute(query, parameters)) as rows:
         for row in rows:
             page.append(found := _details(tx, row, prefix))
             if (size := size + len(found.job.arguments)) >= MAX_PAGE_BYTES:
                 break
     return page
-
-
-def _candidates(
-    tx: JobTransaction, name: str | None, state: JobState | None, limit: int, after: Position
-) -> Iterator[tuple[float, float, str, int]]:
-    """Yield positions and row ids: a page from each range of an index that is in the order of the listing."""
-    execute, (states, causes), (below, below_id) = tx.connection.execute, SELECTIONS[state], after.limit_for_at()
-
-    def page(jobs: str, *parameters: object, due: float = inf) -> list[tuple[float, float, str, int]]:
-        query = f"SELECT at, at, id, rowid {jobs} AND at <= ? AND (+at < ? OR +id < ?) {_NEWEST_FIRST}"
-        return execute(query, (*parameters, min(due, below), below, below_id, limit)).fetchall()
-
-    queues = [id for (id,) in execute(f"SELECT id {_QUEUES}", {"app": tx.app, "name": name})]
-    for queue in queues:
-        for one in states:
-            if one == FAILED:
-                yield from page(FAILED_JOBS, queue)
-            elif one > FAILED:
-                yield from page(_KEPT_JOBS.format(one.value), queue, tx.now)
-            else:
-                jobs = f"FROM tenure_jobs WHERE {IS_ACTIVE} AND state = {one.value} AND queue = ? AND rank = ?"
-                for rank, _ in ranks(tx, queue, one.value):
-                    yield from page(jobs, queue, rank, due=tx.now if one == SCHEDULED else inf)
-        for cause in causes:
-            query = f"""
-                SELECT enqueued_at, at, id, rowid {_NOT_DUE} AND (enqueued_at, at, id) < (?, ?, ?)
-                ORDER BY enqueued_at DESC, at DESC, id DESC LIMIT ?"""
-            yield from execute(query, (queue, tx.now, cause, *after, limit)).fetchall()
-    if SUCCEEDED in states and queues:
-        yield from page(f"{FINISHED_JOBS} AND queue IN ({', '.join(map(str, queues))})", tx.app)
 
 
 def _cancel(tx: JobTransaction, queue: str, ids: Sequence[str]) -> int:
@@ -213,7 +188,7 @@ def _change(tx: JobTransaction, action: Action, queue: str, jobs: Sequence[JobDe
 
 
 def _has_room(tx: JobTransaction, queue: str) -> bool:
-    query = f"SELECT 1 {_QUEUES} AND waiting + scheduled + running >= capacity"
+    query = f"SELECT 1 {NAMED_QUEUES} AND waiting + scheduled + running >= capacity"
     return tx.connection.execute(query, {"app": tx.app, "name": queue}).fetchone() is None
 
 
@@ -225,7 +200,7 @@ def _set_paused(tx: JobTransaction, queue: str, capacity: int, is_paused: bool) 
 
 def _overview(tx: JobTransaction, name: str | None, with_counts: bool, beat_interval: float) -> list[QueueOverview]:
     execute, workers = tx.connection.execute, by_queue(tx, beat_interval)
-    query = f"SELECT id, name, paused, max_running, running {_QUEUES} ORDER BY name"
+    query = f"SELECT id, name, paused, max_running, running {NAMED_QUEUES} ORDER BY name"
     found: dict[int, QueueOverview] = {}
     for id, queue, paused, max_running, running in execute(query, {"app": tx.app, "name": name}).fetchall():
         serving = tuple(workers.get(queue, ()))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections import Counter
 from itertools import groupby
 from operator import itemgetter
@@ -36,11 +37,6 @@ _TEMPLATE: Final = f"""
     ), :id, :rank, {{}}, :scheduled_at, :secret, :module, :trace,
         CASE WHEN :unique_key != '' THEN :unique_key END, :arguments,
         CASE WHEN :notify != '' THEN :notify END, {{}}, {{}})"""
-_INSERT_READY: Final = _TEMPLATE.format(":at", READY, 0)
-_INSERT_DELAYED: Final = _TEMPLATE.format(":at", SCHEDULED, 0)
-_INSERT_LOCKED: Final = _TEMPLATE.format(
-    f"max(:at, {LAST_BLOCKED} + {TICK})", f"CASE WHEN {MUST_WAIT} THEN {BLOCKED} ELSE {READY} END", f"NOT {MUST_WAIT}"
-)
 # The ties can have become due while the insert waited for the file.
 _AFTER_TIES: Final = f"""(
     WITH RECURSIVE ties(next) AS (
@@ -51,7 +47,26 @@ _AFTER_TIES: Final = f"""(
         FROM ties WHERE next IS NOT NULL
     )
     SELECT max(max(next), {LAST_BLOCKED_BY.format(f":at + {CLOCK_STEP}")} + {2 * TICK}) FROM ties)"""
-_INSERT_AT: Final = _TEMPLATE.format(_AFTER_TIES, SCHEDULED, 0)
+
+INSERT_PARAMETERS: Final = (
+    "app", "lock_key", "now", "queue", "id", "rank", "at", "scheduled_at", "secret", "module", "trace", "unique_key",
+    "arguments", "notify",
+)  # fmt: skip
+"""The order in which `insert_statement` returns the values."""
+
+
+def _statement(at: str, state: int | str, holds: int | str = 0) -> str:
+    """Fill in `_TEMPLATE`, and number its parameters, because binding them by name slows each insert."""
+    named = _TEMPLATE.format(at, state, holds)
+    return re.sub(r":(\w+)", lambda name: f"?{INSERT_PARAMETERS.index(name[1]) + 1}", named)
+
+
+_INSERT_READY: Final = _statement(":at", READY)
+_INSERT_DELAYED: Final = _statement(":at", SCHEDULED)
+_INSERT_LOCKED: Final = _statement(
+    f"max(:at, {LAST_BLOCKED} + {TICK})", f"CASE WHEN {MUST_WAIT} THEN {BLOCKED} ELSE {READY} END", f"NOT {MUST_WAIT}"
+)
+_INSERT_AT: Final = _statement(_AFTER_TIES, SCHEDULED)
 INSERTS: Final = _INSERT_READY, _INSERT_DELAYED, _INSERT_LOCKED, _INSERT_AT
 """The statements that `insert_statement` can return."""
 
@@ -63,7 +78,7 @@ _RELEASE_NOW: Final = f"UPDATE tenure_jobs SET at = ?, state = {NEWLY_DUE_STATE}
 _RELEASE_AT: Final = f"UPDATE tenure_jobs SET at = {_AFTER_TIES} WHERE rowid = :rowid"
 
 
-def insert_statement(app: str, job: NewJob, now: float, at: float) -> tuple[str, dict[str, object]]:
+def insert_statement(app: str, job: NewJob, now: float, at: float) -> tuple[str, tuple[object, ...]]:
     """Return a statement that inserts one job by itself, and its parameters. It changes no row if anything is amiss."""
     id, queue, data, _, priority, delay, scheduled_at, secret, module, headers, lock_key, unique_key, entity, due = job
     if due is not None and due > now:
@@ -72,22 +87,11 @@ def insert_statement(app: str, job: NewJob, now: float, at: float) -> tuple[str,
         statement, at = _INSERT_DELAYED, at + delay
     else:
         statement, delay = _INSERT_LOCKED if lock_key else _INSERT_READY, 0.0
-    return statement, {
-        "app": app,
-        "lock_key": lock_key,
-        "now": now,
-        "queue": queue,
-        "id": id,
-        "rank": -priority,
-        "at": at,
-        "scheduled_at": now + delay if scheduled_at is None else scheduled_at,
-        "secret": secret,
-        "module": module,
-        "trace": headers,
-        "unique_key": unique_key,
-        "arguments": data,
-        "notify": entity,
-    }
+    if scheduled_at is None:
+        scheduled_at = now + delay
+    return statement, (
+        app, lock_key, now, queue, id, -priority, at, scheduled_at, secret, module, headers, unique_key, data, entity,
+    )  # fmt: skip
 
 
 def insert(tx: JobTransaction, jobs: Sequence[NewJob]) -> list[str]:

@@ -9,6 +9,7 @@ import trio
 
 from actors._jobs.table._control import JOB_STATES, OLDEST, START
 from actors._jobs.table._values import KEEP_CANCELLED, MAX_PAGE_BYTES, Failure, QueueDeclaration, Settlement, State
+from lifecycle._util._struct import replace
 
 from ._table import HOUR, ids, new
 
@@ -28,12 +29,21 @@ async def listed(table, state, queue="q", limit=1000):
     return found
 
 
+async def summarized(table, state, limit):
+    found, after = [], START
+    while page := await table.jobs.control.summaries("q", state, limit, after):
+        found += page
+        after = page[-1].position
+    return found
+
+
 async def test_a_page_of_a_listing_ends_with_the_job_that_fills_it(table):
     await table.add(*"abc", arguments=bytes(MAX_PAGE_BYTES // 2))
     newest = table.jobs.control.newest
     assert [each.job.id for each in await newest("q", None, 10, START)] == ["c", "b"]
     assert [each.job.arguments for each in await newest("q", None, 10, START, prefix=2)] == [bytes(2)] * 3
     assert await listed(table, None) == ["c", "b", "a"]
+    assert [each.id for each in await table.jobs.control.summaries("q", None, 10, START)] == ["c", "b"]
 
 
 async def one_in_each_state(table):
@@ -70,6 +80,22 @@ async def test_each_job_is_found_listed_and_counted_in_its_state(table):
     assert (queue.succeeded, queue.cancelled, queue.recent_failures) == (2, 1, 1)
     assert (-0.01 < queue.wait < 60, 0 <= queue.mean_duration < 60) == (True, True)
     assert await (await table.other_client("bank")).control.find("waiting") is None
+
+
+@pytest.mark.parametrize("limit", [1, 4, 100])
+async def test_summaries_are_those_of_the_listed_details(table, limit):
+    def shown(job):
+        """Only `attempts` reads the worker and its start, which the stores keep for different states."""
+        return replace(job, worker="", started_at=None), job.attempts()
+
+    await one_in_each_state(table)
+    await table.add("elsewhere", queue="other")
+    await table.add("low", "lower", priority=-1000, secret="token")
+    await table.add("holder", "blocked", lock_key="k")
+    assert len(await summarized(table, None, limit)) == 13
+    for state in None, *JOB_STATES:
+        details = await table.jobs.control.newest("q", state, 100, START)
+        assert [*map(shown, await summarized(table, state, limit))] == [shown(each.summary()) for each in details]
 
 
 async def test_details_have_the_worker_the_result_and_the_arguments(table):

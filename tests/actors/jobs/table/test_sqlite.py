@@ -12,7 +12,7 @@ import pytest
 import trio
 import trio.testing
 
-from actors._jobs.table._control import START
+from actors._jobs.table._control import START, Position
 from actors._jobs.table._sqlite import _file
 from actors._jobs.table._values import SIZE_SAMPLE, Failure, QueueDeclaration, State
 from leases import NO_LEASE, NewerFormat
@@ -237,6 +237,13 @@ async def test_no_call_reads_the_jobs_that_it_does_not_need(table, path):
         await cost(worker.settle(await worker.claim(), "succeeded"))
         await cost(worker.settle(await worker.claim(), "failed"))
         await cost(worker.settle(await worker.claim(queue="locked"), "succeeded"))
+        for queue in "q", "other", "locked":
+            for state in "waiting", "scheduled", "running", "failed", "cancelled":
+                await cost(table.jobs.control.summaries(queue, state, 2, START))
+                await cost(table.jobs.control.summaries(queue, state, 2, Position(1000, 1000, "")))
+        await cost(table.jobs.control.summaries("q", None, 2, START))
+        await cost(table.jobs.control.newest(None, None, 2, START))
+        await cost(table.jobs.control.newest("missing", None, 2, START))
         return found
 
     def add_ballast(numbers):
