@@ -72,15 +72,15 @@ class BlockingWaits:
         """The waits other than asks. Most actors that ask have none."""
 
 
-def begin_ask(asker: Cell, ask: Ask, check: bool) -> bool:
-    """Track `ask` and return True if it blocks `asker`. The caller must then call `end_ask` afterward.
+def begin_ask(asker: Cell, ask: Ask, task: trio.lowlevel.Task, is_accepted: bool = False) -> bool:
+    """Track the `ask` of `task`, and return True if it blocks `asker`. The caller must then call `end_ask` afterward.
 
-    Raise `AskCycle` if it would deadlock. Pass `check=False` for an ask that the receiver has already accepted.
+    Raise `AskCycle` if it would deadlock, unless the receiver has already accepted it.
     """
-    if not must_await(asker, current_task()):
+    if task is not asker.task and not must_await(asker, task):
         return False
     target = ask.cell
-    if check:
+    if not is_accepted:
         if target is asker:
             raise AskCycle((asker.path, asker.path))
         # A target without an edge cannot be part of a cycle, so most asks skip the search.

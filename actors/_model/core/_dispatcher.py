@@ -33,10 +33,9 @@ from collections import deque
 from threading import get_ident
 from typing import TYPE_CHECKING, Final, final
 
-import trio
-from trio.lowlevel import Abort, checkpoint, enable_ki_protection, reschedule
+from trio import Cancelled
+from trio.lowlevel import Abort, checkpoint, current_task, enable_ki_protection, reschedule
 
-from ._deadline import deadline_of
 from ._task_steps import TaskSteps, can_step, is_claimed_or_running
 from ._waits import RESUME, prepare_wait, wait_again
 
@@ -115,12 +114,16 @@ class Dispatcher:
         box.data.append((ask.message, ask.sender, ask))
         slice_ = self._slice
         left, end = slice_.left - 1, slice_.end
+        # A nested step would overtake the receivers in the dispatcher's queue.
+        would_outrun = self._queue or (slice_.backlogs and self._has_backlog(task))
+        if would_outrun or self._thread == _CLOSED:
+            self.wake(task)
+            return False
         # A caller that has run past its slice may have run past a deadline too. Trio then cancels the ask in its next
         # round, before the handler can start.
-        is_late = slice_.clock() > end and caller is not None and deadline_of(caller) <= trio.current_time()
-        # A nested step would also overtake the receivers in the dispatcher's queue.
-        would_outrun = self._queue or (slice_.backlogs and self._has_backlog(task))
-        if is_late or would_outrun or self._thread == _CLOSED or not (steps := self._steps).claim_for_nested_step(task):
+        steps = self._steps
+        is_late = caller is not None and slice_.clock() > end and steps.has_due_deadline()
+        if is_late or not steps.claim_for_nested_step(task):
             self.wake(task)
             return False
         ask.task, ask.is_caller_running = caller, True
@@ -132,24 +135,32 @@ class Dispatcher:
         return left < 0 or slice_.clock() > end
 
     @enable_ki_protection
-    def take_first_step(self, name: str) -> None:
-        """Run a task that the caller has just started up to its first wait, if that is possible now."""
-        slice_, caller = self._slice, trio.lowlevel.current_task()
-        if self.may_step(caller) and (task := self._steps.claim_new_task(name)) is not None:
-            left, end = slice_.left, slice_.end
-            self._steps.step(task, caller, None)
-            slice_.left, slice_.end = left, end
-            if self._steps.instruments:  # The task has added one.
-                self._announce_return(caller)
+    def take_first_step(self, name: str) -> bool:
+        """Run a task that the caller has just started up to its first wait, if that is possible now.
+
+        Return whether that step has sent messages whose receivers have yet to run.
+        """
+        slice_, caller = self._slice, current_task()
+        if not self.may_step(caller) or (task := self._steps.claim_new_task(name)) is None:
+            return False
+        left, end = slice_.left, slice_.end
+        self._steps.step(task, caller, None)
+        slice_.left, slice_.end = left, end
+        if self._steps.instruments:  # The task has added one.
+            self._announce_return(caller)
+        return not self.may_step(caller)
 
     @enable_ki_protection
     def resume_from_host(self, task: Task) -> None:
-        """Resume a waiting task from a callback of asyncio. `may_step` must be true. Take its step now if possible."""
-        if self._steps.claim_for_nested_step(task):
+        """Resume a waiting task from a callback of asyncio. `may_step` must be true.
+
+        It takes the task's step now if possible, unless Trio's next round has a timeout to apply first.
+        """
+        if self._steps.has_due_deadline() or not self._steps.claim_for_nested_step(task):
+            reschedule(task, RESUME)
+        else:
             self._slice.renew()
             self._steps.step(task, None)
-        else:
-            self.wake(task)
 
     def may_step(self, woken: Task) -> bool:
         """Return whether the dispatcher is on in this thread, and a step of `woken` would overtake no receiver."""
@@ -163,7 +174,7 @@ class Dispatcher:
         """Take steps until cancelled. The caller shields this until the last actor has stopped."""
         if not can_step():
             return
-        own, wait = trio.lowlevel.current_task(), prepare_wait(self._abort_sleep)
+        own, wait = current_task(), prepare_wait(self._abort_sleep)
         self._steps, self._thread = TaskSteps(), get_ident()
         try:
             while True:
@@ -173,7 +184,7 @@ class Dispatcher:
                     self._sleeper = own
                     await wait_again(wait)
                 self._take_turn(own)
-        except trio.Cancelled:
+        except Cancelled:
             self._thread = _CLOSED
             while self._queue:
                 reschedule(self._queue.popleft(), RESUME)

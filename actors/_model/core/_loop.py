@@ -181,7 +181,7 @@ async def serve(cell: Cell, is_new_task: bool = False) -> None:
                 if has_startup_queue:
                     has_startup_queue = False
                     box.release()
-                    data, take = box.data, box.taker()  # These still referred to the queue.
+                    data = box.data  # It still referred to the queue.
                 box.waiter = task  # `MessageQueue.park`, inlined to save a coroutine
                 await wait_again(parking := parking or prepare_wait(box.abort_park))
                 if cell.inline_error is not None:
@@ -195,7 +195,6 @@ async def serve(cell: Cell, is_new_task: bool = False) -> None:
             slice_.left = left = slice_.messages
             slice_.end = end = clock() + slice_.seconds
             data = box.data
-            take = data.popleft if box.arrivals is None else box.taker()
             slice_.is_postponing = slice_.skips_yields
             while left:
                 if box.control:  # not cached: a handler may have just allocated the queue
@@ -209,7 +208,7 @@ async def serve(cell: Cell, is_new_task: bool = False) -> None:
                         break
                     continue
                 elif data:
-                    item = take()
+                    item = data.popleft() if box.arrivals is None else box.arrivals.take_fresh()
                     if item is None:  # `drop_stale` has dropped the rest
                         break
                     if box.waiting or box.held:
@@ -244,7 +243,7 @@ async def serve(cell: Cell, is_new_task: bool = False) -> None:
                     if handler is None:
                         if not adopt_subclass(cell, item):
                             cell.refuse(item)
-                        break  # requeuing may have allocated the data queue, which `data` and `take` cache
+                        break  # requeuing may have allocated the data queue, which `data` caches
                     slice_.is_postponing = False
                     if told:
                         wake_told(slice_)
@@ -263,7 +262,7 @@ async def serve(cell: Cell, is_new_task: bool = False) -> None:
                         cell.handled += 1
                         break
                 cell.handled += 1
-                if (data or box.control or told) and clock() >= end:
+                if not (data or box.control or told) or clock() >= end:
                     break
             slice_.is_postponing = False
             if told:

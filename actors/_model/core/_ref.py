@@ -260,25 +260,37 @@ class Ref(Generic[M_contra]):
             raise WrongThread(cell.path)
         asker = current_cell()
         ask = Ask(msg, asker, cell, expires_at)
-        source = None
-        if box.is_gated and not box.closed:
-            source = await cell.system.shutdown_.intake.before_request(cell, asker)
-        if box.closed:
-            box.check_late_request((msg, asker, ask))
-        blocks_asker = asker is not None and begin_ask(asker, ask, True)
-        tracer = cell.system.tracer
+        if not box.fast_path_limit and box.waiter is not None and box.waiter is not DORMANT:
+            box.open()  # The first request to an idle actor can then take its step too.
+        if len(box.data) >= box.fast_path_limit or type(msg) not in box.data_types:
+            return cast("R", await self._ask_by_offer(ask))
+        blocks_asker = asker is not None and begin_ask(asker, ask, task)
         try:
-            if tracer is not None:
-                return cast("R", await self._ask_traced(tracer, ask))
-            if not box.fast_path_limit and box.waiter is not None and box.waiter is not DORMANT:
-                box.open()  # The first request to an idle actor can then take its step too.
-            if box.waiter is None or len(box.data) >= box.fast_path_limit or type(msg) not in box.data_types:
-                self._enqueue(ask)
+            if box.waiter is None:
+                box.data.append((msg, asker, ask))
             elif box.slice.dispatcher.deliver_ask(box, ask, task) and ask.done:
                 await cancel_shielded_checkpoint()  # The handler has run, so the caller must get its reply.
                 box.slice.renew()
             reply: R = ask.value if ask.done and ask.error is None else await ask.wait()
             return reply
+        finally:
+            if blocks_asker:
+                end_ask(ask)
+
+    async def _ask_by_offer(self, ask: Ask) -> Any:
+        """Continue `ask` without the fast path, as for a mailbox that is full, closed, traced or in a shutdown."""
+        box, cell, asker = self._mailbox, ask.cell, ask.sender
+        source = None
+        if box.is_gated and not box.closed:
+            source = await cell.system.shutdown_.intake.before_request(cell, asker)
+        if box.closed:
+            box.check_late_request((ask.message, asker, ask))
+        blocks_asker = asker is not None and begin_ask(asker, ask, current_task())
+        try:
+            if (tracer := cell.system.tracer) is not None:
+                return await self._ask_traced(tracer, ask)
+            self._enqueue(ask)
+            return await ask.wait()
         finally:
             if blocks_asker:
                 end_ask(ask)
@@ -297,7 +309,7 @@ class Ref(Generic[M_contra]):
     async def _ask_deferred(self) -> Any:
         """Wait for the reply to a message that an inline handler stashed or deferred."""
         ask = take_inline_ask(self._mailbox.cell)
-        blocks_asker = ask.sender is not None and begin_ask(ask.sender, ask, False)
+        blocks_asker = ask.sender is not None and begin_ask(ask.sender, ask, current_task(), is_accepted=True)
         try:
             return await ask.wait()
         finally:
@@ -306,13 +318,8 @@ class Ref(Generic[M_contra]):
 
     def _enqueue(self, ask: Ask) -> None:
         item = (ask.message, ask.sender, ask)
-        box = self._mailbox
-        if len(box.data) < box.fast_path_limit and type(ask.message) in box.data_types:
-            if box.waiter is not None:
-                box.wake()
-            box.data.append(item)
-        elif not box.offer(item):
-            box.add_blocked_send(item)
+        if not self._mailbox.offer(item):
+            self._mailbox.add_blocked_send(item)
 
     async def stop(self) -> Exit:
         """Stop the actor after its current message, wait for it, and return its `Exit`.

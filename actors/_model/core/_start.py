@@ -163,7 +163,7 @@ def enter_tree(cell: Cell, needs: Iterable[AnyRef] = ()) -> None:
 async def await_ready(cell: Cell, *, may_step: bool = False) -> None:
     """Wait until the actor is ready, or raise `StartFailed`. If cancelled, kill the actor and wait for it.
 
-    With `may_step`, it takes the first step of the actor's new task, and does not yield if that makes it ready.
+    With `may_step`, it takes the first step of the actor's new task, and need not yield if that makes it ready.
     """
     try:
         if CURRENT.get() is None:  # only an actor can be part of a deadlock
@@ -197,7 +197,11 @@ async def _wait_ready(cell: Cell, may_step: bool) -> None:
     """Wait until the first start succeeds or the actor terminates."""
     slice_ = cell.system.slice
     if may_step:
-        slice_.dispatcher.take_first_step(cell.name)
+        if slice_.dispatcher.take_first_step(cell.name) and cell.is_ready:
+            # A start takes two rounds without that step. With fewer, a loop of spawns would outrun the receivers
+            # (`test_a_loop_of_spawns_does_not_outrun_the_receiver_of_their_first_messages`).
+            await trio.lowlevel.checkpoint()
+            await trio.lowlevel.checkpoint()
     elif cell.is_ready:
         await trio.lowlevel.checkpoint()
     while cell.instance == "never_started" and cell.exit is None:

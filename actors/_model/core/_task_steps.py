@@ -37,6 +37,7 @@ _NAMES: Final = (
     *("GLOBAL_RUN_CONTEXT.runner", "GLOBAL_RUN_CONTEXT.runner.instruments.data"),
     *("WaitTaskRescheduled", "CancelShieldedCheckpoint", "PermanentlyDetachCoroutineObject"),
     *("Runner.ki_pending", "Runner.main_task", "Runner.runq", "Runner.task_exited"),
+    *("Runner.clock", "Runner.deadlines", "Deadlines.next_deadline"),
     *("Runner.force_guest_tick_asap", "Runner.waiting_for_idle", "CancelStatus.effectively_cancelled"),
     *("Task._abort_func", "Task._cancel_points", "Task._cancel_status", "Task._next_send_fn", "Task._schedule_points"),
     *("Task._attempt_delivery_of_any_pending_cancel", "Task._attempt_delivery_of_pending_ki"),
@@ -59,12 +60,19 @@ def is_claimed_or_running(task: Any) -> bool:
 class TaskSteps:
     """The steps that Tenure takes in the current Trio run."""
 
-    __slots__ = ("_runner", "instruments")
+    __slots__ = ("_runner", "_thread_state", "instruments")
 
     def __init__(self) -> None:
         self._runner: Any = _THREAD_STATE.runner
+        self._thread_state: dict[str, object] = _THREAD_STATE.__dict__
+        """The attributes that the thread-local object has in the run's thread, which are faster to set here."""
         self.instruments: dict[object, object] = self._runner.instruments["_all"]
         """The run's instruments, which Trio keeps up to date."""
+
+    def has_due_deadline(self) -> bool:
+        """Return whether Trio's next round may cancel a scope, because its deadline has passed."""
+        is_due: bool = self._runner.deadlines.next_deadline() <= self._runner.clock.current_time()
+        return is_due
 
     def claim(self, task: Any) -> None:
         """End the wait of a task in `wait_task_rescheduled`, as `reschedule` does, but leave its step to the caller."""
@@ -98,8 +106,8 @@ class TaskSteps:
 
         `sent` must be None for a task that has never run.
         """
-        runner, state = self._runner, _THREAD_STATE
-        state.task = task
+        runner, state = self._runner, self._thread_state
+        state["task"] = task
         if self.instruments:
             self.tell_instruments("before_task_step", task)
         trap: Any = None
@@ -128,11 +136,11 @@ class TaskSteps:
         if runner.instruments.data["_all"]:  # In a forked child, this read ends the process; see `_inherited_run`.
             self.tell_instruments("after_task_step", task)
         if caller is None:
-            del state.task
+            del state["task"]
             if runner.waiting_for_idle:  # Only a round ends `wait_all_tasks_blocked`, and none may be due.
                 runner.force_guest_tick_asap()
         else:
-            state.task = caller
+            state["task"] = caller
 
     def _handle_other_trap(self, task: Any, trap: Any) -> None:
         task._schedule_points += 1

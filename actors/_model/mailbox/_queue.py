@@ -446,17 +446,13 @@ class MessageQueue:
 
     # -- dequeuing
 
-    def taker(self) -> Callable[[], MessageEnvelope | None]:
-        """Return the function that pops the data queue. Call it only while the queue is not empty."""
-        return self.data.popleft if self.arrivals is None else self.arrivals.take_fresh
-
     def take(self) -> MessageEnvelope | None:
         """Dequeue the next message, control queue first, and admit a blocked sender. Return None if empty."""
         if self.control:
             return self.control.popleft()
         if not self.data:
             return None
-        item = self.taker()()
+        item = self.data.popleft() if self.arrivals is None else self.arrivals.take_fresh()
         if item is not None and (self.waiting or self.held):
             self.taken(item)
         return item

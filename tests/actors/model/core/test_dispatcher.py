@@ -323,6 +323,31 @@ async def test_a_loop_of_tells_and_asks_does_not_overflow_a_small_mailbox(where,
     assert len(seen) == 500
 
 
+@pytest.mark.parametrize("limit", [1, 2])
+@pytest.mark.parametrize("stops", [False, True])
+async def test_a_loop_of_spawns_does_not_outrun_the_receiver_of_their_first_messages(limit, stops):
+    async def note():
+        for _ in range(2 if stops else 1):
+            await trio.lowlevel.checkpoint()
+        seen.append(None)
+
+    async def greet(inbox):
+        sink.tell(Doer.do(note))
+        async for _ in inbox:
+            pass
+
+    seen = []
+    async with open_system() as system:
+        sink = await system.spawn(Doer, mailbox=Mailbox(limit))
+        await sink.ask(Doer.do(callers))
+        for _ in range(300):
+            child = await system.spawn(greet)
+            if stops:
+                await child.stop()
+        await system.wait_idle()
+    assert len(seen) == 300
+
+
 async def test_a_busy_receiver_is_released_when_it_stops():
     async with open_system() as system:
         ref = await started(system)
