@@ -33,7 +33,7 @@ from collections import deque
 from threading import get_ident
 from typing import TYPE_CHECKING, Final, final
 
-from trio import Cancelled
+import trio
 from trio.lowlevel import Abort, checkpoint, current_task, enable_ki_protection, reschedule
 
 from ._task_steps import TaskSteps, can_step, is_claimed_or_running
@@ -184,7 +184,7 @@ class Dispatcher:
                     self._sleeper = own
                     await wait_again(wait)
                 self._take_turn(own)
-        except Cancelled:
+        except trio.Cancelled:
             self._thread = _CLOSED
             while self._queue:
                 reschedule(self._queue.popleft(), RESUME)

@@ -18,7 +18,6 @@ from typing import TYPE_CHECKING, Any, Final, final
 import trio
 
 from actors._model.core._current import current_cell
-from actors._model.core._handlers import COROUTINE
 from actors._model.core._internals import cell_of
 from actors._model.core._open_scopes import is_cancelled
 from actors._model.mailbox._envelopes import is_abandoned
@@ -153,12 +152,12 @@ class Batch[T]:
         if not self._group.members:  # The function may catch this error, and would then do so for every item.
             raise self._group.no_members_()
         call: object = self._function(item)
-        if type(call) is not COROUTINE and not inspect.isawaitable(call):
+        if not inspect.isawaitable(call):
             raise TypeError(
                 f"for_each() requires an async function, but {name_of(self._function)}() returned"
                 f" {type(call).__qualname__}. Use map() to ask with its result."
             )
-        if type(result := await call) is COROUTINE:
+        if inspect.iscoroutine(result := await call):
             result.close()
             raise TypeError(f"{name_of(self._function)}() returned a coroutine that would never run. Add an await.")
         self._finished += 1
