@@ -76,11 +76,8 @@ def current_job() -> JobAttempt:
 
 def call_as(attempt: JobAttempt, function: Callable[[], Any]) -> Any:
     """Call a job's function so that it, and the coroutine that it may return, see `attempt`."""
-    token = CURRENT.set(attempt)
-    try:
+    with CURRENT.set(attempt):
         result = function()
-    finally:
-        CURRENT.reset(token)
     return _await_as(attempt, result) if iscoroutine(result) else result
 
 

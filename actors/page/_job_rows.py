@@ -15,16 +15,9 @@ from ._text import MAX_NAME, MAX_TEXT, REDACTED, PublicText, public
 if TYPE_CHECKING:
     from actors._jobs.monitor import Call, JobView
 
-
-def _short_repr() -> reprlib.Repr:
-    limits = reprlib.Repr()
-    limits.maxstring = limits.maxother = limits.maxlong = MAX_NAME
-    limits.maxdict = limits.maxlist = limits.maxtuple = 20
-    limits.maxlevel = 4
-    return limits
-
-
-_SHORT: Final = _short_repr().repr
+_SHORT: Final = reprlib.Repr(
+    maxlevel=4, maxdict=20, maxlist=20, maxtuple=20, maxstring=MAX_NAME, maxlong=MAX_NAME, maxother=MAX_NAME
+).repr
 _PUBLIC_FIELDS: Final = ("id", "job", "state", "holder")
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import secrets
+from itertools import batched
 from math import inf
 from typing import TYPE_CHECKING
 
@@ -104,8 +105,7 @@ class Transaction:
         ttls = dict.fromkeys(lease_ids, 0.0)
         # The request may have been submitted after the transaction began, and its caller counts from then.
         now = _clock.uptime()
-        for start in range(0, len(lease_ids), _RENEWALS_PER_STATEMENT):
-            ids = lease_ids[start : start + _RENEWALS_PER_STATEMENT]
+        for ids in batched(lease_ids, _RENEWALS_PER_STATEMENT, strict=False):
             condition = f"id IN ({','.join('?' * len(ids))})"
             self.connection.execute(f"UPDATE leases SET expires = ? + ttl WHERE {condition}", (now, *ids))
             ttls.update(self.connection.execute(f"SELECT id, CAST(ttl AS REAL) FROM leases WHERE {condition}", ids))

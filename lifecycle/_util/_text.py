@@ -133,11 +133,8 @@ def _format_nested(formatter: Callable[[Any], str], error: BaseException) -> str
     """Format `error`, or return nothing. One like `RuntimeError(crashed)` comes back here for each link of a chain."""
     if (nesting := _nesting.get()) >= _MAX_NESTING:
         return ""
-    token = _nesting.set(nesting + 1)
-    try:
+    with _nesting.set(nesting + 1):
         return try_format(formatter, error) or ""
-    finally:
-        _nesting.reset(token)
 
 
 def printable_with_cause(text: str, limit: int) -> str:

@@ -102,11 +102,8 @@ def close_stores(owner: object) -> None:
 def time_limit(seconds: float) -> Generator[None]:
     """Make the calls of a block raise a store error instead of waiting past `seconds`. It replaces an outer limit."""
     end = time.monotonic() + seconds
-    token = _CUTOFF.set(cache(lambda: max(end, time.monotonic() + min(seconds, _TIME_AFTER_IMPORTS))))
-    try:
+    with _CUTOFF.set(cache(lambda: max(end, time.monotonic() + min(seconds, _TIME_AFTER_IMPORTS)))):
         yield
-    finally:
-        _CUTOFF.reset(token)
 
 
 def cutoff() -> float:

@@ -45,7 +45,6 @@ from ._reply import Ask, check_timeout, raise_timeout
 
 if TYPE_CHECKING:
     from actors._model.mailbox._queue import MessageQueue
-    from actors._model.telemetry._tracing import Tracer
 
     from ._cell import Cell
     from ._message import Asked, Exit
@@ -287,24 +286,22 @@ class Ref(Generic[M_contra]):
             box.check_late_request((ask.message, asker, ask))
         blocks_asker = asker is not None and begin_ask(asker, ask, current_task())
         try:
-            if (tracer := cell.system.tracer) is not None:
-                return await self._ask_traced(tracer, ask)
-            self._enqueue(ask)
-            return await ask.wait()
+            if (tracer := cell.system.tracer) is None:
+                return await self._offer_and_wait(ask)
+            from ._trace_hooks import ask_traced
+
+            return await ask_traced(tracer, ask, self._offer_and_wait(ask))
         finally:
             if blocks_asker:
                 end_ask(ask)
             if source is not None:
                 cell.system.shutdown_.intake.after_request(source)
 
-    async def _ask_traced(self, tracer: Tracer, ask: Ask) -> Any:
-        from ._trace_hooks import ask_traced
-
-        async def deliver() -> Any:
-            self._enqueue(ask)
-            return await ask.wait()
-
-        return await ask_traced(tracer, ask, deliver())
+    async def _offer_and_wait(self, ask: Ask) -> Any:
+        item = (ask.message, ask.sender, ask)
+        if not self._mailbox.offer(item):
+            self._mailbox.add_blocked_send(item)
+        return await ask.wait()
 
     async def _ask_deferred(self) -> Any:
         """Wait for the reply to a message that an inline handler stashed or deferred."""
@@ -315,11 +312,6 @@ class Ref(Generic[M_contra]):
         finally:
             if blocks_asker:
                 end_ask(ask)
-
-    def _enqueue(self, ask: Ask) -> None:
-        item = (ask.message, ask.sender, ask)
-        if not self._mailbox.offer(item):
-            self._mailbox.add_blocked_send(item)
 
     async def stop(self) -> Exit:
         """Stop the actor after its current message, wait for it, and return its `Exit`.

@@ -177,7 +177,6 @@ class Batch[T]:
 
 
 def _describe(index: int, item: object) -> str:
-    short = reprlib.Repr()
-    short.maxstring = short.maxother = MAX_ITEM_TEXT
+    short = reprlib.Repr(maxstring=MAX_ITEM_TEXT, maxother=MAX_ITEM_TEXT)
     text = try_format(short.repr, item) or type(item).__qualname__
     return f"at item {index}: {printable(text, MAX_ITEM_TEXT)}"

@@ -49,11 +49,8 @@ def internal_stop() -> Generator[None]:
 
     The application has not made that call and holds no ref to the actor, so it could not follow the advice.
     """
-    token = _is_internal_stop.set(True)
-    try:
+    with _is_internal_stop.set(True):
         yield
-    finally:
-        _is_internal_stop.reset(token)
 
 
 def warn_if_slow(cell: Cell, operation: str) -> SlowStopWarning | None:

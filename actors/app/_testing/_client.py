@@ -103,11 +103,8 @@ class BlockClient(ManualClient, Override):
             yield
             return
         with ExitStack() as stack:
-            token = self._deferred.set((stack, ids := list[str]()))
-            try:
+            with self._deferred.set((stack, ids := list[str]())):
                 yield
-            finally:
-                self._deferred.reset(token)
             self._runner.run_eagerly(ids)
 
     async def _insert(self, feature: str, rows: Sequence[NewJob], is_batch: bool, deadline: float) -> Inserted:

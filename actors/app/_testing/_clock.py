@@ -51,11 +51,8 @@ class BlockClock:
     @contextmanager
     def shown(self) -> Generator[None]:
         """Make `time.time` and `datetime.now` read this clock in the block, and in the tasks that it starts."""
-        token = SHOWN_TIME.set(self._convert)
-        try:
+        with SHOWN_TIME.set(self._convert):
             yield
-        finally:
-            SHOWN_TIME.reset(token)
 
     def skip(self, seconds: float) -> None:
         """Jump ahead of the process."""

@@ -50,11 +50,8 @@ _CUTOFF: Final = ContextVar[float]("tenure_postgres_cutoff", default=inf)
 
 @contextmanager
 def _without_cutoff() -> Generator[None]:
-    token = _CUTOFF.set(inf)
-    try:
+    with _CUTOFF.set(inf):
         yield
-    finally:
-        _CUTOFF.reset(token)
 
 
 @final

@@ -39,7 +39,6 @@ _NOT_DUE: Final = f"FROM tenure_jobs WHERE state = {SCHEDULED} AND queue = ? AND
 # The state is no parameter, because SQLite would prepare the statement again for each value, to choose a partial index.
 _KEPT_JOBS: Final = """
     FROM tenure_jobs WHERE queue = ? AND state = {} AND result_expires_at IS NOT NULL AND +result_expires_at > ?"""
-_NEWEST_FIRST: Final = "ORDER BY at DESC, id DESC LIMIT ?"
 # CROSS JOIN keeps the order of the inner query. ORDER BY would read all arguments before the first row.
 _DETAILS: Final = f"""
     SELECT wanted, queue_name, worker, started_at, is_cancelled, result_expires_at, runs, length(arguments),
@@ -226,7 +225,8 @@ def _counted(tx: JobTransaction, queue: int, overview: QueueOverview) -> QueueOv
 
     declined, due = execute(f"SELECT count(*), min(scheduled_at) {_NOT_DUE}", (queue, tx.now, DECLINED)).fetchone()
     due = min(inf if due is None else due, *(first_due(tx, queue, state) for state in (READY, SUSPECT, BLOCKED)))
-    mean = f"SELECT avg(at - started_at) FROM (SELECT at, started_at {_KEPT_JOBS.format(SUCCEEDED)} {_NEWEST_FIRST})"
+    newest = f"SELECT at, started_at {_KEPT_JOBS.format(SUCCEEDED)} ORDER BY at DESC, id DESC LIMIT ?"
+    mean = f"SELECT avg(at - started_at) FROM ({newest})"
     return replace(
         overview,
         overdue=declined,
