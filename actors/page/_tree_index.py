@@ -25,7 +25,7 @@ TIME_SLICE: Final = 0.001
 """Maximum seconds of work between checkpoints."""
 
 MAX_SMALL_TREE: Final = 1000
-"""A tree of up to this many actors is always current. Its rebuild is slow only if the process was interrupted."""
+"""The rebuild of up to this many actors has no cooldown. It costs little, although it can take long under load."""
 
 COOLDOWN_FACTOR: Final = 50
 """After the rebuild of a larger tree, wait this multiple of its duration before the next one."""
@@ -111,7 +111,7 @@ class TreeIndex:
     async def refresh(self, needed: Cell | None = None) -> FlatTree:
         """Return the tree, rebuilding it if it changed. Always a checkpoint; yields once per time slice.
 
-        A large tree can be out of date during its cooldown, but not if it then lacks the actor `needed`.
+        A large tree stays out of date during its cooldown, unless it lacks the actor `needed`.
         """
         async with self._lock:
             began, changes = time.perf_counter(), core_of(self._system).changes

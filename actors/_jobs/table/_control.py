@@ -89,7 +89,7 @@ OLDEST: Final = Position(-1e300, -1e300, "")
 
 
 class JobSummary(Struct, gc=False):
-    """What `JobInfo` shows of a job. SQLite reads it several times as fast as `JobDetails`, whose fields these are."""
+    """What `JobInfo` shows of a job. SQLite reads this faster than `JobDetails`, which has more columns."""
 
     id: str
     state: JobState
@@ -103,7 +103,7 @@ class JobSummary(Struct, gc=False):
     arguments: bytes
     worker: str
     started_at: float | None
-    failures: tuple[AttemptRecord, ...]
+    failed_attempts: tuple[AttemptRecord, ...]
 
     @property
     def position(self) -> Position:
@@ -112,9 +112,9 @@ class JobSummary(Struct, gc=False):
     def attempts(self) -> tuple[AttemptRecord, ...]:
         """Return the failed attempts, and the one that is running or has succeeded."""
         if self.state not in ("running", "succeeded"):
-            return self.failures
+            return self.failed_attempts
         ended_at = None if self.state == "running" else self.at
-        return *self.failures, AttemptRecord(worker=self.worker, started_at=self.started_at, ended_at=ended_at)
+        return *self.failed_attempts, AttemptRecord(worker=self.worker, started_at=self.started_at, ended_at=ended_at)
 
 
 class JobDetails(Struct, frozen=True, kw_only=True):
@@ -166,7 +166,7 @@ class JobDetails(Struct, frozen=True, kw_only=True):
             arguments=job.arguments,
             worker=self.worker,
             started_at=self.started_at,
-            failures=job.attempts,
+            failed_attempts=job.attempts,
         )
 
 

@@ -42,7 +42,7 @@ from threading import get_ident
 from typing import TYPE_CHECKING, Any, Protocol
 
 import trio
-from trio.lowlevel import Abort, current_task, wait_task_rescheduled
+from trio.lowlevel import Abort, current_task, reschedule, wait_task_rescheduled
 
 from actors._errors import CATCH_STOPPED, ActorStopped, MessageRefused, WrongThread
 from actors._model.mailbox._envelopes import NO_ITEM, SystemEnvelope, is_abandoned, is_loss, needs_processing, uncharge
@@ -56,6 +56,7 @@ from ._cell_state import STOP_SEVERITY, TRANSITIONS
 from ._message import Exit
 from ._recovery import decide, note_if_lost_in_crash, work_interrupted
 from ._ref import Ref
+from ._waits import RESUME
 
 if TYPE_CHECKING:
     import contextvars
@@ -465,7 +466,7 @@ class Cell(TaskRecord):
         if waiters is not None:
             self._waiters = None  # A task that waits again joins a new list.
             for task in waiters:
-                self.system.slice.dispatcher.wake_asker(task)
+                reschedule(task, RESUME)
 
     # -- notifications from the message loop and from children
 

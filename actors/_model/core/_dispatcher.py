@@ -2,8 +2,8 @@
 
 A round polls for I/O and checks the timers, which costs more than a small handler. So a message puts its receiver's
 task in the system's own queue, and one Trio task takes the steps of that queue for a time slice. An ask goes further,
-and takes the step of an idle receiver at once. If the handler does not suspend, its caller does not either. A spawn
-does the same for the start of its actor, and the end of an asyncio call for the actor that awaits it.
+and takes the step of an idle receiver at once. If the handler does not suspend, its caller does not either. The end
+of an asyncio call does the same for the actor that awaits it.
 
 Only the order of runnable tasks differs from Trio's, which does not specify one. `_task_steps` defines a step.
 
@@ -25,6 +25,8 @@ Rejected:
 
 - Running an async handler in the caller's task. Its cancel scopes, nurseries and locks would belong to the caller.
 - Taking woken tasks from Trio's own queue when an actor parks. That saves the round, but not the cost of `reschedule`.
+- Saving the rounds of a start or a stop. They pace a loop of spawns, whose actors would otherwise overflow a small
+  mailbox (`test_a_loop_of_spawns_does_not_outrun_a_receiver`).
 """
 
 from __future__ import annotations
@@ -34,7 +36,7 @@ from threading import get_ident
 from typing import TYPE_CHECKING, Final, final
 
 import trio
-from trio.lowlevel import Abort, checkpoint, current_task, enable_ki_protection, reschedule
+from trio.lowlevel import Abort, checkpoint, enable_ki_protection, reschedule
 
 from ._task_steps import TaskSteps, can_step, is_claimed_or_running
 from ._waits import RESUME, prepare_wait, wait_again
@@ -119,8 +121,8 @@ class Dispatcher:
         if would_outrun or self._thread == _CLOSED:
             self.wake(task)
             return False
-        # A caller that has run past its slice may have run past a deadline too. Trio then cancels the ask in its next
-        # round, before the handler can start.
+        # A caller that has run past its slice may have run past a deadline too. If any is due, Trio's next round must
+        # be able to cancel the ask before the handler starts.
         steps = self._steps
         is_late = caller is not None and slice_.clock() > end and steps.has_due_deadline()
         if is_late or not steps.claim_for_nested_step(task):
@@ -133,22 +135,6 @@ class Dispatcher:
         if steps.instruments and caller is not None:  # The handler has added one.
             self._announce_return(caller)
         return left < 0 or slice_.clock() > end
-
-    @enable_ki_protection
-    def take_first_step(self, name: str) -> bool:
-        """Run a task that the caller has just started up to its first wait, if that is possible now.
-
-        Return whether that step has sent messages whose receivers have yet to run.
-        """
-        slice_, caller = self._slice, current_task()
-        if not self.may_step(caller) or (task := self._steps.claim_new_task(name)) is None:
-            return False
-        left, end = slice_.left, slice_.end
-        self._steps.step(task, caller, None)
-        slice_.left, slice_.end = left, end
-        if self._steps.instruments:  # The task has added one.
-            self._announce_return(caller)
-        return not self.may_step(caller)
 
     @enable_ki_protection
     def resume_from_host(self, task: Task) -> None:
@@ -174,7 +160,7 @@ class Dispatcher:
         """Take steps until cancelled. The caller shields this until the last actor has stopped."""
         if not can_step():
             return
-        own, wait = current_task(), prepare_wait(self._abort_sleep)
+        own, wait = trio.lowlevel.current_task(), prepare_wait(self._abort_sleep)
         self._steps, self._thread = TaskSteps(), get_ident()
         try:
             while True:

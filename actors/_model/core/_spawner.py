@@ -112,7 +112,8 @@ class Spawner:
             await trio.lowlevel.checkpoint_if_cancelled()
         cell = start_cell(namespace, body, args, name, mailbox, inline, needs)
         if not cell.is_ready:
-            await await_ready(cell, may_step=True)
+            await await_ready(cell)
+            slice_.renew()
         return cell.ref
 
     async def supervise(

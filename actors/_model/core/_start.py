@@ -160,17 +160,14 @@ def enter_tree(cell: Cell, needs: Iterable[AnyRef] = ()) -> None:
         cell.system.shutdown_.intake.gate(cell)
 
 
-async def await_ready(cell: Cell, *, may_step: bool = False) -> None:
-    """Wait until the actor is ready, or raise `StartFailed`. If cancelled, kill the actor and wait for it.
-
-    With `may_step`, it takes the first step of the actor's new task, and need not yield if that makes it ready.
-    """
+async def await_ready(cell: Cell) -> None:
+    """Wait until the actor is ready, or raise `StartFailed`. If cancelled, kill the actor and wait for it."""
     try:
         if CURRENT.get() is None:  # only an actor can be part of a deadlock
-            await _wait_ready(cell, may_step)
+            await _wait_ready(cell)
         else:
             with TrackedWait(lambda: [] if cell.is_ready else [(cell,)]):
-                await _wait_ready(cell, may_step)
+                await _wait_ready(cell)
     except BaseException:
         if cell.exit is None:
             links_of(cell).exit_callbacks.append(_log_failed_start)
@@ -193,21 +190,12 @@ async def await_ready(cell: Cell, *, may_step: bool = False) -> None:
         raise StartFailed(cell.path, cause) from cause
 
 
-async def _wait_ready(cell: Cell, may_step: bool) -> None:
-    """Wait until the first start succeeds or the actor terminates."""
-    slice_ = cell.system.slice
-    if may_step:
-        if slice_.dispatcher.take_first_step(cell.name) and cell.is_ready:
-            # A start takes two rounds without that step. With fewer, a loop of spawns would outrun the receivers
-            # (`test_a_loop_of_spawns_does_not_outrun_the_receiver_of_their_first_messages`).
-            await trio.lowlevel.checkpoint()
-            await trio.lowlevel.checkpoint()
-    elif cell.is_ready:
+async def _wait_ready(cell: Cell) -> None:
+    """Wait until the first start succeeds or the actor terminates. This is a checkpoint."""
+    if cell.is_ready:
         await trio.lowlevel.checkpoint()
     while cell.instance == "never_started" and cell.exit is None:
         await cell.wait_change()
-        if may_step and cell.is_ready:
-            slice_.renew()
 
 
 def _log_failed_start(cell: Cell) -> None:

@@ -36,7 +36,7 @@ _DETACH: Final = find_internal(f"{_RUN}.PermanentlyDetachCoroutineObject")
 _NAMES: Final = (
     *("GLOBAL_RUN_CONTEXT.runner", "GLOBAL_RUN_CONTEXT.runner.instruments.data"),
     *("WaitTaskRescheduled", "CancelShieldedCheckpoint", "PermanentlyDetachCoroutineObject"),
-    *("Runner.ki_pending", "Runner.main_task", "Runner.runq", "Runner.task_exited"),
+    *("Runner.ki_pending", "Runner.main_task", "Runner.task_exited"),
     *("Runner.clock", "Runner.deadlines", "Deadlines.next_deadline"),
     *("Runner.force_guest_tick_asap", "Runner.waiting_for_idle", "CancelStatus.effectively_cancelled"),
     *("Task._abort_func", "Task._cancel_points", "Task._cancel_status", "Task._next_send_fn", "Task._schedule_points"),
@@ -90,22 +90,9 @@ class TaskSteps:
         task._abort_func = task.custom_sleep_data = None
         return True
 
-    def claim_new_task(self, name: str) -> Task | None:
-        """Like `claim_for_nested_step` for the task that was started last, if it has that name and has never run."""
-        runnable = self._runner.runq
-        task = runnable[-1] if runnable else None
-        if task is None or task.name != name or task._schedule_points or not self.claim_for_nested_step(task):
-            return None
-        task._next_send_fn = None
-        claimed: Task = runnable.pop()
-        return claimed
-
     @enable_ki_protection
-    def step(self, task: Any, caller: Task | None, sent: object = RESUME) -> None:
-        """Take the step of a claimed task. `caller` is the task that is running, or None in a callback of asyncio.
-
-        `sent` must be None for a task that has never run.
-        """
+    def step(self, task: Any, caller: Task | None) -> None:
+        """Take the step of a claimed task. `caller` is the task that is running, or None in a callback of asyncio."""
         runner, state = self._runner, self._thread_state
         state["task"] = task
         if self.instruments:
@@ -113,7 +100,7 @@ class TaskSteps:
         trap: Any = None
         ending: outcome.Outcome[object] | None = None
         try:
-            trap = task.context.run(task.coro.send, sent)
+            trap = task.context.run(task.coro.send, RESUME)
         except StopIteration as returned:
             ending = outcome.Value(returned.value)
         except BaseException as raised:  # noqa: ASYNC103 (the task's nursery raises it)

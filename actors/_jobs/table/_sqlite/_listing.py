@@ -48,7 +48,6 @@ _NOT_DUE: Final = f"""FROM tenure_jobs INDEXED BY tenure_jobs_delayed
     WHERE state = {SCHEDULED} AND queue = queues.id AND +at > :now AND {DELAY_CAUSE} = {{}}
         AND (enqueued_at, at, id) < (:time, :at, :id)
     ORDER BY enqueued_at DESC, at DESC, id DESC LIMIT :limit"""
-# One range serves all queues. Without a queue it would be read to its end.
 _WITHOUT_RESULT: Final = f"""FROM tenure_jobs INDEXED BY tenure_jobs_finished
     WHERE state >= {SUCCEEDED} AND result_expires_at IS NULL AND app = :app AND queue IN queues
     {_BY_AT.format(":below")}"""
@@ -76,7 +75,7 @@ def _pages(state: JobState | None) -> Iterator[str]:
                 active.append(f"({one.value}, '{name}')")
             else:
                 yield page("queues", _FAILED if one == FAILED else _KEPT.format(one.value), f"'{name}'")
-            if one == SUCCEEDED:
+            if one == SUCCEEDED:  # One range serves all queues. If none exists, it must not be read to its end.
                 yield page("(SELECT 1 FROM queues LIMIT 1)", _WITHOUT_RESULT, f"'{name}'")
         for cause in causes:
             yield page("queues", _NOT_DUE.format(cause), f"'{name}'", "enqueued_at")
@@ -109,8 +108,8 @@ def summaries(tx: JobTransaction, queue: str, state: JobState | None, limit: int
     page, size = list[JobSummary](), 0
     with closing(tx.connection.execute(query, parameters)) as rows:
         for row in rows:
-            page.append(job := JobSummary(*row))
-            job.failures = () if row[-1] is None else decode_attempts(row[-1])
+            page.append(job := JobSummary(*row))  # The last column is JSON, which the next line replaces.
+            job.failed_attempts = () if row[-1] is None else decode_attempts(row[-1])
             if (size := size + len(job.arguments)) >= MAX_PAGE_BYTES:
                 break
     return page

@@ -139,21 +139,6 @@ async def test_an_ask_takes_the_step_of_an_idle_actor(options, is_nested):
         assert ("ask" in await (await started(system)).ask(Doer.do(callers))) is is_nested
 
 
-@pytest.mark.parametrize(
-    ("options", "is_nested"), [({}, True), ({"inline": False}, False), ({"slices": "count"}, False)], ids=repr
-)
-async def test_a_spawn_takes_the_first_step_of_its_actor(options, is_nested):
-    async def note_callers(inbox):
-        found.extend(await callers())
-        inbox.ready()
-
-    found = []
-    async with open_system(**options) as system:
-        await trio.testing.wait_all_tasks_blocked()
-        await system.spawn(note_callers)
-    assert ("spawn" in found) is is_nested
-
-
 @pytest.mark.parametrize("fails", [False, True])
 async def test_a_loop_of_spawns_lets_timers_fire(fails):
     async def body(inbox):
@@ -323,29 +308,38 @@ async def test_a_loop_of_tells_and_asks_does_not_overflow_a_small_mailbox(where,
     assert len(seen) == 500
 
 
-@pytest.mark.parametrize("limit", [1, 2])
-@pytest.mark.parametrize("stops", [False, True])
-async def test_a_loop_of_spawns_does_not_outrun_the_receiver_of_their_first_messages(limit, stops):
+@pytest.mark.parametrize("sender", ["spawner", "start", "handler", "task"])
+@pytest.mark.parametrize(("checkpoints", "stops"), [(0, False), (1, False), (3, True)])
+async def test_a_loop_of_spawns_does_not_outrun_a_receiver(sender, checkpoints, stops):
     async def note():
-        for _ in range(2 if stops else 1):
+        for _ in range(checkpoints):
             await trio.lowlevel.checkpoint()
         seen.append(None)
 
-    async def greet(inbox):
-        sink.tell(Doer.do(note))
-        async for _ in inbox:
-            pass
+    async def send_from(place):
+        if place == sender:
+            sink.tell(Doer.do(note))
+
+    async def body(inbox):
+        await send_from("start")
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(send_from, "task")
+            async for _ in inbox:
+                await send_from("handler")
 
     seen = []
     async with open_system() as system:
-        sink = await system.spawn(Doer, mailbox=Mailbox(limit))
+        sink = await system.spawn(Doer, mailbox=Mailbox(1))
         await sink.ask(Doer.do(callers))
-        for _ in range(300):
-            child = await system.spawn(greet)
+        for _ in range(200):
+            child = await system.spawn(body)
+            await send_from("spawner")
+            if sender == "handler":
+                child.tell("go")
             if stops:
-                await child.stop()
+                await child.drain()
         await system.wait_idle()
-    assert len(seen) == 300
+    assert len(seen) == 200
 
 
 async def test_a_busy_receiver_is_released_when_it_stops():
