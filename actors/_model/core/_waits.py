@@ -41,5 +41,4 @@ def prepare_wait(abort: Callable[[Any], Abort]) -> object:
 @types.coroutine
 def wait_again(request: object) -> Generator[object, Outcome[None]]:
     """Wait as `wait_task_rescheduled` does, without its coroutine and its new request."""
-    if (resumed := (yield request)) is not RESUME:
-        resumed.unwrap()
+    (yield request).unwrap()
