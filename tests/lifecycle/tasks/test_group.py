@@ -658,14 +658,14 @@ async def test_100_000_short_lived_children_are_not_retained() -> None:
         gc.collect()
         tracemalloc.start()
         try:
-            before = tracemalloc.get_traced_memory()[0]
             await churn(context, waves)
             gc.collect()
-            grown = tracemalloc.get_traced_memory()[0] - before
+            retained_blocks = len(tracemalloc.take_snapshot().traces)
         finally:
             tracemalloc.stop()
-        # Retaining a record per child would take far more than 10 bytes each.
-        assert grown < 10_000 * waves
+        # A wave has 100 tasks, so a record of each would exceed this. Bytes would not be a stable measure, because a
+        # table that is reallocated counts in full.
+        assert retained_blocks < 50 * waves
         await churn(context, rest)
         assert context.group.component_count == 0
         assert context.group.task_count == 0

@@ -74,13 +74,13 @@ def test_processes_of_any_locale_agree_on_every_name() -> None:
 @pytest.mark.row("tubes:N1")
 def test_slot_lookup_retains_no_memory() -> None:
     topology = new_topology(4)
-    several = names(20_000)
+    several = names(200_000)  # So many that the limit exceeds what the interpreter allocates for itself meanwhile.
     tracemalloc.start()
     try:
         before = tracemalloc.get_traced_memory()[0]
         for name in several:
             topology.slot_of(name)
-        assert tracemalloc.get_traced_memory()[0] - before < 10_000
+        assert tracemalloc.get_traced_memory()[0] - before < len(several) / 2
     finally:
         tracemalloc.stop()
 
