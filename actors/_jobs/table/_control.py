@@ -89,7 +89,7 @@ OLDEST: Final = Position(-1e300, -1e300, "")
 
 
 class JobSummary(Struct, gc=False):
-    """What `JobInfo` shows of a job. SQLite reads this faster than `JobDetails`, which has more columns."""
+    """The fields of a job that `JobInfo` needs. SQLite reads them faster than all those of `JobDetails`."""
 
     id: str
     state: JobState

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import closing
+from itertools import islice
 from math import inf
 from typing import TYPE_CHECKING, Final
 
@@ -10,6 +11,7 @@ from actors._jobs.table import _values
 from actors._jobs.table._values import Cleanup, QueueRecord
 
 from ._ends import report_ends
+from ._listing import NAMED_QUEUES
 from ._locks import admit, pass_on
 from ._rows import JOB_COLUMNS, page_of, stored_job
 from ._schema import BLOCKED, FAILED, HELD, INCOMING, IS_ACTIVE, READY, RUNNING, SCHEDULED, SUCCEEDED, SUSPECT
@@ -46,7 +48,7 @@ def queues(tx: JobTransaction, name: str | None, beat_interval: float) -> list[Q
         SELECT id, name, created_at, capacity, max_running, max_failed, settings, finished, dropped,
             waiting, scheduled, running, failed,
             (SELECT min(at) FROM tenure_jobs WHERE state = {FAILED} AND queue = tenure_job_queues.id)
-        FROM tenure_job_queues WHERE app = :app AND (name = :name OR :name IS NULL) ORDER BY name"""
+        {NAMED_QUEUES} ORDER BY name"""
     workers = by_queue(tx, beat_interval)
     records: list[QueueRecord] = []
     for row in tx.connection.execute(query, {"app": tx.app, "name": name}).fetchall():
@@ -156,7 +158,7 @@ def page(tx: JobTransaction, queue: str, state: State, limit: int, after: Stored
         parameters = (state.value, rank, at, id)
     # A cursor that is left unfinished would keep its snapshot.
     with closing(tx.connection.execute(f"SELECT {JOB_COLUMNS} {jobs}", (tx.queue_id(queue), *parameters))) as rows:
-        return page_of((stored_job(queue, row) for row in rows), limit)
+        return page_of(stored_job(queue, row) for row in islice(rows, limit))
 
 
 def retry_one(tx: JobTransaction, queue: str, id: str) -> int:

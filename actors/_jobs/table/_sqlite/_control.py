@@ -17,14 +17,13 @@ from actors._jobs.table._control import (
     QueueOverview,
     add_totals,
 )
-from actors._jobs.table._values import MAX_PAGE_BYTES
 from lifecycle._util._struct import replace
 
 from ._admin import FAILED_JOBS, FINISHED_JOBS, first_due, retry_one, retry_rows
 from ._insert import ensure_queue, release
 from ._listing import NAMED_QUEUES, newest_parameters, newest_query, summaries
 from ._locks import NEWLY_DUE_STATE, admit, end_as_cancelled, holder_of
-from ._rows import JOB_COLUMNS, stored_job
+from ._rows import JOB_COLUMNS, page_of, stored_job
 from ._schema import BLOCKED, CANCELLED, FAILED, HELD, READY, RUNNING, SCHEDULED, SUCCEEDED, SUSPECT
 from ._workers import by_queue
 
@@ -141,13 +140,8 @@ def _page(
 ) -> list[JobDetails]:
     """Read jobs with `_DETAILS` up to `MAX_PAGE_BYTES`, except those that have expired or have outlived their queue."""
     parameters = {**parameters, "with_result": with_result, "now": tx.now, "prefix": prefix}
-    page, size = list[JobDetails](), 0
     with closing(tx.connection.execute(query, parameters)) as rows:
-        for row in rows:
-            page.append(found := _details(tx, row, prefix))
-            if (size := size + len(found.job.arguments)) >= MAX_PAGE_BYTES:
-                break
-    return page
+        return page_of((_details(tx, row, prefix) for row in rows), lambda found: found.job.arguments)
 
 
 def _cancel(tx: JobTransaction, queue: str, ids: Sequence[str]) -> int:

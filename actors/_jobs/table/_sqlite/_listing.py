@@ -8,11 +8,13 @@ from __future__ import annotations
 
 from contextlib import closing
 from functools import cache
-from typing import TYPE_CHECKING, Final
+from itertools import starmap
+from typing import TYPE_CHECKING, Final, cast
 
 from actors._jobs.table._control import DELAY_CAUSE, JOB_STATES, SELECTIONS, JobSummary
-from actors._jobs.table._values import MAX_PAGE_BYTES, decode_attempts
+from actors._jobs.table._values import decode_attempts
 
+from ._rows import page_of
 from ._schema import FAILED, IS_ACTIVE, SCHEDULED, SUCCEEDED
 
 if TYPE_CHECKING:
@@ -105,11 +107,8 @@ def newest_parameters(tx: JobTransaction, queue: str | None, limit: int, after: 
 def summaries(tx: JobTransaction, queue: str, state: JobState | None, limit: int, after: Position) -> list[JobSummary]:
     """See `JobControl.summaries`."""
     query, parameters = newest_query(_SUMMARIES, state), newest_parameters(tx, queue, limit, after)
-    page, size = list[JobSummary](), 0
     with closing(tx.connection.execute(query, parameters)) as rows:
-        for row in rows:
-            page.append(job := JobSummary(*row))  # The last column is JSON, which the next line replaces.
-            job.failed_attempts = () if row[-1] is None else decode_attempts(row[-1])
-            if (size := size + len(job.arguments)) >= MAX_PAGE_BYTES:
-                break
+        page = page_of(starmap(JobSummary, rows))
+    for job in page:  # Decoding the JSON in place is faster than copying each row.
+        job.failed_attempts = decode_attempts(cast("str", job.failed_attempts)) if job.failed_attempts else ()
     return page

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from operator import attrgetter
 from typing import TYPE_CHECKING, Any, Final
 
 from actors._jobs.table._values import (
@@ -17,7 +18,7 @@ from actors._jobs.table._values import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Callable, Iterable, Sequence
 
 JOB_COLUMNS: Final = """
     id, state, at, enqueued_at, scheduled_at, rank, secret, failures, crashes, message_id,
@@ -53,15 +54,13 @@ def stored_job(queue: str, row: Sequence[Any]) -> StoredJob:
     )
 
 
-def page_of(jobs: Iterable[StoredJob], limit: int) -> list[StoredJob]:
-    """Return the first jobs, up to `limit` and up to the one that reaches `MAX_PAGE_BYTES`."""
-    page: list[StoredJob] = []
-    size = 0
+def page_of[J](jobs: Iterable[J], arguments_of: Callable[[J], bytes] = attrgetter("arguments")) -> list[J]:
+    """Return the first jobs, up to the one whose arguments bring the page to `MAX_PAGE_BYTES`."""
+    page, size = list[J](), 0
     for job in jobs:
-        if len(page) >= limit or size >= MAX_PAGE_BYTES:
-            break
         page.append(job)
-        size += len(job.arguments)
+        if (size := size + len(arguments_of(job))) >= MAX_PAGE_BYTES:
+            break
     return page
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from heapq import merge
+from itertools import islice
 from typing import TYPE_CHECKING, Final
 
 from actors._jobs.table._values import UNFINISHED, HeldJob, State
@@ -82,8 +83,8 @@ def hold_stored(
     if any(worker.id in owners for workers in by_queue(tx, beat_interval).values() for worker in workers):
         return []
     pages = [page(tx, queue, state, limit, None) for state in UNFINISHED]
-    jobs = page_of(merge(*pages, key=lambda job: (-job.priority, job.at, job.id)), limit)
-    jobs = page_of([*jobs, *page(tx, queue, State.FAILED, limit - len(jobs), None)], limit)
+    jobs = page_of(islice(merge(*pages, key=lambda job: (-job.priority, job.at, job.id)), limit))
+    jobs = page_of([*jobs, *page(tx, queue, State.FAILED, limit - len(jobs), None)])
     statement = f"""
         UPDATE tenure_jobs SET state = {HELD}, owner = NULL, source = ?, token = ?, is_failed = (state = {FAILED})
         WHERE app = ? AND id = ?"""
