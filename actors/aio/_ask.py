@@ -107,7 +107,9 @@ async def ask[M, R](
         handler = None if box.waiter is None else box.inline.get(type(msg))
         if handler is None or not seconds:
             caller = caller or asyncio.current_task()
-            if not (seconds and caller and len(box.data) < box.fast_path_limit and type(msg) in box.data_types):
+            has_room = len(box.data) < box.fast_path_limit and type(msg) in box.data_types
+            would_outrun = slice_.backlogs and slice_.dispatcher.has_backlog(cell.task)  # `call` takes more rounds.
+            if not (seconds and caller and has_room) or would_outrun:
                 return await call(ref.ask(msg, timeout=seconds))
             request = SteppedAsk(msg, None, cell, expires_at)
             request.send(caller)

@@ -16,7 +16,8 @@ Invariants:
 - A step inside an ask is charged to the caller's slice.
 - While a message that was sent to a busy actor waits for a round, so does every wake-up. Otherwise a loop of asks and
   tells would outrun a receiver whose handler suspends, and overflow its mailbox. A mailbox for one message has
-  no room for a sender that gets ahead at all, so any message in it counts.
+  no room for a sender that gets ahead at all, so any message to it counts until its handler has returned. The
+  bridge to asyncio gives up its shortcuts under the same condition.
 
 It is off with `inline=False`, where slices are counted, and if Trio lacks a private name. A wake-up is then a call of
 `reschedule`. The test kit counts slices, because stored replays depend on the order of tasks.
@@ -73,7 +74,7 @@ class Dispatcher:
     @enable_ki_protection
     def wake(self, task: Task) -> None:
         """Resume a task that waits for a message."""
-        if self._thread != get_ident() or (self._slice.backlogs and self._has_backlog(task)):
+        if self._thread != get_ident() or (self._slice.backlogs and self.has_backlog(task)):
             reschedule(task, RESUME)
             return
         self._steps.claim(task)
@@ -82,15 +83,17 @@ class Dispatcher:
             reschedule(self._sleeper, RESUME)
             self._sleeper = None
 
-    def _has_backlog(self, woken: Task) -> bool:
+    def has_backlog(self, woken: Task | None) -> bool:
         """Return whether one of `TimeSlice.backlogs` waits for a round. Forget the others until their next message."""
         backlogs = self._slice.backlogs
         while backlogs:
             box, _ = backlogs.popitem()
-            if not box.data:
+            is_handling_its_only_message = box.spec.limit == 1 and box.cell.current is not None
+            if not (box.data or is_handling_its_only_message):
                 continue
             reader = box.cell.task
-            is_due = reader is woken or box.postponed is not None or is_claimed_or_running(reader)
+            is_claimed = self._thread != _CLOSED and is_claimed_or_running(reader)  # If closed, Trio may lack a name.
+            is_due = reader is woken or box.postponed is not None or is_claimed
             # Another system's dispatcher needs a round too.
             if not is_due or box.slice is not self._slice or box.spec.limit == 1:
                 backlogs[box] = None
@@ -108,8 +111,8 @@ class Dispatcher:
     def deliver_ask(self, box: MessageQueue, ask: Ask, caller: Task | None) -> bool:
         """Add a request to the mailbox of an idle actor, and take that actor's step now if possible.
 
-        `caller` is the running task, or None in a task of asyncio. Return whether it has used up its slice in that
-        step, and so must yield even if it has its reply.
+        `caller` is the running task, or None in a task of asyncio. Return whether it must yield even if it has its
+        reply, as when it has used up its slice in that step.
         """
         task, box.waiter = box.waiter, None
         assert task is not None
@@ -117,7 +120,7 @@ class Dispatcher:
         slice_ = self._slice
         left, end = slice_.left - 1, slice_.end
         # A nested step would overtake the receivers in the dispatcher's queue.
-        would_outrun = self._queue or (slice_.backlogs and self._has_backlog(task))
+        would_outrun = self._queue or (slice_.backlogs and self.has_backlog(task))
         if would_outrun or self._thread == _CLOSED:
             self.wake(task)
             return False
@@ -134,6 +137,8 @@ class Dispatcher:
         slice_.left, slice_.end = left, end  # The actor has begun a slice of its own.
         if steps.instruments and caller is not None:  # The handler has added one.
             self._announce_return(caller)
+        if slice_.backlogs and self.has_backlog(task):  # The handler has sent a message that must get its round first.
+            return True
         return left < 0 or slice_.clock() > end
 
     @enable_ki_protection
@@ -151,7 +156,7 @@ class Dispatcher:
     def may_step(self, woken: Task) -> bool:
         """Return whether the dispatcher is on in this thread, and a step of `woken` would overtake no receiver."""
         is_on = self._thread == get_ident()
-        return is_on and not (self._queue or (self._slice.backlogs and self._has_backlog(woken)))
+        return is_on and not (self._queue or (self._slice.backlogs and self.has_backlog(woken)))
 
     # -- the dispatcher's task
 

@@ -56,6 +56,8 @@ from ._waits import prepare_wait, wait_again
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from trio.lowlevel import Task
+
     from actors._model.mailbox._envelopes import MessageEnvelope
     from actors._model.mailbox._queue import MessageQueue
 
@@ -130,6 +132,12 @@ class TimeSlice:
         """Start a new slice. Call this after yielding to the scheduler."""
         self.left = self.messages
         self.end = self.clock() + self.seconds
+
+
+def run_has_backlog(woken: Task | None) -> bool:
+    """Like `Dispatcher.has_backlog`, for code that belongs to no system."""
+    box = next(iter(_BACKLOGS.get({})), None)
+    return box is not None and box.slice.dispatcher.has_backlog(woken)
 
 
 async def wait_for_kill(cell: Cell) -> None:
@@ -207,7 +215,7 @@ async def serve(cell: Cell, is_new_task: bool = False) -> None:
                     if cell.signal is not None:
                         break
                     continue
-                elif data:
+                elif data:  # `MessageQueue.take`, inlined to save a call
                     item = data.popleft() if box.arrivals is None else box.arrivals.take_fresh()
                     if item is None:  # `drop_stale` has dropped the rest
                         break

@@ -123,6 +123,11 @@ async def callers():
     return [frame.name for frame in traceback.extract_stack()]
 
 
+async def yield_times(count):
+    for _ in range(count):
+        await trio.lowlevel.checkpoint()
+
+
 async def started(system):
     """Return an actor that has handled a message, and is idle."""
     doer = await system.spawn(Doer)
@@ -308,12 +313,52 @@ async def test_a_loop_of_tells_and_asks_does_not_overflow_a_small_mailbox(where,
     assert len(seen) == 500
 
 
+@pytest.mark.parametrize(("checkpoints", "pause"), [(0, 0), (1, 0), (2, 1), (4, 3)])
+async def test_a_loop_of_asks_whose_handler_tells_does_not_overflow_a_mailbox_for_one(checkpoints, pause):
+    async def note():
+        await yield_times(checkpoints)
+        seen.append(None)
+
+    async def pass_on():
+        sink.tell(Doer.do(note))
+
+    seen = []
+    async with open_system() as system:
+        service, sink = await started(system), await system.spawn(Doer, mailbox=Mailbox(1))
+        await sink.ask(Doer.do(callers))
+        for _ in range(200):
+            await yield_times(pause)
+            await service.ask(Doer.do(pass_on))
+        await system.wait_idle()
+    assert len(seen) == 200
+
+
+@pytest.mark.parametrize("checkpoints", [1, 2, 3])
+async def test_a_loop_that_asks_new_actors_does_not_outrun_a_receiver(checkpoints):
+    async def note():
+        await yield_times(checkpoints)
+        seen.append(None)
+
+    async def body(inbox):
+        async for request in inbox:
+            sink.tell(Doer.do(note))
+            inbox.reply(request, None)
+
+    seen = []
+    async with open_system() as system:
+        sink = await system.spawn(Doer, mailbox=Mailbox(1))
+        await sink.ask(Doer.do(callers))
+        for _ in range(200):
+            await (await system.spawn(body)).ask(Doer.do(None))
+        await system.wait_idle()
+    assert len(seen) == 200
+
+
 @pytest.mark.parametrize("sender", ["spawner", "start", "handler", "task"])
 @pytest.mark.parametrize(("checkpoints", "stops"), [(0, False), (1, False), (3, True)])
 async def test_a_loop_of_spawns_does_not_outrun_a_receiver(sender, checkpoints, stops):
     async def note():
-        for _ in range(checkpoints):
-            await trio.lowlevel.checkpoint()
+        await yield_times(checkpoints)
         seen.append(None)
 
     async def send_from(place):
@@ -487,11 +532,9 @@ def test_a_timeout_applies_although_an_asyncio_call_has_blocked_the_loop(limit):
     assert continued == []
 
 
-def test_a_loop_of_asyncio_calls_does_not_outrun_a_receiver_whose_handler_suspends():
-    async def note():
-        for _ in range(2):
-            await trio.lowlevel.checkpoint()
-
+@pytest.mark.parametrize("caller", ["actor", "other task"])
+@pytest.mark.parametrize("checkpoints", [2, 4])
+def test_a_loop_of_asyncio_calls_does_not_outrun_a_receiver_whose_handler_suspends(checkpoints, caller):
     async def nothing():
         pass
 
@@ -499,12 +542,27 @@ def test_a_loop_of_asyncio_calls_does_not_outrun_a_receiver_whose_handler_suspen
         async def forward():
             for _ in range(1000):
                 await aio.call_asyncio(nothing())
-                sink.tell(Doer.do(note))
+                sink.tell(Doer.do(lambda: yield_times(checkpoints)))
             return sink.depth
 
         async with aio.open_system() as system:
-            sink = await aio.call(started(system))
-            return await aio.ask(await aio.call(started(system)), Doer.do(forward))
+            sink, doer = await aio.call(started(system)), await aio.call(started(system))
+            return await (aio.ask(doer, Doer.do(forward)) if caller == "actor" else aio.call(forward()))
+
+    assert asyncio.run(main()) < 50
+
+
+@pytest.mark.parametrize("checkpoints", [1, 2])
+def test_a_loop_of_asks_from_asyncio_does_not_outrun_a_receiver_whose_handler_suspends(checkpoints):
+    async def main():
+        async def pass_on():
+            sink.tell(Doer.do(lambda: yield_times(checkpoints)))
+
+        async with aio.open_system() as system:
+            sink, doer = await aio.call(started(system)), await aio.call(started(system))
+            for _ in range(1000):
+                await aio.ask(doer, Doer.do(pass_on))
+            return sink.depth
 
     assert asyncio.run(main()) < 50
 
