@@ -81,7 +81,7 @@ class ActorContext(Spawner, Generic[M_contra]):
     @property
     def ref(self) -> Ref[M_contra]:
         """The actor's own ref."""
-        return self.cell_.ref_ or self.cell_.ref
+        return self.cell_.ref_ or self.cell_.ref  # The slot saves a call once the ref exists.
 
     @property
     def name(self) -> str:

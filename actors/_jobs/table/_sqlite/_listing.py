@@ -54,6 +54,7 @@ _WITHOUT_RESULT: Final = f"""FROM tenure_jobs INDEXED BY tenure_jobs_finished
     WHERE state >= {SUCCEEDED} AND result_expires_at IS NULL AND app = :app AND queue IN queues
     {_BY_AT.format(":below")}"""
 
+# The columns are the fields of `JobSummary`, in order.
 _SUMMARIES: Final = """
     SELECT id, state_name, time, at, enqueued_at, scheduled_at, -rank, secret, arguments, worker, started_at,
         nullif(attempts, '[]')
