@@ -13,7 +13,7 @@ from benchmarks._common._results import Figure
 from benchmarks._environments import Peer, ensure_environment
 from benchmarks.channels._traffic import Traffic, WorkerPool
 
-HUEY: Final = Peer("huey", "huey_peer.py", "huey>=3.5,<4", by="wall")
+HUEY: Final = Peer("huey", "huey_peer.py", "huey>=3.6,<4", by="wall")
 
 FIGURES: Final = (
     Figure("sqlite_vs_huey", "1 KiB on SQLite, 16 producers / huey", "sqlite.1K.p16", "huey.1K.p16", 3, by="wall"),

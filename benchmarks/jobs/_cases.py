@@ -24,9 +24,9 @@ from benchmarks.jobs._workloads import Backlog, Stream, bulk, of_kind
 from tests._postgres import PostgresServer, sql
 
 PEERS: Final = {
-    "huey": Peer("huey", "huey_jobs.py", "huey>=3.5,<4"),
-    "pgqueuer": Peer("pgqueuer", "pgqueuer_jobs.py", "pgqueuer[asyncpg]>=1.6,<2 psycopg[binary] uvloop"),
-    "procrastinate": Peer("procrastinate", "procrastinate_jobs.py", "procrastinate>=3.10,<4 psycopg[binary] uvloop"),
+    "huey": Peer("huey", "huey_jobs.py", "huey>=3.6,<4"),
+    "pgqueuer": Peer("pgqueuer", "pgqueuer_jobs.py", "pgqueuer[asyncpg]>=2.5,<3 psycopg[binary] uvloop"),
+    "procrastinate": Peer("procrastinate", "procrastinate_jobs.py", "procrastinate>=3.12,<4 psycopg[binary] uvloop"),
     "dramatiq": Peer("dramatiq", "dramatiq_jobs.py", "dramatiq[redis]>=2.2,<3 hiredis"),
 }
 TENURE: Final = (sys.executable, str(SCRIPTS / "tenure_jobs.py"))
