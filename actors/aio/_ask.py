@@ -107,13 +107,12 @@ async def ask[M, R](
         handler = None if box.waiter is None else box.inline.get(type(msg))
         if handler is None or not seconds:
             caller = caller or asyncio.current_task()
-            has_room = len(box.data) < box.fast_path_limit and type(msg) in box.data_types
-            would_outrun = slice_.backlogs and slice_.dispatcher.has_backlog(cell.task)  # `call` takes more rounds.
-            if not (seconds and caller and has_room) or would_outrun:
+            if not (seconds and caller and len(box.data) < box.fast_path_limit and type(msg) in box.data_types):
                 return await call(ref.ask(msg, timeout=seconds))
             request = SteppedAsk(msg, None, cell, expires_at)
             request.send(caller)
-            value: R = request.value if request.done and request.error is None else await request.wait_on_asyncio()
+            can_return = request.done and request.error is None and not slice_.backlogs
+            value: R = request.value if can_return else await request.wait_on_asyncio()
             return value
     finally:
         del caller  # avoid a reference cycle between the task and its exception

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import asyncio
 from math import inf
-from typing import Any, final
+from typing import Any, Final, final
 
 import sniffio
 
 from actors._model.core._reply import Ask, timeout_error
+
+ROUNDS_FOR_BACKLOG: Final = 3
+"""The rounds that a caller yields while an actor has a backlog. A loop of asks is then no faster than with `call`."""
 
 
 @final
@@ -31,27 +34,30 @@ class SteppedAsk(Ask):
         tasks._leave_task(loop, caller)  # pyright: ignore[reportPrivateUsage]
         host_library, sniffio.thread_local.name = sniffio.thread_local.name, "trio"
         try:
-            box.slice.dispatcher.deliver_ask(box, self, None)
+            box.slice.dispatcher.deliver_ask(box, self, None)  # `ask` has its own rules for when to yield.
         finally:
             sniffio.thread_local.name = host_library
             tasks._enter_task(loop, caller)  # pyright: ignore[reportPrivateUsage]
 
     async def wait_on_asyncio(self) -> Any:
         """Wait for the reply and return or raise it. A timeout or cancellation abandons the request."""
-        if not self.done:
-            self._replied = asyncio.get_running_loop().create_future()
-            timeouts = self.cell.system.timers.asks
-            timeouts.add(self)
-            try:
+        timeouts = self.cell.system.timers.asks
+        timeouts.add(self)
+        try:
+            if not self.done:
+                self._replied = asyncio.get_running_loop().create_future()
                 await self._replied
-            except asyncio.CancelledError:  # noqa: ASYNC103 (as in `call`, it does not hide a failure)
-                self.time_out()
-                if self.error is None:
-                    raise
-            finally:
-                timeouts.remove(self)
-            if self.abandoned:
-                raise timeout_error(self.cell.path, self.message)
+            if self.cell.system.slice.dispatcher.has_backlog(None):
+                for _ in range(ROUNDS_FOR_BACKLOG):
+                    await asyncio.sleep(0)
+        except asyncio.CancelledError:  # noqa: ASYNC103 (as in `call`, it does not hide a failure)
+            self.time_out()
+            if self.error is None:
+                raise
+        finally:
+            timeouts.remove(self)
+        if self.abandoned:
+            raise timeout_error(self.cell.path, self.message)
         return self.result()
 
     def settle(self, value: object) -> None:

@@ -17,7 +17,7 @@ Invariants:
 - While a message that was sent to a busy actor waits for a round, so does every wake-up. Otherwise a loop of asks and
   tells would outrun a receiver whose handler suspends, and overflow its mailbox. A mailbox for one message has
   no room for a sender that gets ahead at all, so any message to it counts until its handler has returned. The
-  bridge to asyncio gives up its shortcuts under the same condition.
+  bridge to asyncio adds rounds under the same condition.
 
 It is off with `inline=False`, where slices are counted, and if Trio lacks a private name. A wake-up is then a call of
 `reschedule`. The test kit counts slices, because stored replays depend on the order of tasks.
@@ -84,7 +84,10 @@ class Dispatcher:
             self._sleeper = None
 
     def has_backlog(self, woken: Task | None) -> bool:
-        """Return whether one of `TimeSlice.backlogs` waits for a round. Forget the others until their next message."""
+        """Return whether one of `TimeSlice.backlogs` waits for a round. Forget the others until their next message.
+
+        `woken` is the task that is about to run, if any. Its own messages need no round.
+        """
         backlogs = self._slice.backlogs
         while backlogs:
             box, _ = backlogs.popitem()
@@ -92,8 +95,9 @@ class Dispatcher:
             if not (box.data or is_handling_its_only_message):
                 continue
             reader = box.cell.task
-            is_claimed = self._thread != _CLOSED and is_claimed_or_running(reader)  # If closed, Trio may lack a name.
-            is_due = reader is woken or box.postponed is not None or is_claimed
+            is_open = self._thread != _CLOSED  # Only then is Trio known to have the private names of a step.
+            runs_next = reader is not None and (reader is woken or (is_open and is_claimed_or_running(reader)))
+            is_due = runs_next or box.postponed is not None
             # Another system's dispatcher needs a round too.
             if not is_due or box.slice is not self._slice or box.spec.limit == 1:
                 backlogs[box] = None

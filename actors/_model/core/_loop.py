@@ -135,7 +135,7 @@ class TimeSlice:
 
 
 def run_has_backlog(woken: Task | None) -> bool:
-    """Like `Dispatcher.has_backlog`, for code that belongs to no system."""
+    """Like `Dispatcher.has_backlog`, for code outside the systems. All dispatchers of a run share the backlogs."""
     box = next(iter(_BACKLOGS.get({})), None)
     return box is not None and box.slice.dispatcher.has_backlog(woken)
 

@@ -52,8 +52,8 @@ def can_step() -> bool:
 
 
 def is_claimed_or_running(task: Any) -> bool:
-    """Return whether `task` exists, and neither waits nor is in Trio's queue of runnable tasks."""
-    return task is not None and task._abort_func is None and task._next_send_fn is None
+    """Return whether `task` neither waits nor is in Trio's queue of runnable tasks."""
+    return task._abort_func is None and task._next_send_fn is None
 
 
 @final

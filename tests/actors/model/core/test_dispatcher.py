@@ -13,6 +13,7 @@ import time
 import traceback
 import weakref
 from contextlib import nullcontext, suppress
+from functools import partial
 from unittest.mock import AsyncMock
 
 import pytest
@@ -565,6 +566,25 @@ def test_a_loop_of_asks_from_asyncio_does_not_outrun_a_receiver_whose_handler_su
             return sink.depth
 
     assert asyncio.run(main()) < 50
+
+
+def test_asks_from_asyncio_keep_their_order_while_another_actor_has_a_backlog():
+    async def main():
+        async def note(number):
+            seen.append(number)
+
+        async with aio.open_system() as system:
+            busy, doer, gate = await aio.call(started(system)), await aio.call(started(system)), trio.Event()
+            for _ in range(2):
+                busy.tell(Doer.do(gate.wait))
+            for first in range(0, 80, 4):
+                numbers = range(first, first + 4)
+                await asyncio.gather(*(aio.ask(doer, Doer.do(partial(note, number))) for number in numbers))
+            gate.set()
+
+    seen = []
+    asyncio.run(main())
+    assert seen == list(range(80))
 
 
 def test_an_asyncio_call_in_a_thread_of_an_actor_belongs_to_the_run_of_that_thread():
