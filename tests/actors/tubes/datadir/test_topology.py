@@ -74,7 +74,8 @@ def test_processes_of_any_locale_agree_on_every_name() -> None:
 @pytest.mark.row("tubes:N1")
 def test_slot_lookup_retains_no_memory() -> None:
     topology = new_topology(4)
-    several = names(200_000)  # So many that the limit exceeds what the interpreter allocates for itself meanwhile.
+    # The limit is per name. A large count keeps it above the interpreter's own allocations during the loop.
+    several = names(200_000)
     tracemalloc.start()
     try:
         before = tracemalloc.get_traced_memory()[0]
