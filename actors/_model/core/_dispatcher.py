@@ -34,7 +34,7 @@ from __future__ import annotations
 
 from collections import deque
 from threading import get_ident
-from typing import TYPE_CHECKING, Final, final
+from typing import TYPE_CHECKING, final
 
 import trio
 from trio.lowlevel import Abort, checkpoint, enable_ki_protection, reschedule
@@ -50,22 +50,20 @@ if TYPE_CHECKING:
     from ._loop import TimeSlice
     from ._reply import Ask
 
-_CLOSED: Final = 0
-
 
 @final
 class Dispatcher:
     """The woken tasks of one system."""
 
-    __slots__ = ("_queue", "_sleeper", "_slice", "_steps", "_thread")
+    __slots__ = ("_is_open", "_queue", "_sleeper", "_slice", "_steps")
 
     _steps: TaskSteps  # set when it opens
 
     def __init__(self, slice_: TimeSlice) -> None:
         self._slice = slice_
         self._queue: deque[Task] = deque()
-        self._thread = _CLOSED
-        """The thread that may use the queue. In any other, `reschedule` raises the usual error."""
+        self._is_open = False
+        """Whether its task is running. Only then is Trio known to have the private names of a step."""
         self._sleeper: Task | None = None
         """The dispatcher's task, while it waits for the queue to fill."""
 
@@ -74,7 +72,15 @@ class Dispatcher:
     @enable_ki_protection
     def wake(self, task: Task) -> None:
         """Resume a task that waits for a message."""
-        if self._thread != get_ident() or (self._slice.backlogs and self.has_backlog(task)):
+        if self._slice.thread == get_ident():
+            self.wake_in_thread(task)
+        else:  # This raises the usual error.
+            reschedule(task, RESUME)
+
+    @enable_ki_protection
+    def wake_in_thread(self, task: Task) -> None:
+        """Like `wake`, for a caller that has checked that it runs in the system's thread."""
+        if not self._is_open or (self._slice.backlogs and self.has_backlog(task)):
             reschedule(task, RESUME)
             return
         self._steps.claim(task)
@@ -92,17 +98,18 @@ class Dispatcher:
         while backlogs:
             box, _ = backlogs.popitem()
             is_handling_its_only_message = box.spec.limit == 1 and box.cell.current is not None
-            if not (box.data or is_handling_its_only_message):
-                continue
-            reader = box.cell.task
-            is_open = self._thread != _CLOSED  # Only then is Trio known to have the private names of a step.
-            runs_next = reader is not None and (reader is woken or (is_open and is_claimed_or_running(reader)))
-            is_due = runs_next or box.postponed is not None
-            # Another system's dispatcher needs a round too.
-            if not is_due or box.slice is not self._slice or box.spec.limit == 1:
+            if (box.data or is_handling_its_only_message) and self._needs_round(box, woken):
                 backlogs[box] = None
                 return True
         return False
+
+    def _needs_round(self, box: MessageQueue, woken: Task | None) -> bool:
+        """Return whether the reader of a busy mailbox could fall behind its senders without a round."""
+        if box.spec.limit == 1 or box.slice is not self._slice:  # Another system's dispatcher needs a round too.
+            return True
+        reader = box.cell.task
+        runs_next = reader is not None and (reader is woken or (self._is_open and is_claimed_or_running(reader)))
+        return not runs_next and box.postponed is None
 
     def wake_asker(self, task: Task) -> None:
         """Resume a task that waits for a reply."""
@@ -115,8 +122,8 @@ class Dispatcher:
     def deliver_ask(self, box: MessageQueue, ask: Ask, caller: Task | None) -> bool:
         """Add a request to the mailbox of an idle actor, and take that actor's step now if possible.
 
-        `caller` is the running task, or None in a task of asyncio. Return whether it must yield even if it has its
-        reply, as when it has used up its slice in that step.
+        `caller` is the running task, or None in a task of asyncio. Return whether it has its reply but must yield
+        anyway, as when it has used up its slice in that step.
         """
         task, box.waiter = box.waiter, None
         assert task is not None
@@ -125,22 +132,24 @@ class Dispatcher:
         left, end = slice_.left - 1, slice_.end
         # A nested step would overtake the receivers in the dispatcher's queue.
         would_outrun = self._queue or (slice_.backlogs and self.has_backlog(task))
-        if would_outrun or self._thread == _CLOSED:
-            self.wake(task)
+        if would_outrun or not self._is_open:
+            self.wake_in_thread(task)
             return False
         # A caller that has run past its slice may have run past a deadline too. If any is due, Trio's next round must
         # be able to cancel the ask before the handler starts.
         steps = self._steps
         is_late = caller is not None and slice_.clock() > end and steps.has_due_deadline()
         if is_late or not steps.claim_for_nested_step(task):
-            self.wake(task)
+            self.wake_in_thread(task)
             return False
         ask.task, ask.is_caller_running = caller, True
         steps.step(task, caller)
         ask.task, ask.is_caller_running = None, False
-        slice_.left, slice_.end = left, end  # The actor has begun a slice of its own.
         if steps.instruments and caller is not None:  # The handler has added one.
             self._announce_return(caller)
+        if not ask.done:  # The caller is about to wait, which ends its slice.
+            return False
+        slice_.left, slice_.end = left, end  # The actor has begun a slice of its own.
         if slice_.backlogs and self.has_backlog(task):  # The handler has sent a message that must get its round first.
             return True
         return left < 0 or slice_.clock() > end
@@ -159,7 +168,7 @@ class Dispatcher:
 
     def may_step(self, woken: Task) -> bool:
         """Return whether the dispatcher is on in this thread, and a step of `woken` would overtake no receiver."""
-        is_on = self._thread == get_ident()
+        is_on = self._is_open and self._slice.thread == get_ident()
         return is_on and not (self._queue or (self._slice.backlogs and self.has_backlog(woken)))
 
     # -- the dispatcher's task
@@ -170,7 +179,7 @@ class Dispatcher:
         if not can_step():
             return
         own, wait = trio.lowlevel.current_task(), prepare_wait(self._abort_sleep)
-        self._steps, self._thread = TaskSteps(), get_ident()
+        self._steps, self._is_open = TaskSteps(), True
         try:
             while True:
                 if self._queue:
@@ -180,7 +189,7 @@ class Dispatcher:
                     await wait_again(wait)
                 self._take_turn(own)
         except trio.Cancelled:
-            self._thread = _CLOSED
+            self._is_open = False
             while self._queue:
                 reschedule(self._queue.popleft(), RESUME)
             raise

@@ -8,7 +8,7 @@ import trio
 from trio.lowlevel import checkpoint
 
 from actors._errors import NoReply, NotCurrentMessage, already_replied
-from actors._model.mailbox._envelopes import NO_ITEM, BudgetedEnvelope, uncharge
+from actors._model.mailbox._envelopes import BudgetedEnvelope, uncharge
 from lifecycle._util._callables import resolved
 
 from ._blocking import blocks_messages, wait_before_message
@@ -198,10 +198,11 @@ class Inbox(Generic[M_co]):
 
     def _current_ask(self, msg: object) -> Ask | None:
         item = self._cell.current
-        message, _, ask = item or NO_ITEM
-        if item is None or message is not msg:
-            raise NotCurrentMessage(self._cell.path, type(msg))
-        return ask
+        if item is not None:
+            message, _, ask = item
+            if message is msg:
+                return ask
+        raise NotCurrentMessage(self._cell.path, type(msg))
 
     async def serve_(self, actor: Actor[M_co]) -> None:
         """Dispatch messages to the handlers of `actor` until it stops. Implements `Actor.__call__`."""

@@ -50,7 +50,7 @@ from ._dispatch import adopt_subclass, dispatch_inline
 from ._dispatcher import Dispatcher
 from ._handlers import COROUTINE, PLAIN_HANDLER
 from ._inline import hand_off, raise_inline_error, wake_told
-from ._open_scopes import INNERMOST_SCOPE, close_open_scopes, handler_of, innermost_scope, is_cancelled
+from ._open_scopes import INNERMOST_SCOPE, close_open_scopes, current_runner, handler_of, innermost_scope, is_cancelled
 from ._waits import prepare_wait, wait_again
 
 if TYPE_CHECKING:
@@ -94,6 +94,7 @@ class TimeSlice:
         "is_postponing",
         "left",
         "messages",
+        "runner",
         "seconds",
         "skips_yields",
         "thread",
@@ -106,6 +107,7 @@ class TimeSlice:
         self.clock: Callable[[], float] = perf_counter if by == "time" else _stopped_clock
         self.seconds: float = MAX_SECONDS if by == "time" else inf
         self.thread: int = get_ident()
+        self.runner: object = current_runner()
         self.left: int = 0
         self.end: float = 0.0
         self.dropping_sends: int = 0
@@ -202,7 +204,7 @@ async def serve(cell: Cell, is_new_task: bool = False) -> None:
                 return
             slice_.left = left = slice_.messages
             slice_.end = end = clock() + slice_.seconds
-            data = box.data
+            data, has_run_def = box.data, False
             slice_.is_postponing = slice_.skips_yields
             while left:
                 if box.control:  # not cached: a handler may have just allocated the queue
@@ -230,6 +232,7 @@ async def serve(cell: Cell, is_new_task: bool = False) -> None:
                 message, _, ask = item
                 handler = cell.sync_handlers.get(type(message))
                 if handler is not None:  # synchronous: no other task runs until it returns
+                    has_run_def = True
                     if ask is None:
                         if (value := handler(cell.target, message)) is not None and type(value) is COROUTINE:
                             refuse_coroutine(value, handler, PLAIN_HANDLER)
@@ -279,7 +282,7 @@ async def serve(cell: Cell, is_new_task: bool = False) -> None:
             cell.current = item = message = ask = value = None
             if cell.load_indexes is not None:
                 cell.note_lower_load()
-            if getattr(task, INNERMOST_SCOPE, None) is not scope:  # `def` handlers are checked once per slice.
+            if has_run_def and getattr(task, INNERMOST_SCOPE, None) is not scope:  # once per slice for `def` handlers
                 await close_open_scopes(cell, scope, handler_of(None))
     except BaseException as raised:
         if not isinstance(raised, GeneratorExit):  # which can come from any task or thread

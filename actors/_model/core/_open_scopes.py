@@ -43,6 +43,23 @@ def is_cancelled() -> bool:
     return getattr(getattr(current_task(), INNERMOST_SCOPE, None), IS_CANCELLED, True)
 
 
+def current_runner() -> object:
+    """Return an object that identifies the current Trio run, for `uncancelled_task`."""
+    return getattr(current_task(), "_runner", None)
+
+
+def uncancelled_task(runner: object) -> trio.lowlevel.Task | None:
+    """Return the running task if it certainly belongs to the run of `runner` and is not cancelled. Otherwise None.
+
+    A run has one thread, so this replaces both `is_cancelled` and a check of the thread, at half their cost.
+    """
+    try:
+        task: Any = current_task()
+        return task if task._runner is runner and not task._cancel_status.effectively_cancelled else None
+    except RuntimeError, AttributeError:  # There is no task, or Trio lacks a private name.
+        return None
+
+
 @final
 class ScopeGuard:
     """An async context manager that calls `close_open_scopes` if its block leaves any open. Not a checkpoint."""

@@ -27,7 +27,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Generic, Never, NoReturn, Self,
 
 from trio.lowlevel import cancel_shielded_checkpoint, checkpoint, checkpoint_if_cancelled, current_task
 
-from actors._errors import AskCycle, WouldDeadlock, WrongThread
+from actors._errors import AskCycle, WouldDeadlock
 from actors._model.mailbox._envelopes import DORMANT, INLINE
 from actors._model.stopping._slow_stop import warn_if_slow
 from actors._model.stopping._work import not_working
@@ -40,7 +40,7 @@ from ._deferred import take_inline_ask
 from ._inline import PENDING, run_inline
 from ._internals import cell_of
 from ._methods._ref_errors import missing_attribute
-from ._open_scopes import INNERMOST_SCOPE, IS_CANCELLED
+from ._open_scopes import INNERMOST_SCOPE, IS_CANCELLED, uncancelled_task
 from ._reply import Ask, check_timeout, raise_timeout
 
 if TYPE_CHECKING:
@@ -148,7 +148,7 @@ class Ref(Generic[M_contra]):
                     box.postponed = waiter
                     box.slice.told.append(box)
                 else:
-                    box.slice.dispatcher.wake(waiter)
+                    box.slice.dispatcher.wake_in_thread(waiter)
                     if box.fast_path_limit == 1:
                         box.slice.backlogs[box] = None
                 box.waiter = None
@@ -179,11 +179,10 @@ class Ref(Generic[M_contra]):
         if (
             len(data) < box.fast_path_limit  # the fast path of `tell`
             and type(msg) in box.data_types
-            and box.slice.thread == get_ident()
-            and not getattr(getattr(current_task(), INNERMOST_SCOPE, None), IS_CANCELLED, True)
+            and uncancelled_task(box.slice.runner) is not None
         ):
             if (waiter := box.waiter) is not None:
-                box.slice.dispatcher.wake(waiter)
+                box.slice.dispatcher.wake_in_thread(waiter)
                 box.waiter = None
             if box.spec.policy != "wait" and (waiter is None or box.fast_path_limit == 1):  # "wait" cannot overflow.
                 box.slice.backlogs[box] = None
@@ -252,22 +251,21 @@ class Ref(Generic[M_contra]):
                     if value is not PENDING:
                         return value
                     return cast("R", await self._ask_deferred())
-        task = current_task()
-        if getattr(getattr(task, INNERMOST_SCOPE, None), IS_CANCELLED, True):
+        if (caller := uncancelled_task(box.slice.runner)) is None:
+            caller = current_task()
             await checkpoint_if_cancelled()
-        if box.slice.thread != get_ident():
-            raise WrongThread(cell.path)
+            cell.check_thread()
         asker = current_cell()
         ask = Ask(msg, asker, cell, expires_at)
         if not box.fast_path_limit and box.waiter is not None and box.waiter is not DORMANT:
             box.open()  # The first request to an idle actor can then take its step too.
         if len(box.data) >= box.fast_path_limit or type(msg) not in box.data_types:
             return cast("R", await self._ask_by_offer(ask))
-        blocks_asker = asker is not None and begin_ask(asker, ask, task)
+        blocks_asker = asker is not None and begin_ask(asker, ask, caller)
         try:
             if box.waiter is None:
                 box.data.append((msg, asker, ask))
-            elif box.slice.dispatcher.deliver_ask(box, ask, task) and ask.done:
+            elif box.slice.dispatcher.deliver_ask(box, ask, caller):
                 await cancel_shielded_checkpoint()  # The handler has run, so the caller must get its reply.
                 box.slice.renew()
             reply: R = ask.value if ask.done and ask.error is None else await ask.wait()

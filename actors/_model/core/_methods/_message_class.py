@@ -5,6 +5,7 @@ from __future__ import annotations
 import inspect
 from collections.abc import Awaitable, Coroutine
 from contextlib import suppress
+from functools import update_wrapper
 from types import GenericAlias, new_class
 from typing import (
     TYPE_CHECKING,
@@ -35,6 +36,9 @@ A_contra = TypeVar("A_contra", contravariant=True)
 
 _RESERVED_FIELDS: Final = ("self", "stored_name", "removed_fields")
 """The message's constructor or the entity store would mistake a field with one of these names for its own."""
+
+_DESCRIPTION: Final = ("__module__", "__qualname__", "__doc__", "__annotations__")
+"""What errors and serializers read from an initializer. By default, `update_wrapper` omits assigned annotations."""
 
 
 class Call(Generic[A_contra]):
@@ -160,7 +164,25 @@ def derive(
     bases: list[object] = [Call, GenericAlias(Request, (_or_any(reply),))]
     if parameters := _type_parameters(owner):
         bases.append(cast("Any", Generic)[parameters])
-    return attrs.frozen(new_class(name, tuple(bases), exec_body=lambda namespace: namespace.update(body)))
+    message = attrs.frozen(new_class(name, tuple(bases), exec_body=lambda namespace: namespace.update(body)))
+    if fields and not any(map(is_optional, fields)):  # Otherwise attrs also applies the defaults and `refuse_actor`.
+        _fill_slots_directly(message, fields)
+    return message
+
+
+def _fill_slots_directly(message: Any, fields: Sequence[inspect.Parameter]) -> None:
+    """Replace the initializer with an equivalent one that calls the descriptor of each slot.
+
+    That of a frozen attrs class goes through `object.__setattr__`, which is twice as slow, and every send pays for it.
+    The generated text has only the names of parameters, which `inspect.Parameter` has checked to be identifiers.
+    """
+    positional = [one.name for one in fields if one.kind is not one.KEYWORD_ONLY]
+    keywords = [one.name for one in fields if one.kind is one.KEYWORD_ONLY]
+    parameters = ", ".join(["self", *positional, *(["*", *keywords] if keywords else [])])
+    statements = "; ".join(f"__set_{one.name}__(self, {one.name})" for one in fields)
+    names = {f"__set_{one.name}__": getattr(message, one.name).__set__ for one in fields}
+    exec(compile(f"def __init__({parameters}): {statements}", "<@method>", "exec"), names)
+    message.__init__ = update_wrapper(names["__init__"], message.__init__, _DESCRIPTION)
 
 
 def _type_parameters(owner: type[object]) -> tuple[object, ...]:
