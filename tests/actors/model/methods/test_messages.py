@@ -116,6 +116,24 @@ def test_a_message_is_an_immutable_value_with_the_methods_signature():
         message.amount = 6
 
 
+def test_a_message_without_defaults_takes_its_arguments_as_the_method_does():
+    class Mover(Actor[Call["Mover"]]):
+        @method
+        def move(self, piece, _steps, *, to):
+            pass
+
+    message = Mover.move("rook", _steps=2, to="a3")
+    assert attrs.astuple(message) == ("rook", 2, "a3")
+    assert attrs.evolve(message, to="b1") == Mover.move("rook", 2, to="b1")
+    assert list(Mover.move.__init__.__annotations__) == ["return", "piece", "_steps", "to"]
+    with pytest.raises(attrs.exceptions.FrozenInstanceError):
+        message.to = "b1"
+    with pytest.raises(TypeError, match=r"Mover\.move\.__init__\(\) missing 1 required keyword-only argument: 'to'"):
+        Mover.move("rook", 2)
+    with pytest.raises(TypeError, match="takes 3 positional arguments but 4 were given"):
+        Mover.move("rook", 2, "a3")
+
+
 def test_on_an_instance_it_is_an_ordinary_method():
     counter = Counter()
     assert (counter.add(5), trio.run(counter.take, 2)) == (5, 3)
