@@ -122,8 +122,8 @@ class Dispatcher:
     def deliver_ask(self, box: MessageQueue, ask: Ask, caller: Task | None) -> bool:
         """Add a request to the mailbox of an idle actor, and take that actor's step now if possible.
 
-        `caller` is the running task, or None in a task of asyncio. Return whether it has its reply but must yield
-        anyway, as when it has used up its slice in that step.
+        `caller` is the running task, or None in a task of asyncio. Return whether it must yield even if it has its
+        reply, as when it has used up its slice in that step.
         """
         task, box.waiter = box.waiter, None
         assert task is not None
@@ -147,7 +147,7 @@ class Dispatcher:
         ask.task, ask.is_caller_running = None, False
         if steps.instruments and caller is not None:  # The handler has added one.
             self._announce_return(caller)
-        if not ask.done:  # The caller is about to wait, which ends its slice.
+        if not (ask.done or ask.abandoned):  # The caller is about to wait, which ends its slice.
             return False
         slice_.left, slice_.end = left, end  # The actor has begun a slice of its own.
         if slice_.backlogs and self.has_backlog(task):  # The handler has sent a message that must get its round first.

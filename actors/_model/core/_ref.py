@@ -251,7 +251,7 @@ class Ref(Generic[M_contra]):
                     if value is not PENDING:
                         return value
                     return cast("R", await self._ask_deferred())
-        if (caller := uncancelled_task(box.slice.runner)) is None:
+        if (caller := uncancelled_task(box.slice.runner)) is None:  # It may be cancelled, or in another run.
             caller = current_task()
             await checkpoint_if_cancelled()
             cell.check_thread()
@@ -265,7 +265,7 @@ class Ref(Generic[M_contra]):
         try:
             if box.waiter is None:
                 box.data.append((msg, asker, ask))
-            elif box.slice.dispatcher.deliver_ask(box, ask, caller):
+            elif box.slice.dispatcher.deliver_ask(box, ask, caller) and ask.done:
                 await cancel_shielded_checkpoint()  # The handler has run, so the caller must get its reply.
                 box.slice.renew()
             reply: R = ask.value if ask.done and ask.error is None else await ask.wait()

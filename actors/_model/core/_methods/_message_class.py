@@ -165,23 +165,30 @@ def derive(
     if parameters := _type_parameters(owner):
         bases.append(cast("Any", Generic)[parameters])
     message = attrs.frozen(new_class(name, tuple(bases), exec_body=lambda namespace: namespace.update(body)))
-    if fields and not any(map(is_optional, fields)):  # Otherwise attrs also applies the defaults and `refuse_actor`.
+    has_reserved_name = any(one.name.startswith("__") for one in fields)
+    if fields and not (has_reserved_name or any(map(is_optional, fields))):
         _fill_slots_directly(message, fields)
     return message
 
 
 def _fill_slots_directly(message: Any, fields: Sequence[inspect.Parameter]) -> None:
-    """Replace the initializer with an equivalent one that calls the descriptor of each slot.
+    """Make the initializer call the descriptor of each slot. No field may have a default or begin with `__`.
 
-    That of a frozen attrs class goes through `object.__setattr__`, which is twice as slow, and every send pays for it.
+    The initializer of a frozen attrs class goes through `object.__setattr__`, which is twice as slow, and every send
+    pays for it. A subclass still uses that one, because it may have replaced a slot.
+
     The generated text has only the names of parameters, which `inspect.Parameter` has checked to be identifiers.
     """
     positional = [one.name for one in fields if one.kind is not one.KEYWORD_ONLY]
     keywords = [one.name for one in fields if one.kind is one.KEYWORD_ONLY]
-    parameters = ", ".join(["self", *positional, *(["*", *keywords] if keywords else [])])
-    statements = "; ".join(f"__set_{one.name}__(self, {one.name})" for one in fields)
-    names = {f"__set_{one.name}__": getattr(message, one.name).__set__ for one in fields}
-    exec(compile(f"def __init__({parameters}): {statements}", "<@method>", "exec"), names)
+    source = f"""
+def __init__({", ".join(["self", *positional, *(["*", *keywords] if keywords else [])])}):
+    if __type(self) is not __message:
+        return __original({", ".join(["self", *positional, *(f"{name}={name}" for name in keywords)])})
+    {"; ".join(f"__set_{one.name}(self, {one.name})" for one in fields)}"""
+    names: dict[str, Any] = {f"__set_{one.name}": getattr(message, one.name).__set__ for one in fields}
+    names |= {"__type": type, "__message": message, "__original": message.__init__}
+    exec(compile(source, "<@method>", "exec"), names)
     message.__init__ = update_wrapper(names["__init__"], message.__init__, _DESCRIPTION)
 
 

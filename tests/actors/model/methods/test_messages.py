@@ -134,6 +134,27 @@ def test_a_message_without_defaults_takes_its_arguments_as_the_method_does():
         Mover.move("rook", 2, "a3")
 
 
+def test_a_message_keeps_each_argument_despite_its_name_or_a_subclass():
+    class Sorter(Actor[Call["Sorter"]]):
+        @method
+        def sort(self, type, *, size):
+            pass
+
+        @method
+        def rename(self, __name__):
+            pass
+
+    class WithAttribute(Sorter.sort):
+        size = 0
+
+    class WithSlot(Sorter.sort):
+        __slots__ = ("size",)
+
+    for message_class in (Sorter.sort, WithAttribute, WithSlot):
+        assert attrs.astuple(message_class("box", size=5)) == ("box", 5)
+    assert Sorter.rename("new").__name__ == "new"
+
+
 def test_on_an_instance_it_is_an_ordinary_method():
     counter = Counter()
     assert (counter.add(5), trio.run(counter.take, 2)) == (5, 3)
