@@ -59,4 +59,6 @@ async def stream(request: HttpRequest):
         yield b"first"
         await aio.call(request.state.worker.ask(Hang()))
 
+    # From ASGI 2.4 on, Starlette notices a disconnect only at the next chunk, so it would not cancel the ask.
+    request.scope["asgi"] = {**request.scope["asgi"], "spec_version": "2.3"}
     return StreamingResponse(chunks())

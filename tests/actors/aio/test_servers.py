@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import contextlib
 import re
+import socket
+import struct
 
 import httpx2
 import pytest
@@ -72,8 +74,11 @@ def test_viewer_limit_applies_and_websockets_are_rejected(server):
 
 
 def test_client_disconnect_cancels_the_handler_of_a_streaming_response(server):
-    with server.client.stream("GET", "/stream"):
+    with server.client.stream("GET", "/stream") as response:
         wait_for(lambda: "handler started" in server.log())
+        # Close with a reset, because Hypercorn takes an orderly close for the end of the input only.
+        connection = response.extensions["network_stream"].get_extra_info("socket")
+        connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
     server.client.post("/jobs/1").raise_for_status()
     wait_for(lambda: "done 1" in server.log())
     assert "handler cancelled" in server.log()
