@@ -93,7 +93,13 @@ def test_sigterm_under_load_finishes_every_accepted_message(start):
             server.process.wait(50)
         assert set(accepted) <= set(map(int, re.findall(r"done (\d+)", server.log())))
         assert "cleaned up" in server.log()
-        assert "Traceback" not in server.log()
+        if "hypercorn" in server.process.args:
+            # The Trio worker of Hypercorn 0.19 ends the lifespan and closes connections while requests are in flight.
+            errors = re.findall(r"Traceback \(most recent call last\):\n(?:  .*\n)+([\w.]+)", server.log())
+            assert len(errors) == server.log().count("Traceback")
+            assert set(errors) <= {"actors.ActorStopped", "trio.BusyResourceError"}
+        else:
+            assert "Traceback" not in server.log()
 
 
 @pytest.mark.parametrize(
