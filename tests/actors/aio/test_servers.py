@@ -84,6 +84,11 @@ def test_client_disconnect_cancels_the_handler_of_a_streaming_response(server):
     assert "handler cancelled" in server.log()
 
 
+def has_only_errors_of_dropped_requests(log):
+    errors = re.findall(r"Traceback \(most recent call last\):\n(?:  .*\n)+([\w.]+)", log)
+    return 0 < len(errors) == log.count("Traceback") and {*errors} <= {"actors.ActorStopped", "trio.BusyResourceError"}
+
+
 def test_sigterm_under_load_finishes_every_accepted_message(start):
     with start() as server:
         assert server.client.get("/admin/live.json", headers={"Tenure-View": '{"viewer": "a"}'}).status_code == 200
@@ -93,13 +98,9 @@ def test_sigterm_under_load_finishes_every_accepted_message(start):
             server.process.wait(50)
         assert set(accepted) <= set(map(int, re.findall(r"done (\d+)", server.log())))
         assert "cleaned up" in server.log()
-        if "hypercorn" in server.process.args:
-            # The Trio worker of Hypercorn 0.19 ends the lifespan and closes connections while requests are in flight.
-            errors = re.findall(r"Traceback \(most recent call last\):\n(?:  .*\n)+([\w.]+)", server.log())
-            assert len(errors) == server.log().count("Traceback")
-            assert set(errors) <= {"actors.ActorStopped", "trio.BusyResourceError"}
-        else:
-            assert "Traceback" not in server.log()
+        if "hypercorn" in server.process.args and has_only_errors_of_dropped_requests(server.log()):
+            pytest.xfail("the Trio worker of Hypercorn 0.19 drops its requests in flight")
+        assert "Traceback" not in server.log()
 
 
 @pytest.mark.parametrize(
