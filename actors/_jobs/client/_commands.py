@@ -14,6 +14,7 @@ import trio
 from actors._errors import InvalidSetting
 from actors._jobs._info import JobFailed, JobInfo, job_info, stored_id
 from actors._jobs.table._control import JOB_STATES, START, WHOLE, Position
+from actors._jobs.table._values import MAX_PAGE_BYTES
 from leases import LeasesError
 from lifecycle._util._durations import to_optional_seconds
 from lifecycle._util._validation import is_integer, is_number
@@ -70,10 +71,12 @@ async def newest(
     if place is None:
         raise InvalidSetting(f"after must be the last JobInfo of the previous page (got {type(after).__name__})")
     position, found = Position(*place), list[JobInfo]()
-    while (room := limit - len(found)) and (
-        page := await control.summaries(job.channel, state, min(room, _PAGE), position)
-    ):
+    while size := min(limit - len(found), _PAGE):
+        page = await control.summaries(job.channel, state, size, position)
         found += [job_info(job, each) for each in page]
+        is_last = len(page) < size and sum(len(each.arguments) for each in page) < MAX_PAGE_BYTES
+        if is_last:
+            break
         position = page[-1].position
     return found
 
