@@ -114,7 +114,7 @@ class Keyspace:
         """Return the keys that changed after a revision, or None if they are too many or unknown."""
         if not self._compacted - 1 <= after <= self.revision:
             return None
-        query = "SELECT key FROM changes WHERE mod_revision > ? LIMIT ?"
+        query = "SELECT key FROM changes WHERE mod_revision > ? LIMIT +?"
         keys: list[str] = [key.decode() for (key,) in self._execute(query, (after, _CHANGED_KEYS))]
         return keys if len(keys) < _CHANGED_KEYS else None
 
@@ -154,7 +154,7 @@ class Keyspace:
         if revision < self.revision:
             versions += f" UNION ALL SELECT item.key, item.id, {_ITEM} FROM {_SUPERSEDED}"
         value = "x''" if keys_only else "(SELECT value FROM changes WHERE id = item.change)"
-        query = f"SELECT key, {value}, {_ITEM} FROM ({versions} ORDER BY 1 LIMIT :limit) AS item"
+        query = f"SELECT key, {value}, {_ITEM} FROM ({versions} ORDER BY 1 LIMIT +:limit) AS item"
         rows = self._execute(query, {"start": start, "end": end, "revision": revision, "limit": limit})
         return [KeyValue(key.decode(), *rest) for key, *rest in sorted(rows)]
 
@@ -204,7 +204,8 @@ class Keyspace:
         count = self._delete(revision, source, *unique)
         if count == len(keys):
             return [1] * count
-        deleted: dict[bytes, int] = dict(self._execute("SELECT key, 1 FROM changes ORDER BY id DESC LIMIT ?", (count,)))
+        query = "SELECT key, 1 FROM changes ORDER BY id DESC LIMIT +?"
+        deleted: dict[bytes, int] = dict(self._execute(query, (count,)))
         return [deleted.pop(key, 0) for key in keys]
 
     def _delete(self, revision: int, source: str, *arguments: bytes | int) -> int:

@@ -213,8 +213,9 @@ class JobControl(Protocol):
     ) -> list[JobDetails]:
         """Return the next jobs of one queue or all, in one state or all, by descending `Position`.
 
-        A page also ends with the job that brings it to `MAX_PAGE_BYTES`. Its cost does not grow with the number of
-        jobs, except that it can read all succeeded ones that keep no result, which `clean_up` limits.
+        A page also ends with the job that brings it to `MAX_PAGE_BYTES`. Any other page with fewer than `limit` jobs is
+        the last. Its cost does not grow with the number of jobs, except that it can read all succeeded ones that keep
+        no result, which `clean_up` limits.
         """
         ...
 

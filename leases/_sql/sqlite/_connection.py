@@ -51,7 +51,11 @@ class GuardedConnection:
             self._stack = self._stack.pop_all()
 
     def connect(self) -> sqlite3.Connection:
-        """Open a plain connection to the file, which is closed with this one."""
+        """Open a plain connection to the file, which is closed with this one.
+
+        Write a bound limit as `LIMIT +?`. Without the sign, SQLite compiles the statement again for each new value,
+        which can take longer than running it.
+        """
         connection = sqlite3.connect(
             self._path, timeout=0, isolation_level=None, cached_statements=256, check_same_thread=False
         )

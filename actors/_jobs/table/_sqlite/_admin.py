@@ -172,7 +172,7 @@ def retry_step(tx: JobTransaction, queue: str, since: float | None) -> tuple[int
     query = "SELECT id, capacity - waiting - scheduled - running FROM tenure_job_queues WHERE app = ? AND name = ?"
     id, room = tx.connection.execute(query, (tx.app, queue)).fetchone() or (0, 0)
     # A time in the future is from another clock, and so also from before the first step.
-    query = f"SELECT rowid {FAILED_JOBS} AND at NOT BETWEEN ? AND ? ORDER BY at, id LIMIT ?"
+    query = f"SELECT rowid {FAILED_JOBS} AND at NOT BETWEEN ? AND ? ORDER BY at, id LIMIT +?"
     rows = tx.connection.execute(query, (id, since, tx.next_at + 1, max(min(room, STEP), 0))).fetchall()
     return retry_rows(tx, queue, [rowid for (rowid,) in rows]), since
 
@@ -220,7 +220,7 @@ def delete_step(tx: JobTransaction, queue: str, beat_interval: float) -> bool | 
 def _delete_active(tx: JobTransaction, queue: int | None, states: Sequence[int]) -> int:
     rows: list[tuple[int, str | None]] = []
     for state in states:
-        query = f"SELECT rowid, lock_key FROM tenure_jobs WHERE {IS_ACTIVE} AND state = {state} AND queue = ? LIMIT ?"
+        query = f"SELECT rowid, lock_key FROM tenure_jobs WHERE {IS_ACTIVE} AND state = {state} AND queue = ? LIMIT +?"
         rows += tx.connection.execute(query, (queue, STEP - len(rows)))
     report_ends(tx, [rowid for rowid, _ in rows])
     tx.connection.executemany("DELETE FROM tenure_jobs WHERE rowid = ?", [row[:1] for row in rows])
@@ -229,7 +229,7 @@ def _delete_active(tx: JobTransaction, queue: int | None, states: Sequence[int])
 
 
 def _delete_failed(tx: JobTransaction, queue: int | None, limit: int) -> int:
-    statement = f"DELETE FROM tenure_jobs WHERE rowid IN (SELECT rowid {FAILED_JOBS} ORDER BY at, id LIMIT ?)"
+    statement = f"DELETE FROM tenure_jobs WHERE rowid IN (SELECT rowid {FAILED_JOBS} ORDER BY at, id LIMIT +?)"
     return tx.connection.execute(statement, (queue, limit)).rowcount
 
 
@@ -255,9 +255,10 @@ def _purge(tx: JobTransaction) -> bool:
     if oldest is None or oldest > may_go:
         return False
     (count,) = execute(
-        f"SELECT count(*) FROM (SELECT 1 {FINISHED_JOBS} LIMIT ?)", (tx.app, _values.MAX_FINISHED + STEP)
+        f"SELECT count(*) FROM (SELECT 1 {FINISHED_JOBS} LIMIT +?)", (tx.app, _values.MAX_FINISHED + STEP)
     ).fetchone()
-    statement = f"DELETE FROM tenure_jobs WHERE rowid IN (SELECT rowid {FINISHED_JOBS} AND at <= ? ORDER BY at LIMIT ?)"
+    statement = f"""
+        DELETE FROM tenure_jobs WHERE rowid IN (SELECT rowid {FINISHED_JOBS} AND at <= ? ORDER BY at LIMIT +?)"""
     deleted = execute(statement, (tx.app, may_go, max(count - _values.MAX_FINISHED, 0))).rowcount
     deleted += execute(statement, (tx.app, tx.now - _values.KEEP_FINISHED, STEP - deleted)).rowcount
     return deleted == STEP

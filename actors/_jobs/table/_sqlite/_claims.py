@@ -234,7 +234,7 @@ def _claim(tx: JobTransaction, worker: WorkerDeclaration, queue: str, state: int
     query = f"""
         SELECT rowid, id, runs + 1, failures, crashes, scheduled_at, arguments, module, trace, holds,
             coalesce(notify, ''), coalesce(unique_key, '')
-        FROM tenure_jobs WHERE {IS_ACTIVE} AND state = {state} AND queue = ? ORDER BY rank, at, id LIMIT ?"""
+        FROM tenure_jobs WHERE {IS_ACTIVE} AND state = {state} AND queue = ? ORDER BY rank, at, id LIMIT +?"""
     rows = execute(query, (id, count)).fetchall()
     statement = f"""
         UPDATE OR FAIL tenure_jobs SET state = {RUNNING}, owner = ?, worker = ?, started_at = ?, runs = runs + 1

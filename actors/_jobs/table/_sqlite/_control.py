@@ -52,7 +52,7 @@ _BY_ID: Final = _DETAILS.format(
 )
 _OLDEST_FAILED: Final = _DETAILS.format(f"""
     SELECT rowid AS wanted {FAILED_JOBS.replace("?", ":queue")}
-    AND (at, id) > (:at, :id) ORDER BY at, id LIMIT :limit""")
+    AND (at, id) > (:at, :id) ORDER BY at, id LIMIT +:limit""")
 
 
 @final
@@ -219,7 +219,7 @@ def _counted(tx: JobTransaction, queue: int, overview: QueueOverview) -> QueueOv
 
     declined, due = execute(f"SELECT count(*), min(scheduled_at) {_NOT_DUE}", (queue, tx.now, DECLINED)).fetchone()
     due = min(inf if due is None else due, *(first_due(tx, queue, state) for state in (READY, SUSPECT, BLOCKED)))
-    newest = f"SELECT at, started_at {_KEPT_JOBS.format(SUCCEEDED)} ORDER BY at DESC, id DESC LIMIT ?"
+    newest = f"SELECT at, started_at {_KEPT_JOBS.format(SUCCEEDED)} ORDER BY at DESC, id DESC LIMIT +?"
     mean = f"SELECT avg(at - started_at) FROM ({newest})"
     return replace(
         overview,

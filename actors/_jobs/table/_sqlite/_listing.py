@@ -29,7 +29,7 @@ NAMED_QUEUES: Final = """FROM tenure_job_queues
 """The queue `:name`, or all if that is NULL, because a blob sorts after any text. OR would not use the index."""
 
 _ACTIVE: Final = f"FROM tenure_jobs INDEXED BY tenure_jobs_active WHERE {IS_ACTIVE} AND state = state_number"
-_BY_AT: Final = "AND at <= {} AND (+at < :below OR +id < :below_id) ORDER BY at DESC, id DESC LIMIT :limit"
+_BY_AT: Final = "AND at <= {} AND (+at < :below OR +id < :below_id) ORDER BY at DESC, id DESC LIMIT +:limit"
 
 # The recursion reads one job of each rank. It begins below all ranks, and ends with NULL.
 _RANKS: Final = f"""
@@ -49,7 +49,7 @@ _KEPT: Final = f"""FROM tenure_jobs INDEXED BY tenure_jobs_kept
 _NOT_DUE: Final = f"""FROM tenure_jobs INDEXED BY tenure_jobs_delayed
     WHERE state = {SCHEDULED} AND queue = queues.id AND +at > :now AND {DELAY_CAUSE} = {{}}
         AND (enqueued_at, at, id) < (:time, :at, :id)
-    ORDER BY enqueued_at DESC, at DESC, id DESC LIMIT :limit"""
+    ORDER BY enqueued_at DESC, at DESC, id DESC LIMIT +:limit"""
 _WITHOUT_RESULT: Final = f"""FROM tenure_jobs INDEXED BY tenure_jobs_finished
     WHERE state >= {SUCCEEDED} AND result_expires_at IS NULL AND app = :app AND queue IN queues
     {_BY_AT.format(":below")}"""
@@ -95,7 +95,7 @@ def newest_query(outer: str, state: JobState | None) -> str:
     return outer.format(f"""
         WITH queues AS (SELECT id {NAMED_QUEUES})
         SELECT * FROM ({" UNION ALL ".join(_pages(state))})
-        ORDER BY time DESC, listed_at DESC, listed_id DESC LIMIT :limit""")
+        ORDER BY time DESC, listed_at DESC, listed_id DESC LIMIT +:limit""")
 
 
 def newest_parameters(tx: JobTransaction, queue: str | None, limit: int, after: Position) -> dict[str, object]:

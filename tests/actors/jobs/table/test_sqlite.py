@@ -64,6 +64,24 @@ async def test_a_batch_and_a_page_of_jobs_need_no_query_for_each_job(table):
     assert 0 < await selects_of(table, table.jobs.control.newest("q", None, 200, START)) < 30
 
 
+async def test_a_statement_is_not_compiled_again_for_another_limit(table):
+    await table.add(*"abcdefghij")
+    worker, actions = await table.worker(), []
+
+    def note_compilation(action, *_):  # SQLite calls an authorizer only while it compiles.
+        actions.append(action)
+        return sqlite3.SQLITE_OK
+
+    await table.store.run_sql_("test", lambda db: db.set_authorizer(note_compilation))
+    queries = []
+    for limit in (1, 2, 3):
+        actions.clear()
+        assert len(await table.jobs.control.summaries("q", None, limit, START)) == limit
+        assert len(await worker.claim(limit)) == limit
+        queries.append(actions.count(sqlite3.SQLITE_SELECT))
+    assert queries[0] > 0 == queries[-1]
+
+
 async def test_only_the_writes_of_workers_skip_the_fsync(table):
     modes = []
 
