@@ -45,6 +45,12 @@ async def actor():
             return [await server.ask(21), await server.ask(GetDeadline()) == scope.deadline]
 
 
+async def loop():
+    async with open_system() as system:
+        server = await system.spawn(Server)
+        return sum([await server.ask(1) for _ in range(1000)])
+
+
 async def job():
     app, seen = App("shop", "embedded:"), []
 
@@ -93,6 +99,7 @@ results = {
     "actor": trio.run(actor),
     "job": trio.run(job),
     "guest": asyncio.run(guest()),
+    "loop": trio.run(loop),
     "fork": trio.run(fork),
     "kit": [
         outcome(run_virtual, nothing),

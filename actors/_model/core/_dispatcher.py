@@ -39,10 +39,12 @@ from typing import TYPE_CHECKING, final
 import trio
 from trio.lowlevel import Abort, checkpoint, enable_ki_protection, reschedule
 
-from ._task_steps import TaskSteps, can_step, is_claimed_or_running
+from ._task_steps import EmptyRounds, TaskSteps, can_step, is_claimed_or_running
 from ._waits import RESUME, prepare_wait, wait_again
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from trio.lowlevel import Task
 
     from actors._model.mailbox._queue import MessageQueue
@@ -51,11 +53,15 @@ if TYPE_CHECKING:
     from ._reply import Ask
 
 
+def _never() -> bool:
+    return False
+
+
 @final
 class Dispatcher:
     """The woken tasks of one system."""
 
-    __slots__ = ("_is_open", "_queue", "_sleeper", "_slice", "_steps")
+    __slots__ = ("_is_open", "_queue", "_sleeper", "_slice", "_steps", "skip_round")
 
     _steps: TaskSteps  # set when it opens
 
@@ -66,6 +72,8 @@ class Dispatcher:
         """Whether its task is running. Only then is Trio known to have the private names of a step."""
         self._sleeper: Task | None = None
         """The dispatcher's task, while it waits for the queue to fill."""
+        self.skip_round: Callable[[], bool] = _never
+        """Call this at the end of a slice. If it returns True, it has had the effect of a checkpoint."""
 
     # -- waking
 
@@ -152,7 +160,12 @@ class Dispatcher:
         slice_.left, slice_.end = left, end  # The actor has begun a slice of its own.
         if slice_.backlogs and self.has_backlog(task):  # The handler has sent a message that must get its round first.
             return True
-        return left < 0 or slice_.clock() > end
+        if left >= 0 and slice_.clock() <= end:
+            return False
+        if not self.skip_round():
+            return True
+        slice_.renew()
+        return False
 
     @enable_ki_protection
     def resume_from_host(self, task: Task) -> None:
@@ -180,16 +193,18 @@ class Dispatcher:
             return
         own, wait = trio.lowlevel.current_task(), prepare_wait(self._abort_sleep)
         self._steps, self._is_open = TaskSteps(), True
+        if (rounds := EmptyRounds.of_this_run(self._steps)) is not None:
+            self.skip_round = rounds.skip
         try:
             while True:
-                if self._queue:
-                    await checkpoint()
-                else:
+                if not self._queue:
                     self._sleeper = own
                     await wait_again(wait)
+                elif not self.skip_round():
+                    await checkpoint()
                 self._take_turn(own)
         except trio.Cancelled:
-            self._is_open = False
+            self._is_open, self.skip_round = False, _never
             while self._queue:
                 reschedule(self._queue.popleft(), RESUME)
             raise

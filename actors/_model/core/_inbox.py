@@ -104,7 +104,8 @@ class Inbox(Generic[M_co]):
                     cell.end_inbox()
                     raise StopAsyncIteration
                 if box.data or box.control:
-                    await checkpoint()
+                    if not slice_.dispatcher.skip_round():
+                        await checkpoint()
                 else:
                     if box.is_gated:
                         cell.system.shutdown_.note_change(cell)

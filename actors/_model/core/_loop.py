@@ -183,7 +183,8 @@ async def serve(cell: Cell, is_new_task: bool = False) -> None:
                 cell.end_inbox()
                 return
             if box.data or box.control:
-                if not (is_new_task and slice_.skips_yields) or is_cancelled():
+                is_slice_new = is_new_task and slice_.skips_yields and not is_cancelled()
+                if not (is_slice_new or slice_.dispatcher.skip_round()):
                     await checkpoint()
             else:
                 if box.is_gated:

@@ -237,7 +237,8 @@ class Ref(Generic[M_contra]):
                 scope = getattr(task, INNERMOST_SCOPE, None)
                 slice_.left -= 1
                 if slice_.left < 0 or slice_.clock() > slice_.end:
-                    await checkpoint()
+                    if not slice_.dispatcher.skip_round():
+                        await checkpoint()
                     if timeout is not None and cell.system.clock_() >= expires_at:
                         await raise_timeout(cell.path, msg)
                     slice_.renew()

@@ -106,7 +106,8 @@ class Spawner:
         slice_ = namespace.system.slice
         slice_.left -= 1
         if slice_.left < 0 or slice_.clock() > slice_.end:
-            await trio.lowlevel.checkpoint()
+            if not slice_.dispatcher.skip_round():
+                await trio.lowlevel.checkpoint()
             slice_.renew()
         elif is_cancelled():
             await trio.lowlevel.checkpoint_if_cancelled()

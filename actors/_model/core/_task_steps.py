@@ -3,25 +3,33 @@
 A *step* resumes a task and lasts until its next wait. The task keeps its own cancel scopes, nurseries, context
 variables and traceback, and is what `current_task` returns. Instruments see the steps one after another, never nested.
 
-If Trio lacks one of the names, `can_step` is false, and nothing here is used.
+A *round* polls for I/O, applies the deadlines and takes a step of each runnable task. `EmptyRounds` finds the rounds
+that would only resume the task that yields.
+
+If Trio lacks one of the names, `can_step` is false or `EmptyRounds.of_this_run` is None, and Trio does the work.
 """
 
 # pyright: reportPrivateUsage=false
 
 from __future__ import annotations
 
+import select
 import sys
 from functools import cache
+from traceback import walk_stack
 from typing import TYPE_CHECKING, Any, Final, final
 
 import outcome
-from trio.lowlevel import enable_ki_protection
+from trio.lowlevel import current_task, enable_ki_protection
 
+from lifecycle._util._frames import caller_frame
 from lifecycle._util._trio_internals import find_internal, unsupported_error
 
 from ._waits import RESUME
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from trio.lowlevel import Task
 
 MAX_CALLER_DEPTH: Final = 100
@@ -41,6 +49,13 @@ _NAMES: Final = (
     *("Runner.force_guest_tick_asap", "Runner.waiting_for_idle", "CancelStatus.effectively_cancelled"),
     *("Task._abort_func", "Task._cancel_points", "Task._cancel_status", "Task._next_send_fn", "Task._schedule_points"),
     *("Task._attempt_delivery_of_any_pending_cancel", "Task._attempt_delivery_of_pending_ki"),
+)
+_ROUND_NAMES: Final = (
+    "unrolled_run.__code__",
+    "Runner.io_manager",
+    "Runner.is_guest",
+    "Runner.runq",
+    "TheIOManager._epoll",
 )
 
 
@@ -148,3 +163,50 @@ class TaskSteps:
         instruments = self._runner.instruments
         if hook in instruments.data:
             instruments.call(hook, task)
+
+
+@final
+class EmptyRounds:
+    """The test of whether the running task can save a yield, because nothing else would run in that round.
+
+    A round costs four times as much as this test, and a fifth of a time slice. Other tasks lose nothing, because the
+    test looks at all that a round does, as often as a round would.
+    """
+
+    __slots__ = ("_poll", "_runner", "_scheduler", "_steps")
+
+    def __init__(self, steps: TaskSteps, scheduler: Mapping[str, Any]) -> None:
+        self._steps = steps
+        self._runner: Any = _THREAD_STATE.runner
+        self._scheduler = scheduler
+        """The variables of Trio's loop. Only they show the tasks of this round that have yet to run."""
+        # Trio's own poll would consume the events. Calls from threads and signals also arrive as I/O.
+        self._poll = select.poll()
+        self._poll.register(self._runner.io_manager._epoll, select.POLLIN)
+
+    @staticmethod
+    def of_this_run(steps: TaskSteps) -> EmptyRounds | None:
+        """Return None without epoll or another private name, and in a guest run, whose host may have work."""
+        is_supported = unsupported_error("Skipping a round", *(f"{_RUN}.{name}" for name in _ROUND_NAMES)) is None
+        if is_supported and not _THREAD_STATE.runner.is_guest:
+            loop = find_internal(f"{_RUN}.unrolled_run.__code__")
+            for frame, _ in walk_stack(caller_frame()):
+                if frame.f_code is loop and "batch" in frame.f_locals and "task" in frame.f_locals:
+                    return EmptyRounds(steps, frame.f_locals)
+        return None
+
+    def skip(self) -> bool:
+        """If a checkpoint would do nothing but resume the running task, count one and return True."""
+        runner, scheduler = self._runner, self._scheduler
+        if runner.runq or scheduler["batch"] or self._steps.instruments or runner.ki_pending:
+            return False
+        task: Any = current_task()
+        is_nested = task is not scheduler.get("task")  # The task that takes this step is runnable too.
+        if is_nested or task._cancel_status.effectively_cancelled or self._steps.has_due_deadline():
+            return False
+        if self._poll.poll(0):
+            return False
+        task._schedule_points += 1
+        task._cancel_points += 1
+        task.custom_sleep_data = None
+        return True

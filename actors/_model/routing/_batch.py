@@ -105,7 +105,8 @@ class Batch[T]:
             # A function that skips its items awaits nothing, and would keep a signal from being handled.
             slice_.left -= 1
             if slice_.left < 0 or slice_.clock() > slice_.end:
-                await trio.lowlevel.checkpoint()
+                if not slice_.dispatcher.skip_round():
+                    await trio.lowlevel.checkpoint()
                 slice_.renew()
             elif is_cancelled():
                 await trio.lowlevel.checkpoint_if_cancelled()

@@ -203,6 +203,8 @@ class World:
                 try:
                     await foreign_wait()
                 except TypeError as error:
+                    # After `throw`, Python hides the exceptions that the callers are handling until the next yield.
+                    await trio.lowlevel.cancel_shielded_checkpoint()
                     return "unrecognized yield message" in str(error)
             case "catch":
                 with suppress(Exception):
