@@ -98,9 +98,22 @@ class Presenter:
         return cell if cell is not None and (cell.exit is None or awaits_replacement(cell)) else None
 
     def find_live(self, path: str) -> Cell | None:
-        """Return the actor whose real path this is, unless the client must not learn that path."""
+        """Like `find`, but search the system itself. A redacted client cannot find an entity by its real path."""
         cell = core_of(self._system).root.find(path)
+        if self.redacted and cell is None:
+            return self._find_entity(path)
         return None if cell is None or (self.redacted and _entity_of(cell) is not None) else cell
+
+    def _find_entity(self, path: str) -> Cell | None:
+        """Return the entity's actor whose redacted path this is, or None."""
+        start, _, serial = path.partition(f":{REDACTED}")
+        # Any other ending would be compared with the keys, and the time of the answer could confirm a guess.
+        parent = core_of(self._system).root.find(start.rpartition("/")[0]) if _SERIAL.fullmatch(serial) else None
+        if parent is None or parent.children is None:
+            return None
+        # `path_of` is too slow to call for thousands of entities.
+        candidates = (cell for name, cell in parent.children.names.items() if name.endswith(serial))
+        return next((cell for cell in candidates if self.path_of(cell) == path), None)
 
 
 def _entity_of(cell: Cell) -> Cell | None:

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from pathlib import Path
+from urllib.parse import quote
 
 import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
 from actors import Child, StartFailed, one_for_all, one_for_one, rest_for_one
+from actors.entities import open_entities
 from actors.page import LivePage, PageSettings, PageSources, _tree_index
 from actors.testing import eventually
 from lifecycle import ServiceLifecycle, open_runtime
@@ -17,6 +19,7 @@ from transport import ListenFailed, TransportError
 
 from .._systems import Break, Do, Doer, DoNow, Note, Recorder, busy
 from .._trees import Member, spawns
+from ..entities._journal import Journal, Write
 from ._served import TOKEN, served, write_token
 
 ROW = {"path", "level", "body", "state", "restarts", "queued", "capacity", "handled", "message", "age", "error"}
@@ -314,3 +317,20 @@ async def test_under_finds_an_actor_that_is_newer_than_the_list_of_a_large_tree(
             assert ([row["body"] for row in found["actors"]], found["total"]) == ([body.__name__], total + 1)
             await ref.stop()
         assert (await page.get("/tree.json?under=/never", token)).status == 400
+
+
+@pytest.mark.usefixtures("slow_listing")
+async def test_a_redacted_path_finds_an_entity_that_is_newer_than_the_list_of_a_large_tree() -> None:
+    async with served() as page, open_entities(page.system, Journal, store="embedded:") as entities:
+        for _ in range(1000):
+            await page.system.spawn(Doer)
+        await page.json("/tree.json?limit=1", "")
+        await entities.ref(Journal, "secret").ask(Write("a"))
+        [path] = (await page.json("/actor.json?path=/entities/host/active", ""))["children"]
+        for name in "Journal:secret#1", "Journal:[redacted]#2", "Journal:[redacted]secret#1", "Cart:[redacted]#1":
+            assert (await page.get(f"/tree.json?under=/entities/host/active/{quote(name)}", "")).status == 400
+        assert "listed_age" in await page.json("/tree.json?limit=1", "")
+        detail = await page.get(f"/actor.json?path={quote(path)}", "")
+        listing = await page.get(f"/tree.json?under={quote(path)}", "")
+        assert (detail.status, listing.status) == (200, 200)
+        assert all(b"Journal:[redacted]#1" in each.body and b"secret" not in each.body for each in (detail, listing))
