@@ -24,10 +24,22 @@ def _message_classes() -> list[type[object]]:
 
 def missing_attribute(ref: Any, name: str) -> AttributeError:
     """Return the error for `ref.<name>`, with the right spelling if `ref._actor_class()` has a method of that name."""
+    try:
+        object.__getattribute__(ref, name)
+    except AttributeError as error:
+        if error.obj is not ref or error.name != name:
+            return error  # A property has failed, and Python discards its error before it calls `__getattr__`.
     problem = f"{type(ref).__name__!r} object has no attribute {name!r}"
     is_public = not (name.startswith("_") or name.endswith("_"))  # Libraries probe objects for the other names.
-    advice = _advice(cls, name) if is_public and (cls := ref._actor_class()) is not object else None
+    advice = _advice(cls, name) if is_public and (cls := _actor_class(ref)) is not object else None
     return AttributeError(problem if advice is None else f"{problem}. {advice}", name=name, obj=ref)
+
+
+def _actor_class(ref: Any) -> type[object] | None:
+    try:
+        return cast("type[object] | None", ref._actor_class())
+    except AttributeError:  # A test's fake may subclass `Ref` without calling `__init__`.
+        return object
 
 
 def _advice(cls: type[object] | None, name: str) -> str | None:

@@ -83,6 +83,22 @@ async def test_other_refs_mocks_and_protocols_are_unaffected(system):
         meter.tel(1)
 
 
+class FakeRef(Ref):
+    def __init__(self):
+        pass
+
+    @property
+    def label(self):
+        return self.titel
+
+
+@pytest.mark.parametrize(("read", "missing"), [("sent", "sent"), ("label", "titel"), ("path", "_mailbox")])
+def test_a_subclass_of_ref_names_the_attribute_that_is_missing(read, missing):
+    with pytest.raises(AttributeError, match=f"object has no attribute '{missing}'$") as caught:
+        getattr(FakeRef(), read)
+    assert caught.value.name == missing
+
+
 async def test_a_ref_explains_a_pykka_proxy_and_a_missing_decorator(system):
     class Ported(Actor):
         def never_decorated(self): ...
