@@ -102,6 +102,9 @@ def _main_script() -> ModuleType:
         sys.modules["__main__"] = _BOOT  # The next call must not get half of the script.
         raise
     delattr(module, IMPORTING)
+    # The lines leave the cache if a call clears it or a deploy removes the file. The filter follows the import, so
+    # that it overrides those of the script. Giving the module a spec would make `multiprocessing` import it by name.
+    warnings.filterwarnings("ignore", "Module globals is missing a __spec__", DeprecationWarning, "linecache")
     return module
 
 

@@ -153,6 +153,13 @@ def test_script_formats_a_traceback_without_a_warning(run, command, top_level):
     assert run(DEFINITIONS + FORMATS_A_TRACEBACK + top_level + main, *command.split()) == "imported\nimported\n1 / 0\n"
 
 
+@pytest.mark.parametrize("top_level", ["", "warnings.simplefilter('error')\n"], ids=["option", "filter"])
+def test_script_formats_a_traceback_after_its_cached_lines_are_gone(run, top_level):
+    source = f"import linecache, warnings\n{top_level}def clear():\n    linecache.clearcache()\n"
+    main = GUARD + "    print(*trio.run(call_each, (clear,), (failing_line,)))"
+    assert run(DEFINITIONS + FORMATS_A_TRACEBACK + source + main) == "imported\nimported\nNone 1 / 0\n"
+
+
 def test_script_keeps_the_name_under_which_a_worker_has_imported_it(run):
     source = "NAME = __name__\ndef has_same_name():\n    return NAME == __name__ == has_same_name.__module__\n"
     main = GUARD + "    print(*trio.run(call_each, (has_same_name,)))"
