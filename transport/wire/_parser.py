@@ -8,7 +8,7 @@ from collections import Counter
 from datetime import date, datetime
 from enum import Enum, Flag
 from types import NoneType
-from typing import Any, Final, Literal, TypeVar, final
+from typing import Any, Final, Literal, TypeVar, TypeVarTuple, final
 from uuid import UUID
 
 import msgspec
@@ -288,7 +288,7 @@ def _text(kind: Kind) -> str:
 
 def _unsupported_reason(kind: Kind) -> str:
     name, cls = _text(kind), runtime_class(kind)
-    if isinstance(kind, TypeVar):
+    if isinstance(kind, TypeVar | TypeVarTuple):
         return (
             f"the type variable {kind.__name__} has no value; in a job or a method that is generic itself, replace it "
             "with a concrete type, a union or Any; for a generic class, use a concrete type where it is declared, as "

@@ -66,8 +66,19 @@ class Source(Entity[Call["Source"], Tally]):
     async def take[T](self) -> list[T]: ...
 
 
+class Table(Entity[Call["Table"], Tally]):
+    @method
+    def add[*T](self, row: tuple[*T]) -> None: ...
+
+
 @pytest.mark.parametrize(
-    ("cls", "place"), [(Echo, "Echo.echo: field 'value'"), (Sink, "Sink.add: field 'values'"), (Source, "Source.take")]
+    ("cls", "place"),
+    [
+        (Echo, "Echo.echo: field 'value'"),
+        (Sink, "Sink.add: field 'values'"),
+        (Source, "Source.take"),
+        (Table, "Table.add: field 'row'"),
+    ],
 )
 async def test_a_type_parameter_of_a_method_is_refused_as_such(serve, cls, place):
     with pytest.raises(InvalidSetting, match=f"{place}: the type variable T has no value; in a job or a method"):
