@@ -435,7 +435,8 @@ class Cell(TaskRecord):
     async def wait_ended(self) -> Exit:
         """Wait until the actor terminates. This is a checkpoint."""
         if self.exit is not None:
-            await trio.lowlevel.checkpoint()
+            if not self.system.slice.dispatcher.skip_round():
+                await trio.lowlevel.checkpoint()
             return self.exit
         self.awaited += 1
         try:

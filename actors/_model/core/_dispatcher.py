@@ -5,6 +5,9 @@ task in the system's own queue, and one Trio task takes the steps of that queue 
 and takes the step of an idle receiver at once. If the handler does not suspend, its caller does not either. The end
 of an asyncio call does the same for the actor that awaits it.
 
+A round that would only resume the task that yields is saved. That applies at the end of a slice, and to the
+checkpoints of a handler whose step an ask takes.
+
 Only the order of runnable tasks differs from Trio's, which does not specify one. `_task_steps` defines a step.
 
 Invariants:
@@ -26,13 +29,15 @@ Rejected:
 
 - Running an async handler in the caller's task. Its cancel scopes, nurseries and locks would belong to the caller.
 - Taking woken tasks from Trio's own queue when an actor parks. That saves the round, but not the cost of `reschedule`.
-- Saving the rounds of a start or a stop. They pace a loop of spawns, whose actors would otherwise overflow a small
+- Saving all rounds of a start or a stop. They pace a loop of spawns, whose actors would otherwise overflow a small
   mailbox (`test_a_loop_of_spawns_does_not_outrun_a_receiver`).
+- A longer time slice, which would save more than the empty rounds. It would delay every other task.
 """
 
 from __future__ import annotations
 
 from collections import deque
+from math import inf
 from threading import get_ident
 from typing import TYPE_CHECKING, final
 
@@ -43,8 +48,6 @@ from ._task_steps import EmptyRounds, TaskSteps, can_step, is_claimed_or_running
 from ._waits import RESUME, prepare_wait, wait_again
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
     from trio.lowlevel import Task
 
     from actors._model.mailbox._queue import MessageQueue
@@ -53,15 +56,11 @@ if TYPE_CHECKING:
     from ._reply import Ask
 
 
-def _never() -> bool:
-    return False
-
-
 @final
 class Dispatcher:
     """The woken tasks of one system."""
 
-    __slots__ = ("_is_open", "_queue", "_sleeper", "_slice", "_steps", "skip_round")
+    __slots__ = ("_is_open", "_queue", "_rounds", "_sleeper", "_slice", "_steps")
 
     _steps: TaskSteps  # set when it opens
 
@@ -72,8 +71,11 @@ class Dispatcher:
         """Whether its task is running. Only then is Trio known to have the private names of a step."""
         self._sleeper: Task | None = None
         """The dispatcher's task, while it waits for the queue to fill."""
-        self.skip_round: Callable[[], bool] = _never
-        """Call this at the end of a slice. If it returns True, it has had the effect of a checkpoint."""
+        self._rounds: EmptyRounds | None = None
+
+    def skip_round(self) -> bool:
+        """Return True if a checkpoint is unnecessary, because it would raise nothing and run no other task."""
+        return self._rounds is not None and self._rounds.skip()
 
     # -- waking
 
@@ -152,6 +154,8 @@ class Dispatcher:
             return False
         ask.task, ask.is_caller_running = caller, True
         steps.step(task, caller)
+        while not ask.done and self._claim_after_checkpoint(task, ask):
+            steps.step(task, caller)
         ask.task, ask.is_caller_running = None, False
         if steps.instruments and caller is not None:  # The handler has added one.
             self._announce_return(caller)
@@ -166,6 +170,13 @@ class Dispatcher:
             return True
         slice_.renew()
         return False
+
+    def _claim_after_checkpoint(self, task: Task, ask: Ask) -> bool:
+        """Claim the receiver of `ask` again, if it has only yielded, as for a free lock or a socket with space."""
+        if self._rounds is None or ask.abandoned or (self._slice.backlogs and self.has_backlog(task)):
+            return False
+        has_timed_out = ask.expires_at < inf and ask.cell.system.clock_() >= ask.expires_at  # It has no timer yet.
+        return not has_timed_out and self._rounds.claim_if_alone(task)
 
     @enable_ki_protection
     def resume_from_host(self, task: Task) -> None:
@@ -193,8 +204,7 @@ class Dispatcher:
             return
         own, wait = trio.lowlevel.current_task(), prepare_wait(self._abort_sleep)
         self._steps, self._is_open = TaskSteps(), True
-        if (rounds := EmptyRounds.of_this_run(self._steps)) is not None:
-            self.skip_round = rounds.skip
+        self._rounds = EmptyRounds.of_this_run(self._steps)
         try:
             while True:
                 if not self._queue:
@@ -204,7 +214,7 @@ class Dispatcher:
                     await checkpoint()
                 self._take_turn(own)
         except trio.Cancelled:
-            self._is_open, self.skip_round = False, _never
+            self._is_open, self._rounds = False, None
             while self._queue:
                 reschedule(self._queue.popleft(), RESUME)
             raise

@@ -87,7 +87,7 @@ class Inbox(Generic[M_co]):
         box = cell.mailbox
         if self._taken:
             self._finish()
-        if cell.state == "starting":
+        elif cell.state == "starting":
             cell.ready()
         slice_ = box.slice
         item: MessageEnvelope | None
@@ -97,21 +97,23 @@ class Inbox(Generic[M_co]):
                     await wait_before_message(cell)
                 if cell.supervision == "halting":
                     raise StopAsyncIteration
-            if not (box.data or box.control) or self._left <= 0 or slice_.clock() >= self._end:
+            is_empty = not (box.data or box.control)
+            if is_empty or self._left <= 0 or slice_.clock() >= self._end:
                 assert cell.task is not None
                 cell.outer_nurseries = len(cell.task.child_nurseries)
-                if cell.ending is not None and cell.advance_drain():
-                    cell.end_inbox()
-                    raise StopAsyncIteration
-                if box.data or box.control:
-                    if not slice_.dispatcher.skip_round():
-                        await checkpoint()
-                else:
+                if cell.ending is not None:
+                    if cell.advance_drain():
+                        cell.end_inbox()
+                        raise StopAsyncIteration
+                    is_empty = not (box.data or box.control)
+                if is_empty:
                     if box.is_gated:
                         cell.system.shutdown_.note_change(cell)
                     box.set_waiter()  # `MessageQueue.park`, inlined to save a coroutine
                     self._parking = self._parking or prepare_wait(box.abort_park)
                     await wait_again(self._parking)
+                elif not slice_.dispatcher.skip_round():
+                    await checkpoint()
                 if (term := cell.namespace.term) is not None and term.has_expired():
                     await wait_for_kill(cell)
                 slice_.left = self._left = slice_.messages

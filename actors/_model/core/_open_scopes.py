@@ -19,6 +19,7 @@ from trio.lowlevel import current_task
 
 from lifecycle import ContractViolation
 from lifecycle._util._exceptions import split_cancelled
+from lifecycle._util._trio_internals import find_internal
 
 if TYPE_CHECKING:
     from ._cell import Cell
@@ -31,6 +32,8 @@ INNERMOST_SCOPE: Final = "_cancel_status"
 
 IS_CANCELLED: Final = "effectively_cancelled"
 """The attribute of that object that says whether the task's next checkpoint raises `trio.Cancelled`."""
+
+_THREAD_STATE: Final = find_internal("trio._core._run.GLOBAL_RUN_CONTEXT")
 
 
 def innermost_scope(task: trio.lowlevel.Task) -> object:
@@ -54,9 +57,9 @@ def uncancelled_task(runner: object) -> trio.lowlevel.Task | None:
     A run has one thread, so this replaces both `is_cancelled` and a check of the thread, at half their cost.
     """
     try:
-        task: Any = current_task()
+        task: Any = _THREAD_STATE.task
         return task if task._runner is runner and not task._cancel_status.effectively_cancelled else None
-    except RuntimeError, AttributeError:  # There is no task, or Trio lacks a private name.
+    except AttributeError:  # There is no task, or Trio lacks a private name.
         return None
 
 

@@ -51,11 +51,8 @@ _NAMES: Final = (
     *("Task._attempt_delivery_of_any_pending_cancel", "Task._attempt_delivery_of_pending_ki"),
 )
 _ROUND_NAMES: Final = (
-    "unrolled_run.__code__",
-    "Runner.io_manager",
-    "Runner.is_guest",
-    "Runner.runq",
-    "TheIOManager._epoll",
+    *("unrolled_run.__code__", "Runner.io_manager", "Runner.is_guest", "Runner.runq"),
+    *("Task._next_send", "TheIOManager._epoll"),
 )
 
 
@@ -64,6 +61,13 @@ def can_step() -> bool:
     """Return whether this version of Trio has all the names. Call it inside a run."""
     has_names = unsupported_error("A step", *(f"{_RUN}.{name}" for name in _NAMES)) is None
     return has_names and "_all" in _THREAD_STATE.runner.instruments
+
+
+@cache
+def _scheduler_code() -> object:
+    """Return the code of Trio's loop, or None if this version or platform lacks a name of `EmptyRounds`."""
+    has_names = unsupported_error("Saving a round", *(f"{_RUN}.{name}" for name in _ROUND_NAMES)) is None
+    return find_internal(f"{_RUN}.unrolled_run.__code__") if has_names else None
 
 
 def is_claimed_or_running(task: Any) -> bool:
@@ -167,10 +171,10 @@ class TaskSteps:
 
 @final
 class EmptyRounds:
-    """The test of whether the running task can save a yield, because nothing else would run in that round.
+    """The test of whether a round can be saved, because it would run only a task that has just yielded.
 
-    A round costs four times as much as this test, and a fifth of a time slice. Other tasks lose nothing, because the
-    test looks at all that a round does, as often as a round would.
+    A round costs about four times as much as this test. Other tasks lose nothing, because the test looks at all that
+    a round does, as often as a round would.
     """
 
     __slots__ = ("_poll", "_runner", "_scheduler", "_steps")
@@ -187,11 +191,9 @@ class EmptyRounds:
     @staticmethod
     def of_this_run(steps: TaskSteps) -> EmptyRounds | None:
         """Return None without epoll or another private name, and in a guest run, whose host may have work."""
-        is_supported = unsupported_error("Skipping a round", *(f"{_RUN}.{name}" for name in _ROUND_NAMES)) is None
-        if is_supported and not _THREAD_STATE.runner.is_guest:
-            loop = find_internal(f"{_RUN}.unrolled_run.__code__")
+        if (code := _scheduler_code()) is not None and not _THREAD_STATE.runner.is_guest:
             for frame, _ in walk_stack(caller_frame()):
-                if frame.f_code is loop and "batch" in frame.f_locals and "task" in frame.f_locals:
+                if frame.f_code is code and "batch" in frame.f_locals and "task" in frame.f_locals:
                     return EmptyRounds(steps, frame.f_locals)
         return None
 
@@ -209,4 +211,19 @@ class EmptyRounds:
         task._schedule_points += 1
         task._cancel_points += 1
         task.custom_sleep_data = None
+        return True
+
+    def claim_if_alone(self, task: Any) -> bool:
+        """Claim `task` and return True, if it has yielded and the next round would run nothing else.
+
+        The running task must be about to wait, so it loses nothing by taking that step first.
+        """
+        runnable = self._runner.runq
+        if len(runnable) != 1 or runnable[0] is not task or task._next_send is not RESUME:
+            return False
+        runnable.pop()
+        if not self.skip():
+            runnable.append(task)
+            return False
+        task._next_send_fn = task._next_send = None
         return True

@@ -9,6 +9,7 @@ import asyncio
 import socket
 import sys
 import threading
+import traceback
 import types
 from functools import partial
 from itertools import pairwise
@@ -58,6 +59,11 @@ class Busy(Actor[Call["Busy"]]):
         pass
 
     @method
+    async def spin(self, flood: object) -> None:
+        while flood.goes_on():
+            await trio.lowlevel.checkpoint()
+
+    @method
     async def bounce(self, other: object, flood: object) -> None:
         if flood.goes_on():
             other.tell(Busy.bounce(self.context.ref, flood))
@@ -79,6 +85,14 @@ async def async_asks(system, flood):
     busy = await system.spawn(Busy)
     while flood.goes_on():
         await busy.ask(Busy.awaiting())
+
+
+async def checkpoints_of_a_handler(system, flood, seconds=None):
+    busy, ended = await system.spawn(Busy), Flood()
+    ended.end()
+    await busy.ask(Busy.spin(ended))  # The first message of a class does not take the receiver's step.
+    await trio.lowlevel.checkpoint()
+    await busy.ask(Busy.spin(flood), timeout=seconds)
 
 
 async def spawns(system, flood):
@@ -109,7 +123,8 @@ async def skipped_items(system, flood):
     await (await system.pool(Busy, size=1)).for_each(skip, iter(flood.goes_on, False))
 
 
-LOOPS = [plain_asks, async_asks, spawns]
+YIELDING_LOOPS = [plain_asks, async_asks, spawns]
+LOOPS = [*YIELDING_LOOPS, checkpoints_of_a_handler]
 FLOODS = pytest.mark.parametrize("run", [*LOOPS, class_backlog, function_backlog, ping_pong, skipped_items])
 
 
@@ -181,24 +196,46 @@ def test_the_host_of_a_guest_run_gets_its_turn(run):
     assert BEFORE_EVENT <= woken[0] < BEFORE_EVENT + FEW_SLICES
 
 
-@pytest.mark.parametrize("run", LOOPS)
-async def test_an_asker_continues_while_its_receiver_floods_in_the_step_of_that_ask(run):
+async def test_a_wait_that_is_cancelled_at_once_still_raises():
+    class Waiter(Actor[Call["Waiter"]]):
+        @method
+        async def is_cancelled(self) -> bool:
+            with trio.CancelScope() as scope:
+                scope.cancel()
+                await trio.Event().wait()
+            return scope.cancelled_caught
+
+    async with open_system() as system:
+        waiter = await system.spawn(Waiter)
+        assert [await waiter.ask(Waiter.is_cancelled()) for _ in range(10)] == [True] * 10
+
+
+async def checkpoints(system, flood):
+    while flood.goes_on():
+        await trio.lowlevel.checkpoint()
+
+
+@pytest.mark.parametrize("run", [*LOOPS, checkpoints])
+async def test_an_asker_continues_while_its_receiver_floods_after_the_reply(run):
     class Start(Request[None]):
         pass
 
     async def reply_and_flood(inbox: Inbox[Start]):
         async for message in inbox:
             inbox.reply(message, None)
-            await run(system, flood)
+            if floods:
+                await run(system, floods[0])
 
-    flood = Flood()
+    floods = []
     async with open_system() as system:
         receiver = await system.spawn(reply_and_flood)
-        await wait_all_tasks_blocked()
         await receiver.ask(Start())
-        flood.end()
+        await wait_all_tasks_blocked()
+        floods.append(Flood())
+        await receiver.ask(Start())
+        floods[0].end()
         await receiver.drain()
-    assert flood.count < FEW_SLICES
+    assert floods[0].count < FEW_SLICES
 
 
 @pytest.mark.parametrize("run", LOOPS)
@@ -227,6 +264,19 @@ def test_a_deferred_ctrl_c_ends_a_loop(run):
     assert flood.count < BEFORE_EVENT + FEW_SLICES
 
 
+def test_an_ask_times_out_while_its_handler_only_yields():
+    clock = MockClock()
+    flood = Flood(partial(clock.jump, 2))
+
+    async def main():
+        async with open_system() as system:
+            with pytest.raises(trio.TooSlowError):
+                await checkpoints_of_a_handler(system, flood, seconds=1)
+
+    trio.run(main, clock=clock)
+    assert flood.count < BEFORE_EVENT + 10
+
+
 @types.coroutine
 def count_yields(coroutine):
     count, answer = 0, None
@@ -239,14 +289,29 @@ def count_yields(coroutine):
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="needs epoll")
-@pytest.mark.parametrize("run", LOOPS)
+@pytest.mark.parametrize("run", YIELDING_LOOPS)
 @pytest.mark.parametrize(("options", "saves_rounds"), [({}, True), ({"slices": "count"}, False)], ids=repr)
 async def test_a_lone_loop_saves_its_rounds(run, options, saves_rounds):
     async with open_system(**options) as system:
         assert (await count_yields(run(system, Flood())) < UNFAIR // 100) is saves_rounds
 
 
-@pytest.mark.parametrize("run", LOOPS)
+@pytest.mark.skipif(sys.platform != "linux", reason="needs epoll")
+async def test_a_handler_that_takes_a_free_lock_continues_in_the_step_of_its_ask():
+    class Locked(Actor[Call["Locked"]]):
+        @method
+        async def callers(self) -> list[str]:
+            async with trio.Lock():
+                return [frame.name for frame in traceback.extract_stack()]
+
+    async with open_system() as system:
+        locked = await system.spawn(Locked)
+        await locked.ask(Locked.callers())
+        await wait_all_tasks_blocked()
+        assert "ask" in await locked.ask(Locked.callers())
+
+
+@pytest.mark.parametrize("run", YIELDING_LOOPS)
 async def test_an_instrument_sees_every_round(run):
     async with open_system() as system:
         trio.lowlevel.add_instrument(Checker())
