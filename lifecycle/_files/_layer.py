@@ -190,8 +190,8 @@ class LocalFiles:
     _origin: Environment | None = None
 
     def __init__(self) -> None:
-        # A real thread that the host starts has no environment of its own. A module's global belongs to no host.
-        if (environment := simulated_environment()) is not None and not environment.importing:
+        # A real thread that the host starts has no environment of its own.
+        if (environment := simulated_environment()) is not None:
             self._origin = environment
 
     def _simulated(self) -> FileLayer | None:

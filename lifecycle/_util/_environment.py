@@ -20,7 +20,6 @@ from typing import TYPE_CHECKING, Any, Final, NoReturn, Protocol, final
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
     from contextlib import AbstractContextManager
-    from types import ModuleType
 
     from outcome import Outcome
 
@@ -91,8 +90,6 @@ class Environment(SeededProcess, Protocol):
 
     state: dict[object, Any]
     """The values of `PerProcess` variables."""
-    importing: list[ModuleType]
-    """The modules that the import in progress has begun to execute. What they create outlives this process."""
 
     @property
     def files(self) -> Any:

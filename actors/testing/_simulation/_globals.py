@@ -9,6 +9,7 @@ from __future__ import annotations
 import io
 import pickle
 from collections import OrderedDict, deque
+from contextlib import contextmanager
 from functools import wraps
 from types import FunctionType, MethodType
 from typing import TYPE_CHECKING, Any, Final, final
@@ -19,8 +20,7 @@ from lifecycle._util._tracebacks import TENURE
 from ._process import Process
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable
-    from contextlib import ExitStack
+    from collections.abc import Callable, Generator
 
 _SINGLE_USE: Final = frozenset({"MetadataTargets", "MetadataWriter", "Node", "Schedule"})
 """The classes whose instances only one process can use. Others, such as `MemoryStore`, may be shared on purpose."""
@@ -38,7 +38,7 @@ def needs_copies(value: object) -> bool:
 class _Snapshot:
     """The state of an object. The application's objects within it, and other globals, are shared by all copies."""
 
-    def __init__(self, root: object, other_globals: Collection[object]) -> None:
+    def __init__(self, root: object, other_globals: list[object]) -> None:
         shared: list[object] = []
 
         class Pickler(pickle.Pickler):
@@ -60,22 +60,18 @@ class _Snapshot:
         self.restore: Callable[[], object] = lambda: Unpickler(io.BytesIO(data.getvalue())).load()
 
 
-@final
-class ProcessCopies:
-    """The globals that are proxies until `stack` ends."""
-
-    def __init__(self, stack: ExitStack) -> None:
-        self._stack = stack
-        self._objects: dict[int, object] = {}
-
-    def add(self, objects: Iterable[object]) -> None:
-        """Make each of `objects` a proxy, unless it already is one."""
-        new = {id(each): each for each in objects if id(each) not in self._objects}
-        self._objects |= new
-        proxies = [_proxy_class(type(each), _Snapshot(each, self._objects.values())) for each in new.values()]
-        for each, proxy in zip(new.values(), proxies, strict=True):
-            self._stack.callback(object.__setattr__, each, "__class__", type(each))
+@contextmanager
+def copied_per_process(objects: list[object]) -> Generator[None]:
+    """Make each of `objects` a proxy for the block."""
+    kinds = [type(each) for each in objects]
+    proxies = [_proxy_class(type(each), _Snapshot(each, objects)) for each in objects]
+    try:
+        for each, proxy in zip(objects, proxies, strict=True):
             each.__class__ = proxy
+        yield
+    finally:
+        for each, kind in zip(objects, kinds, strict=True):
+            object.__setattr__(each, "__class__", kind)
 
 
 def _proxy_class(kind: type, snapshot: _Snapshot) -> type:

@@ -15,7 +15,6 @@ import threading
 import time
 from contextlib import ExitStack, contextmanager
 from functools import reduce
-from importlib.machinery import SourceFileLoader
 from types import BuiltinFunctionType, FunctionType, LazyImportType, ModuleType
 from typing import TYPE_CHECKING, Any, Final, NoReturn, final
 
@@ -33,7 +32,7 @@ from lifecycle._util._tracebacks import TENURE, module_of
 from lifecycle._util._trio_internals import find_internal, require_internals
 
 from ._escapes import FILE, SOCKET, THREAD, current_stack, install_audit_hook, is_tooling, report_escape, report_file
-from ._globals import ProcessCopies, needs_copies
+from ._globals import copied_per_process, needs_copies
 from ._process import Process
 from ._threads import ReplyQueue, current_thread, start_simulated_thread
 
@@ -154,7 +153,7 @@ def simulated_machine() -> Generator[None]:
     with ExitStack() as stack:
         has_wall_clock = stack.enter_context(_simulated_datetime())
         replacements = _REPLACEMENTS if has_wall_clock else _REPLACEMENTS | _WALL_CLOCK
-        module_level: list[object] = []
+        module_level: dict[int, object] = {}
         # This also reaches `from time import sleep`. What the test has mocked is left alone.
         for module_name, module in list(sys.modules.items()):
             is_exempt = _is_exempt(module_name)
@@ -167,10 +166,8 @@ def simulated_machine() -> Generator[None]:
                     if kind is BuiltinFunctionType and value in replacements:
                         replace_attribute(stack, module, name, replacements[value])
                     elif not is_exempt and needs_copies(value):
-                        module_level.append(value)
-        copies = ProcessCopies(stack)
-        copies.add(module_level)
-        replace_attribute(stack, SourceFileLoader, "exec_module", _wrap_import(SourceFileLoader.exec_module, copies))
+                        module_level[id(value)] = value
+        stack.enter_context(copied_per_process(list(module_level.values())))
         for owner, name, wrap in _WRAPPERS:
             replace_attribute(stack, owner, name, wrap(getattr(owner, name)))
         for path, wrap in _TRIO_WRAPPERS.items():
@@ -180,7 +177,7 @@ def simulated_machine() -> Generator[None]:
 
 
 def _resolve_lazy_imports() -> None:
-    """Complete the application's lazy imports, which would otherwise have their effects in the first run only."""
+    """Complete the application's lazy imports, because a module that a host imports gets no replacements or copies."""
     tried: set[tuple[str, str]] = set()
     while paths := _lazy_paths() - tried:  # An imported module may have lazy imports of its own.
         tried |= paths
@@ -231,28 +228,6 @@ def _simulated_datetime() -> Generator[bool]:
         # Its public API sets one time for all threads, and would need a call before every task step.
         traveler.time_ns = time_ns
         yield True
-
-
-def _wrap_import(real: Callable[..., None], copies: ProcessCopies) -> Callable[..., None]:
-    """Give each process its own copies from a module that a host imports, as from one that was imported earlier."""
-
-    def exec_module(self: SourceFileLoader, module: ModuleType) -> None:
-        if (process := _calling_process()) is None or _is_exempt(module.__name__):
-            real(self, module)
-            return
-        process.importing.append(module)
-        if len(process.importing) > 1:  # The copies wait for the outermost module, which may configure the objects.
-            real(self, module)
-            return
-        # An import happens only in the first run, so it must not use up that run's random numbers.
-        seeded, process.random = process.random, random.Random(_real_urandom(16))
-        try:
-            real(self, module)
-        finally:
-            modules, process.importing, process.random = process.importing, [], seeded
-            copies.add(value for each in modules for value in vars(each).copy().values() if needs_copies(value))
-
-    return exec_module
 
 
 def _wrap_seed(real: Callable[..., None]) -> Callable[..., None]:

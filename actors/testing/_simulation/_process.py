@@ -14,7 +14,6 @@ from ._threads import ProcessStopped, current_thread
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable, Generator
     from random import Random
-    from types import ModuleType
 
     from leases import MemoryClient, StoreLimits
     from lifecycle import FileLayer
@@ -42,7 +41,6 @@ class Process:
         self.entropy: Random = world.random(f"entropy {self.name}")
         """The source of `os.urandom`."""
         self.state: dict[object, Any] = {}
-        self.importing: list[ModuleType] = []
         self.scope: trio.CancelScope = trio.CancelScope()
         self.task: trio.lowlevel.Task | None = None
         """The main task, until it returns. A crash leaves it suspended."""

@@ -49,8 +49,8 @@ class Simulation:
     the way times out after 5 seconds.
 
     The hosts share module globals. Only a global `LocalFiles`, `AdminApp`, `Schedule`, `Node`, `MetadataWriter` or
-    `MetadataTargets` has separate state for each start of each host, even if a host is the first to import its module.
-    The lazy imports of the application and its libraries are resolved before the run, so that every seed starts alike.
+    `MetadataTargets` has separate state for each start of each host. The lazy imports of the application and its
+    libraries are resolved before the run, so that this also holds for the modules that they name.
     """
 
     def __init__(self, world: World, /) -> None:
