@@ -20,7 +20,7 @@ from traceback import walk_stack
 from typing import TYPE_CHECKING, Any, Final, final
 
 import outcome
-from trio.lowlevel import current_task, enable_ki_protection
+from trio.lowlevel import enable_ki_protection
 
 from lifecycle._util._frames import caller_frame
 from lifecycle._util._trio_internals import find_internal, unsupported_error
@@ -34,6 +34,9 @@ if TYPE_CHECKING:
 
 MAX_CALLER_DEPTH: Final = 100
 """The most frames below a nested step. They count toward the recursion limit of its task."""
+
+PRUNING_INTERVAL: Final = 32
+"""One in this many empty rounds is still taken, because only a round releases the deadlines of exited scopes."""
 
 _RUN: Final = "trio._core._run"
 _THREAD_STATE: Final = find_internal(f"{_RUN}.GLOBAL_RUN_CONTEXT")
@@ -174,13 +177,14 @@ class EmptyRounds:
     """The test of whether a round can be saved, because it would run only a task that has just yielded.
 
     A round costs about four times as much as this test. Other tasks lose nothing, because the test looks at all that
-    a round does, as often as a round would.
+    could wake them, as often as a round would.
     """
 
-    __slots__ = ("_poll", "_runner", "_scheduler", "_steps")
+    __slots__ = ("_count", "_poll", "_runner", "_scheduler", "_steps")
 
     def __init__(self, steps: TaskSteps, scheduler: Mapping[str, Any]) -> None:
         self._steps = steps
+        self._count = 0
         self._runner: Any = _THREAD_STATE.runner
         self._scheduler = scheduler
         """The variables of Trio's loop. Only they show the tasks of this round that have yet to run."""
@@ -202,11 +206,12 @@ class EmptyRounds:
         runner, scheduler = self._runner, self._scheduler
         if runner.runq or scheduler["batch"] or self._steps.instruments or runner.ki_pending:
             return False
-        task: Any = current_task()
+        task: Any = getattr(_THREAD_STATE, "task", None)  # A forked child has none, and its checkpoint must end it.
         is_nested = task is not scheduler.get("task")  # The task that takes this step is runnable too.
-        if is_nested or task._cancel_status.effectively_cancelled or self._steps.has_due_deadline():
+        if task is None or is_nested or task._cancel_status.effectively_cancelled or self._steps.has_due_deadline():
             return False
-        if self._poll.poll(0):
+        self._count = (self._count + 1) % PRUNING_INTERVAL
+        if not self._count or self._poll.poll(0):
             return False
         task._schedule_points += 1
         task._cancel_points += 1

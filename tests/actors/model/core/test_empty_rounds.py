@@ -6,6 +6,8 @@ The floods count their messages, and a slice has at most 64, so no test measures
 from __future__ import annotations
 
 import asyncio
+import gc
+import os
 import socket
 import sys
 import threading
@@ -293,7 +295,51 @@ def count_yields(coroutine):
 @pytest.mark.parametrize(("options", "saves_rounds"), [({}, True), ({"slices": "count"}, False)], ids=repr)
 async def test_a_lone_loop_saves_its_rounds(run, options, saves_rounds):
     async with open_system(**options) as system:
-        assert (await count_yields(run(system, Flood())) < UNFAIR // 100) is saves_rounds
+        system._core.slice.clock = lambda: 0.0  # Only the count ends a slice.
+        assert (await count_yields(run(system, Flood())) < UNFAIR // 200) is saves_rounds
+
+
+@FLOODS
+async def test_a_flood_releases_its_cancel_scopes(run):
+    """Trio keeps an exited scope until a round, if a scope with an earlier deadline is open."""
+
+    class WithTimeouts(Flood):
+        def goes_on(self):
+            with trio.move_on_after(120):
+                self.count += 1
+            if self.count == limit:
+                kept.append(sum(type(each) is trio.CancelScope for each in gc.get_objects()))
+                self.end()
+            return not self.over.is_set()
+
+    kept, limit = [], 8000
+    gc.collect()
+    before = sum(type(each) is trio.CancelScope for each in gc.get_objects())
+    async with open_system() as system:
+        with trio.fail_after(100):
+            await run(system, WithTimeouts())
+    assert kept[0] - before < limit / 2
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="needs fork")
+@pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")
+async def test_a_child_that_is_forked_under_a_backlog_does_not_continue_its_actor():
+    async def fork_once(inbox):
+        try:
+            async for number in inbox:
+                if number == 0:
+                    children.append(os.fork())
+        finally:
+            if children == [0]:
+                os._exit(7)
+
+    children = []
+    async with open_system() as system:
+        forking = await system.spawn(fork_once)
+        for number in range(200):
+            forking.tell(number)
+        await forking.drain()
+    assert await trio.to_thread.run_sync(os.waitpid, children[0], 0) == (children[0], 0)
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="needs epoll")
