@@ -301,7 +301,7 @@ def original(factory: object) -> object:
 
 def body_of(what: Any, args: tuple[Any, ...], inline: bool) -> Body:
     """Wrap the first argument of `spawn` or `Child` in a `Body`. Raise `NotABody` if it is unsupported."""
-    if isinstance(what, type):
+    if inspect.isclass(what):
         if not issubclass(what, Actor):
             raise NotABody(repr(what), "a class that does not derive from Actor")
         return ClassBody(what, args, inline)

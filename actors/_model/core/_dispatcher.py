@@ -99,6 +99,10 @@ class Dispatcher:
             reschedule(self._sleeper, RESUME)
             self._sleeper = None
 
+    def has_waiting_receiver(self, woken: Task | None = None) -> bool:
+        """Return whether an actor other than `woken` needs a round to get on with its messages."""
+        return bool(self._queue or (self._slice.backlogs and self.has_backlog(woken)))
+
     def has_backlog(self, woken: Task | None) -> bool:
         """Return whether one of `TimeSlice.backlogs` waits for a round. Forget the others until their next message.
 
@@ -140,7 +144,7 @@ class Dispatcher:
         box.data.append((ask.message, ask.sender, ask))
         slice_ = self._slice
         left, end = slice_.left - 1, slice_.end
-        # A nested step would overtake the receivers in the dispatcher's queue.
+        # A nested step would overtake other receivers. This is `has_waiting_receiver`, inlined to save a call.
         would_outrun = self._queue or (slice_.backlogs and self.has_backlog(task))
         if would_outrun or not self._is_open:
             self.wake_in_thread(task)
@@ -193,7 +197,7 @@ class Dispatcher:
     def may_step(self, woken: Task) -> bool:
         """Return whether the dispatcher is on in this thread, and a step of `woken` would overtake no receiver."""
         is_on = self._is_open and self._slice.thread == get_ident()
-        return is_on and not (self._queue or (self._slice.backlogs and self.has_backlog(woken)))
+        return is_on and not self.has_waiting_receiver(woken)
 
     # -- the dispatcher's task
 

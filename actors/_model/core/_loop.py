@@ -81,8 +81,9 @@ def _stopped_clock() -> float:
 class TimeSlice:
     """The current time slice, shared by all actors of a system.
 
-    A message loop starts a slice, processes messages until it is used up, and yields. An inline ask and a hand-off are
-    charged to the caller's slice. In `count` mode no clock is read, so runs on a virtual clock are reproducible.
+    A message loop starts a slice, processes messages until it is used up, and lets other tasks run. An inline ask and
+    a hand-off are charged to the caller's slice. In `count` mode no clock is read, so runs on a virtual clock are
+    reproducible.
     """
 
     __slots__ = (
@@ -131,7 +132,7 @@ class TimeSlice:
         return self.seconds < inf
 
     def renew(self) -> None:
-        """Start a new slice. Call this after yielding to the scheduler."""
+        """Start a new slice. Call this after yielding to the scheduler, or after `Dispatcher.skip_round`."""
         self.left = self.messages
         self.end = self.clock() + self.seconds
 

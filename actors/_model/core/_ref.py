@@ -199,7 +199,7 @@ class Ref(Generic[M_contra]):
 
         A timeout or cancellation skips a request that is still queued. If its handler is running, the handler is
         cancelled (see `Request.shield`) and may have had partial effects. Always checks for cancellation before
-        sending, and yields at least once per time slice.
+        sending, and lets other tasks run at least once per time slice.
 
         If the actor is idle and the handler is a `def`, the handler runs inline on the caller's stack. A `def` handler
         cannot be interrupted, so its reply is returned even if it ran past the timeout. An idle actor with an
@@ -236,6 +236,10 @@ class Ref(Generic[M_contra]):
                 task = current_task()
                 scope = getattr(task, INNERMOST_SCOPE, None)
                 slice_.left -= 1
+                if not cell.handled and box.waiter is DORMANT and slice_.dispatcher.has_waiting_receiver():
+                    await checkpoint()  # With the end of the slice, these are the rounds of a start; see `_dormant`.
+                    await checkpoint()
+                    slice_.left = -1
                 if slice_.left < 0 or slice_.clock() > slice_.end:
                     if not slice_.dispatcher.skip_round():
                         await checkpoint()
@@ -357,7 +361,7 @@ class Ref(Generic[M_contra]):
         self._refuse_deadlock(operation)
         cell = self._mailbox.cell
         reminder = warn_if_slow(cell.stop_target, operation)
-        if self._mailbox.waiter is DORMANT:
+        if self._mailbox.waiter is DORMANT and not self._mailbox.slice.dispatcher.has_waiting_receiver():
             cell.system.dormant_.end_now(cell, mode)
         else:
             cell.end(mode)

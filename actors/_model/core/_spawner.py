@@ -98,7 +98,8 @@ class Spawner:
           has handled its other messages, because those may give this actor more work.
 
         Also raises `NameTaken`, `NameInvalid`, `NotABody`, `SystemStopped` or `ActorStopped`. Always checks for
-        cancellation, and yields at least once per time slice. Cancellation kills the partly started actor.
+        cancellation, and lets other tasks run at least once per time slice. Cancellation kills the partly started
+        actor.
         """
         if unknown:
             raise keyword_error("spawn", body, unknown)

@@ -11,6 +11,8 @@ Invariants:
   waiter directly need a queue, so only `MessageQueue.wake` has to know the difference.
 - A request to stop never terminates the actor within that call, whose callers may be iterating over its siblings.
 - Trio's cancellation reaches only tasks, so a cancellation around the system gives every dormant actor its task.
+- While another actor waits for a round to handle its messages, a supervised start, the first ask and the stop take at
+  least as many rounds as with a task. A loop over new actors would otherwise outrun a receiver that it tells.
 
 No actor is dormant with `inline=False`, or where slices are counted, because stored replays depend on the tasks.
 

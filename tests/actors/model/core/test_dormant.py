@@ -24,6 +24,7 @@ from actors import (
     ActorError,
     Call,
     Child,
+    Mailbox,
     StartFailed,
     Terminated,
     handles,
@@ -474,3 +475,58 @@ def test_a_random_program_has_the_same_outcomes_as_with_tasks(actions, end):
         trio.run(outcomes, actions, end, inline, clock=MockClock(autojump_threshold=0)) for inline in (True, False)
     )
     assert dormant == with_tasks
+
+
+class Plain(Actor[Call["Plain"]]):
+    def __init__(self, key=None):
+        pass
+
+    @method
+    def get(self) -> None:
+        pass
+
+
+async def spawn_and_ask(system, _keys, _supervision, _number):
+    await (await system.spawn(Plain)).ask(Plain.get())
+
+
+async def spawn_and_stop(system, _keys, _supervision, _number):
+    await (await system.spawn(Plain)).stop()
+
+
+async def spawn_ask_and_drain(system, _keys, _supervision, _number):
+    plain = await system.spawn(Plain)
+    await plain.ask(Plain.get())
+    await plain.drain()
+
+
+async def ask_new_key(_system, keys, _supervision, number):
+    await keys.ask(number, Plain.get())
+
+
+async def start_child(_system, _keys, supervision, _number):
+    await supervision.start(Child(Plain))
+
+
+@pytest.mark.parametrize("limit", [1, 8])
+@pytest.mark.parametrize(
+    ("use", "checkpoints"),
+    [(spawn_and_ask, 1), (spawn_and_stop, 1), (spawn_ask_and_drain, 3), (ask_new_key, 2), (start_child, 1)],
+)
+async def test_a_loop_over_new_actors_does_not_outrun_a_receiver(use, checkpoints, limit):
+    """Each receiver is as slow as one could be if the new actors had tasks."""
+
+    async def receive(inbox):
+        async for number in inbox:
+            for _ in range(checkpoints):
+                await trio.lowlevel.checkpoint()
+            seen.append(number)
+
+    seen = []
+    async with open_system() as system:
+        receiver = await system.spawn(receive, mailbox=Mailbox(limit))
+        keys, supervision = await system.per_key(Plain), await system.supervise(one_for_one())
+        for number in range(200):
+            receiver.tell(number)
+            await use(system, keys, supervision, number)
+    assert seen == list(range(200))

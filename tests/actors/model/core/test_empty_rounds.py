@@ -305,7 +305,7 @@ async def test_a_flood_releases_its_cancel_scopes(run):
 
     class WithTimeouts(Flood):
         def goes_on(self):
-            with trio.move_on_after(120):
+            with trio.move_on_after(120):  # noqa: ASYNC100 (only its deadline matters)
                 self.count += 1
             if self.count == limit:
                 kept.append(sum(type(each) is trio.CancelScope for each in gc.get_objects()))
@@ -326,9 +326,10 @@ async def test_a_flood_releases_its_cancel_scopes(run):
 async def test_a_child_that_is_forked_under_a_backlog_does_not_continue_its_actor():
     async def fork_once(inbox):
         try:
-            async for number in inbox:
-                if number == 0:
-                    children.append(os.fork())
+            await anext(inbox)
+            children.append(os.fork())
+            async for _ in inbox:
+                pass
         finally:
             if children == [0]:
                 os._exit(7)
