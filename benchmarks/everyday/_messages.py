@@ -111,7 +111,7 @@ USES: Final = (
     Use("ask_async", "ask an `async def` method / a queue", 20_000, _asks(Tally, Tally.add_async), _plain_asks(), 2),
     Use(
         "ask_suspending",
-        "ask a method that suspends / a queue",
+        "ask a method that yields once / a queue",
         20_000,
         _asks(Tally, Tally.add_after_trio),
         _plain_asks(SuspendingTally),
