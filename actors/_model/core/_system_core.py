@@ -89,10 +89,10 @@ class SystemCore:
         nesting: Nesting,
     ) -> None:
         self.public: System = System(self)
-        self.service = service
+        self.service: ServiceContext = service
         self.group: TaskGroup = service.group
         self.inline: bool = inline and tracer is None
-        self.tracer = tracer
+        self.tracer: Tracer | None = tracer
         self.slice: TimeSlice = TimeSlice(slices if seeded_process() is None else "count")
         self.control_types: ControlTypes = ControlTypes()
         self.random: random.Random = new_random(seed)
@@ -128,13 +128,13 @@ class SystemCore:
         self.resources_: SystemResources = SystemResources(self)
         self.warning_for_service_: str = ""
         """What `wait_stopped` logs, because the program has closed something that a service still needs."""
-        self.within_ = shutdown_within
+        self.within_: float = shutdown_within
         """The default shutdown timeout, in seconds."""
-        self.nesting_ = nesting
+        self.nesting_: Nesting = nesting
         self._owns_runtime = nesting.context is None
         self._token = trio.lowlevel.current_trio_token()
         self._accepted: WeakKeyDictionary[Any, tuple[type[object], ...] | None] = WeakKeyDictionary()
-        self.has_failed_manager_ = False
+        self.has_failed_manager_: bool = False
         """Whether a context manager of any actor has ever cancelled its block. If not, nothing searches for one."""
         self.warnings_: RateLimitedLog = RateLimitedLog(_log, self.clock_, system=self.name)
         """For a mistake that any number of actors can repeat."""
