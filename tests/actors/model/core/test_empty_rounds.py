@@ -32,7 +32,7 @@ UNFAIR = 5000
 
 
 class Flood:
-    """Counts messages, calls `event` at one of them, and goes on until `end` is called."""
+    """A message counter that calls `event` at message `BEFORE_EVENT`, and stops at `end` or at message `UNFAIR`."""
 
     def __init__(self, event=lambda: None):
         self.event, self.count, self.delay, self.over = event, 0, None, trio.Event()
