@@ -236,7 +236,8 @@ class Ref(Generic[M_contra]):
                 task = current_task()
                 scope = getattr(task, INNERMOST_SCOPE, None)
                 slice_.left -= 1
-                if not cell.handled and box.waiter is DORMANT and slice_.dispatcher.has_waiting_receiver():
+                has_just_spawned = task.custom_sleep_data is DORMANT
+                if has_just_spawned and box.waiter is DORMANT and slice_.dispatcher.has_waiting_receiver():
                     await checkpoint()  # With the end of the slice, these are the rounds of a start; see `_dormant`.
                     await checkpoint()
                     slice_.left = -1

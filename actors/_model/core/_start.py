@@ -193,7 +193,8 @@ async def await_ready(cell: Cell) -> None:
 async def _wait_ready(cell: Cell) -> None:
     """Wait until the first start succeeds or the actor terminates. This is a checkpoint."""
     if cell.is_ready:
-        if cell.system.slice.dispatcher.has_waiting_receiver():  # A start in a task takes two rounds; see `_dormant`.
+        if cell.system.slice.dispatcher.has_waiting_receiver():  # The rounds of a start in a task; see `_dormant`.
+            await trio.lowlevel.checkpoint()
             await trio.lowlevel.checkpoint()
         await trio.lowlevel.checkpoint()
     while cell.instance == "never_started" and cell.exit is None:

@@ -11,8 +11,9 @@ Invariants:
   waiter directly need a queue, so only `MessageQueue.wake` has to know the difference.
 - A request to stop never terminates the actor within that call, whose callers may be iterating over its siblings.
 - Trio's cancellation reaches only tasks, so a cancellation around the system gives every dormant actor its task.
-- While another actor waits for a round to handle its messages, a supervised start, the first ask and the stop take at
-  least as many rounds as with a task. A loop over new actors would otherwise outrun a receiver that it tells.
+- While another actor waits for a round to handle its messages, a supervised start, a stop and an ask in the same step
+  as the spawn take at least as many rounds as with a task. A loop over new actors would otherwise outrun a receiver
+  that it tells. A later ask takes no extra round, because its timeout could expire meanwhile.
 
 No actor is dormant with `inline=False`, or where slices are counted, because stored replays depend on the tasks.
 
@@ -35,6 +36,8 @@ from trio.lowlevel import enable_ki_protection
 from actors._model.core._cell import Cell
 from actors._model.core._dispatch import dispatch_inline
 from actors._model.core._ended import break_cycles
+from actors._model.core._open_scopes import uncancelled_task
+from actors._model.mailbox._envelopes import DORMANT
 from actors._model.telemetry._tracing import clear_trace_context
 
 from ._cleanup import EXITS
@@ -75,6 +78,8 @@ class DormantActors:
         if not cell.mailbox.make_dormant():
             return False
         cell.runner, cell.vars = "dormant", context
+        if (spawner := uncancelled_task(cell.system.slice.runner)) is not None:
+            spawner.custom_sleep_data = DORMANT  # For `Ref.ask`. Trio clears it when it next schedules that task.
         clear_trace_context()
         return True
 

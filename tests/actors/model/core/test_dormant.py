@@ -508,10 +508,21 @@ async def start_child(_system, _keys, supervision, _number):
     await supervision.start(Child(Plain))
 
 
+async def start_child_and_ask(_system, _keys, supervision, _number):
+    await (await supervision.start(Child(Plain))).ask(Plain.get())
+
+
 @pytest.mark.parametrize("limit", [1, 8])
 @pytest.mark.parametrize(
     ("use", "checkpoints"),
-    [(spawn_and_ask, 1), (spawn_and_stop, 1), (spawn_ask_and_drain, 3), (ask_new_key, 2), (start_child, 1)],
+    [
+        (spawn_and_ask, 1),
+        (spawn_and_stop, 1),
+        (spawn_ask_and_drain, 3),
+        (ask_new_key, 2),
+        (start_child, 1),
+        (start_child_and_ask, 2),
+    ],
 )
 async def test_a_loop_over_new_actors_does_not_outrun_a_receiver(use, checkpoints, limit):
     """Each receiver is as slow as one could be if the new actors had tasks."""
@@ -530,3 +541,24 @@ async def test_a_loop_over_new_actors_does_not_outrun_a_receiver(use, checkpoint
             receiver.tell(number)
             await use(system, keys, supervision, number)
     assert seen == list(range(200))
+
+
+def test_the_first_ask_of_an_old_actor_does_not_wait_for_the_backlog_of_another():
+    clock = MockClock()
+
+    async def receive(inbox):
+        async for _ in inbox:
+            clock.jump(1)
+            await trio.lowlevel.checkpoint()
+
+    async def main():
+        async with open_system() as system:
+            plain, receiver = await system.spawn(Plain), await system.spawn(receive)
+            await wait_all_tasks_blocked()
+            for number in range(10):
+                receiver.tell(number)
+            began = trio.current_time()
+            await plain.ask(Plain.get())
+            return trio.current_time() - began
+
+    assert max(trio.run(main, clock=clock) for _ in range(20)) <= 1
