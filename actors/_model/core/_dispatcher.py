@@ -139,41 +139,44 @@ class Dispatcher:
         `caller` is the running task, or None in a task of asyncio. Return whether it must yield even if it has its
         reply, as when it has used up its slice in that step.
         """
-        task, box.waiter = box.waiter, None
+        task, slice_ = box.waiter, self._slice
         assert task is not None
+        box.waiter = None
         box.data.append((ask.message, ask.sender, ask))
-        slice_ = self._slice
-        left, end = slice_.left - 1, slice_.end
         # A nested step would overtake other receivers. This is `has_waiting_receiver`, inlined to save a call.
-        would_outrun = self._queue or (slice_.backlogs and self.has_backlog(task))
-        if would_outrun or not self._is_open:
+        if self._queue or (slice_.backlogs and self.has_backlog(task)) or not self._is_open:
             self.wake_in_thread(task)
             return False
         # A caller that has run past its slice may have run past a deadline too. If any is due, Trio's next round must
         # be able to cancel the ask before the handler starts.
-        steps = self._steps
+        steps, left, end = self._steps, slice_.left, slice_.end
         is_late = caller is not None and slice_.clock() > end and steps.has_due_deadline()
         if is_late or not steps.claim_for_nested_step(task):
             self.wake_in_thread(task)
             return False
         ask.task, ask.is_caller_running = caller, True
         steps.step(task, caller)
-        while not ask.done and self._claim_after_checkpoint(task, ask):
-            steps.step(task, caller)
-        ask.task, ask.is_caller_running = None, False
+        must_wait = not ask.done and not self._continue_step(task, ask, caller)
         if steps.instruments and caller is not None:  # The handler has added one.
             self._announce_return(caller)
-        if not (ask.done or ask.abandoned):  # The caller is about to wait, which ends its slice.
+        if must_wait:  # That ends the caller's slice.
             return False
-        slice_.left, slice_.end = left, end  # The actor has begun a slice of its own.
+        slice_.left, slice_.end = left - 1, end  # The actor has begun a slice of its own.
         if slice_.backlogs and self.has_backlog(task):  # The handler has sent a message that must get its round first.
             return True
-        if left >= 0 and slice_.clock() <= end:
+        if left > 0 and slice_.clock() <= end:
             return False
         if not self.skip_round():
             return True
         slice_.renew()
         return False
+
+    def _continue_step(self, task: Task, ask: Ask, caller: Task | None) -> bool:
+        """Step the receiver of `ask` while it only yields. Return whether the ask is over."""
+        while not ask.done and self._claim_after_checkpoint(task, ask):
+            self._steps.step(task, caller)
+        ask.task, ask.is_caller_running = None, False
+        return ask.done or ask.abandoned
 
     def _claim_after_checkpoint(self, task: Task, ask: Ask) -> bool:
         """Claim the receiver of `ask` again, if it has only yielded, as for a free lock or a socket with space."""

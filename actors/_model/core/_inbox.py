@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Generic, Never, Self, TypeVar, final
+from typing import TYPE_CHECKING, Final, Generic, Never, Self, TypeVar, final
 
 import trio
-from trio.lowlevel import checkpoint
+from trio.lowlevel import checkpoint, current_task
 
 from actors._errors import NoReply, NotCurrentMessage, already_replied
 from actors._model.mailbox._envelopes import BudgetedEnvelope, uncharge
@@ -15,7 +15,7 @@ from ._blocking import blocks_messages, wait_before_message
 from ._deferred import deferred_of
 from ._dispatch import bind
 from ._loop import serve, wait_for_kill
-from ._open_scopes import ScopeGuard
+from ._open_scopes import ScopeGuard, open_nurseries
 from ._reply import DeferredReply
 from ._waits import prepare_wait, wait_again
 
@@ -29,6 +29,8 @@ if TYPE_CHECKING:
     from ._reply import Ask
 
 M_co = TypeVar("M_co", covariant=True)
+
+_NO_MESSAGE: Final[MessageEnvelope] = (object(), None, None)
 
 
 @final
@@ -61,7 +63,7 @@ class Inbox(Generic[M_co]):
         assert await ref.ask(Total()) == 105
     """
 
-    __slots__ = ("_answered", "_cell", "_end", "_fresh", "_left", "_parking", "_taken")
+    __slots__ = ("_answered", "_cell", "_end", "_fresh", "_left", "_nurseries", "_parking", "_taken")
 
     def __init__(self, cell: Cell, fresh: bool = True, /) -> None:
         self._cell = cell
@@ -70,7 +72,8 @@ class Inbox(Generic[M_co]):
         self._fresh = fresh
         self._left = 0
         self._end = 0.0
-        self._parking: object = None
+        self._parking = prepare_wait(cell.mailbox.abort_park)
+        self._nurseries = open_nurseries(current_task())
         cell.outer_nurseries = 0
 
     @property
@@ -97,28 +100,23 @@ class Inbox(Generic[M_co]):
                     await wait_before_message(cell)
                 if cell.supervision == "halting":
                     raise StopAsyncIteration
-            is_empty = not (box.data or box.control)
-            if is_empty or self._left <= 0 or slice_.clock() >= self._end:
-                assert cell.task is not None
-                cell.outer_nurseries = len(cell.task.child_nurseries)
-                if cell.ending is not None:
-                    if cell.advance_drain():
-                        cell.end_inbox()
-                        raise StopAsyncIteration
-                    is_empty = not (box.data or box.control)
-                if is_empty:
+            if not (box.data or box.control) or self._left <= 0 or (now := slice_.clock()) >= self._end:
+                cell.outer_nurseries = len(self._nurseries)
+                if cell.ending is not None and cell.advance_drain():
+                    cell.end_inbox()
+                    raise StopAsyncIteration
+                if not (box.data or box.control):
                     if box.is_gated:
                         cell.system.shutdown_.note_change(cell)
                     box.set_waiter()  # `MessageQueue.park`, inlined to save a coroutine
-                    self._parking = self._parking or prepare_wait(box.abort_park)
                     await wait_again(self._parking)
                 elif not slice_.dispatcher.skip_round():
                     await checkpoint()
                 if (term := cell.namespace.term) is not None and term.has_expired():
                     await wait_for_kill(cell)
                 slice_.left = self._left = slice_.messages
-                slice_.end = self._end = slice_.clock() + slice_.seconds
-            if box.data and not (box.control or box.waiting or box.held or box.arrivals):  # `take`, without its calls
+                slice_.end = self._end = (now := slice_.clock()) + slice_.seconds
+            if box.is_fifo and box.data:
                 item = box.data.popleft()
             elif (item := box.take()) is None:
                 continue
@@ -130,7 +128,7 @@ class Inbox(Generic[M_co]):
                 cell.refuse(item)
             else:
                 cell.current = item
-                cell.since = cell.system.clock_()
+                cell.since = now if slice_.message_clock is slice_.clock else slice_.message_clock()
                 self._answered = False
                 self._taken = True
                 return message  # type: ignore[return-value]  # pyright: ignore[reportReturnType]  # typed by the ref
@@ -168,7 +166,9 @@ class Inbox(Generic[M_co]):
 
         Raises `ActorError` on a second reply, and `NotCurrentMessage` if `msg` is not the current message.
         """
-        ask = self._current_ask(msg)
+        message, _, ask = self._cell.current or _NO_MESSAGE  # `_current_ask`, inlined to save a call
+        if message is not msg:
+            raise NotCurrentMessage(self._cell.path, type(msg))
         if ask is not None:
             ask.settle(value)
         elif self._answered:
@@ -200,12 +200,10 @@ class Inbox(Generic[M_co]):
         return deferred_of(self._cell).later(msg)
 
     def _current_ask(self, msg: object) -> Ask | None:
-        item = self._cell.current
-        if item is not None:
-            message, _, ask = item
-            if message is msg:
-                return ask
-        raise NotCurrentMessage(self._cell.path, type(msg))
+        message, _, ask = self._cell.current or _NO_MESSAGE
+        if message is not msg:
+            raise NotCurrentMessage(self._cell.path, type(msg))
+        return ask
 
     async def serve_(self, actor: Actor[M_co]) -> None:
         """Dispatch messages to the handlers of `actor` until it stops. Implements `Actor.__call__`."""

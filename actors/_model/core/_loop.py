@@ -32,18 +32,20 @@ Rejected:
 from __future__ import annotations
 
 from collections import deque
+from inspect import isbuiltin
 from math import inf
 from threading import get_ident
 from time import perf_counter
 from typing import TYPE_CHECKING, Literal, final
 
 import trio
-from trio.lowlevel import RunVar, checkpoint, current_task
+from trio.lowlevel import RunVar, checkpoint, current_clock, current_task
 
 from actors._model.mailbox._envelopes import NO_ITEM
 from actors._model.mailbox._queue import NO_HANDLERS
 from actors._model.mailbox._wakeups import DelayedWakeups
 from lifecycle._util._callables import refuse_coroutine
+from lifecycle._util._trio_internals import find_internal
 
 from ._blocking import wait_before_message
 from ._dispatch import adopt_subclass, dispatch_inline
@@ -70,6 +72,8 @@ MAX_MESSAGES = 64
 MAX_SECONDS = 50e-6
 """The maximum duration of a slice, checked after each message."""
 
+_SYSTEM_CLOCK = find_internal("trio._core._run.SystemClock")
+
 _BACKLOGS: RunVar[dict[MessageQueue, None]] = RunVar("tenure_backlogs")
 
 
@@ -94,6 +98,7 @@ class TimeSlice:
         "end",
         "is_postponing",
         "left",
+        "message_clock",
         "messages",
         "runner",
         "seconds",
@@ -107,6 +112,9 @@ class TimeSlice:
         self.messages: int = MAX_MESSAGES
         self.clock: Callable[[], float] = perf_counter if by == "time" else _stopped_clock
         self.seconds: float = MAX_SECONDS if by == "time" else inf
+        is_real_time = isbuiltin(self.clock) and type(current_clock()) is _SYSTEM_CLOCK  # A test can replace either.
+        self.message_clock: Callable[[], float] = self.clock if is_real_time else current_clock().current_time
+        """The clock of `Cell.since`, which runs as fast as Trio's. If it is `clock`, one reading serves for both."""
         self.thread: int = get_ident()
         self.runner: object = current_runner()
         self.left: int = 0
@@ -161,10 +169,10 @@ async def serve(cell: Cell, is_new_task: bool = False) -> None:
     """
     box = cell.mailbox
     slice_ = box.slice
-    clock, told, term = slice_.clock, slice_.told, cell.namespace.term
+    clock, message_clock, told, term = slice_.clock, slice_.message_clock, slice_.told, cell.namespace.term
     task = current_task()
     item: MessageEnvelope | None
-    parking: object = None
+    parking = prepare_wait(box.abort_park)
     assert cell.task is not None
     cell.outer_nurseries = len(cell.task.child_nurseries)
     if box.inline is NO_HANDLERS:  # Otherwise `bind` keeps it current.
@@ -195,7 +203,7 @@ async def serve(cell: Cell, is_new_task: bool = False) -> None:
                     box.release()
                     data = box.data  # It still referred to the queue.
                 box.waiter = task  # `MessageQueue.park`, inlined to save a coroutine
-                await wait_again(parking := parking or prepare_wait(box.abort_park))
+                await wait_again(parking)
                 if cell.inline_error is not None:
                     raise_inline_error(cell)
             is_new_task = False
@@ -205,13 +213,10 @@ async def serve(cell: Cell, is_new_task: bool = False) -> None:
             if cell.signal == "leave":  # type: ignore[comparison-overlap]  # pyright: ignore[reportUnnecessaryComparison]
                 return
             slice_.left = left = slice_.messages
-            slice_.end = end = clock() + slice_.seconds
+            slice_.end = end = (now := clock()) + slice_.seconds
             data, has_run_def = box.data, False
-            slice_.is_postponing = slice_.skips_yields
             while left:
-                if box.control:  # not cached: a handler may have just allocated the queue
-                    item = box.control.popleft()
-                elif told:
+                if has_run_def and told and not box.control:  # not cached: a handler may have just allocated the queue
                     cell.current = None
                     if cell.load_indexes is not None:
                         cell.note_lower_load()
@@ -219,13 +224,9 @@ async def serve(cell: Cell, is_new_task: bool = False) -> None:
                     if cell.signal is not None:
                         break
                     continue
-                elif data:  # `MessageQueue.take`, inlined to save a call
-                    item = data.popleft() if box.arrivals is None else box.arrivals.take_fresh()
-                    if item is None:  # `drop_stale` has dropped the rest
-                        break
-                    if box.waiting or box.held:
-                        box.taken(item)
-                else:
+                if box.is_fifo and data:
+                    item = data.popleft()
+                elif not (data or box.control) or (item := box.take()) is None:
                     break
                 left -= 1
                 cell.current = item
@@ -234,7 +235,8 @@ async def serve(cell: Cell, is_new_task: bool = False) -> None:
                 message, _, ask = item
                 handler = cell.sync_handlers.get(type(message))
                 if handler is not None:  # synchronous: no other task runs until it returns
-                    has_run_def = True
+                    if not has_run_def:
+                        has_run_def, slice_.is_postponing = True, slice_.skips_yields
                     if ask is None:
                         if (value := handler(cell.target, message)) is not None and type(value) is COROUTINE:
                             refuse_coroutine(value, handler, PLAIN_HANDLER)
@@ -257,15 +259,15 @@ async def serve(cell: Cell, is_new_task: bool = False) -> None:
                         if not adopt_subclass(cell, item):
                             cell.refuse(item)
                         break  # requeuing may have allocated the data queue, which `data` caches
-                    slice_.is_postponing = False
-                    if told:
+                    if has_run_def:
+                        has_run_def = False
                         wake_told(slice_)
                     if cell.scope is None:
                         cell.signal = "needs_scope"
                         cell.current = None
                         box.put_first(item)
                         return
-                    cell.since = cell.system.clock_()
+                    cell.since = now if message_clock is clock else message_clock()
                     value = await handler(cell.target, message)
                     if getattr(task, INNERMOST_SCOPE, None) is not scope:
                         await close_open_scopes(cell, scope, handler_of(message))
@@ -275,17 +277,16 @@ async def serve(cell: Cell, is_new_task: bool = False) -> None:
                         cell.handled += 1
                         break
                 cell.handled += 1
-                if not (data or box.control or told) or clock() >= end:
+                if not (data or box.control or told) or (now := clock()) >= end:
                     break
-            slice_.is_postponing = False
-            if told:
-                wake_told(slice_)
             # Drop these references before parking, so that the message and an unused `DeferredReply` can be collected.
             cell.current = item = message = ask = value = None
             if cell.load_indexes is not None:
                 cell.note_lower_load()
-            if has_run_def and getattr(task, INNERMOST_SCOPE, None) is not scope:  # once per slice for `def` handlers
-                await close_open_scopes(cell, scope, handler_of(None))
+            if has_run_def:
+                wake_told(slice_)
+                if getattr(task, INNERMOST_SCOPE, None) is not scope:  # once per slice for `def` handlers
+                    await close_open_scopes(cell, scope, handler_of(None))
     except BaseException as raised:
         if not isinstance(raised, GeneratorExit):  # which can come from any task or thread
             wake_told(slice_)

@@ -22,6 +22,8 @@ from lifecycle._util._exceptions import split_cancelled
 from lifecycle._util._trio_internals import find_internal
 
 if TYPE_CHECKING:
+    from collections.abc import Sized
+
     from ._cell import Cell
 
 POLL_INTERVAL: Final = 0.01
@@ -61,6 +63,21 @@ def uncancelled_task(runner: object) -> trio.lowlevel.Task | None:
         return task if task._runner is runner and not task._cancel_status.effectively_cancelled else None
     except AttributeError:  # There is no task, or Trio lacks a private name.
         return None
+
+
+def open_nurseries(task: trio.lowlevel.Task) -> Sized:
+    """Return an object whose length is always that of `task.child_nurseries`, which would copy a list each time."""
+    own: Sized | None = getattr(task, "_child_nurseries", None)
+    return _Nurseries(task) if own is None else own
+
+
+@final
+class _Nurseries:
+    def __init__(self, task: trio.lowlevel.Task) -> None:
+        self._task = task
+
+    def __len__(self) -> int:
+        return len(self._task.child_nurseries)
 
 
 @final

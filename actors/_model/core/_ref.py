@@ -263,9 +263,8 @@ class Ref(Generic[M_contra]):
             cell.check_thread()
         asker = current_cell()
         ask = Ask(msg, asker, cell, expires_at)
-        if not box.fast_path_limit and box.waiter is not None and box.waiter is not DORMANT:
-            box.open()  # The first request to an idle actor can then take its step too.
-        if len(box.data) >= box.fast_path_limit or type(msg) not in box.data_types:
+        has_fast_path = len(box.data) < box.fast_path_limit or box.open_if_parked()
+        if not has_fast_path or type(msg) not in box.data_types:
             return cast("R", await self._ask_by_offer(ask))
         blocks_asker = asker is not None and begin_ask(asker, ask, caller)
         try:

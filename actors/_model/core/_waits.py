@@ -41,4 +41,5 @@ def prepare_wait(abort: Callable[[Any], Abort]) -> object:
 @types.coroutine
 def wait_again(request: object) -> Generator[object, Outcome[None]]:
     """Wait as `wait_task_rescheduled` does, without its coroutine and its new request."""
-    (yield request).unwrap()
+    if (result := (yield request)) is not RESUME:
+        result.unwrap()

@@ -11,6 +11,7 @@ Invariants:
 - Blocked sends are admitted oldest first, in the same step that frees their space, so a new send cannot take it.
 - `waiter` is set only while the reader is parked, and the next message to arrive wakes it. A dormant actor counts as
   parked.
+- Code that adds a control message, a blocked send or a held notice clears `is_fifo`. Only `take` sets it again.
 - Once allocated, `data` is changed only in place, because the message loop caches it.
 - Only framework messages (`post`), requeued ones (`put_first`, `put_back`) and those of other nodes (at `close`) may
   exceed the limits. Refusing them would lose a termination notice or a message that was already accepted.
@@ -106,6 +107,7 @@ class MessageQueue:
         "held",
         "inline",
         "is_control",
+        "is_fifo",
         "is_filtered",
         "is_gated",
         "keys",
@@ -126,6 +128,8 @@ class MessageQueue:
         self.data: deque[MessageEnvelope] = _NO_ITEMS
         self.control: deque[MessageEnvelope] | IndexedQueue = _NO_ITEMS
         self.fast_path_limit: int = 0
+        self.is_fifo: bool = True
+        """Whether `take` would only pop `data`, so that the reader can save the call."""
         self.waiter: trio.lowlevel.Task | None = None
         self.postponed: trio.lowlevel.Task | None = None
         """The reader instead of `waiter`, while a hand-off may process its messages; see `core._inline`."""
@@ -241,7 +245,7 @@ class MessageQueue:
         if notice.about is None or not (self.data or self.waiting):
             self.put_control(notice)
         else:
-            self.held = self.held or HeldNotices(self)
+            self.held, self.is_fifo = self.held or HeldNotices(self), False
             self.held.add(notice)
 
     def offer(self, item: MessageEnvelope) -> bool:
@@ -402,9 +406,15 @@ class MessageQueue:
         if isinstance(self.spec.policy, CoalescePolicy):
             self.keys = CoalescingKeys(self, self.spec.policy)
         elif isinstance(self.spec.policy, DropStalePolicy):
-            self.arrivals = ArrivalTimes(self, self.spec.policy)
+            self.arrivals, self.is_fifo = ArrivalTimes(self, self.spec.policy), False
         elif self.has_fast_path and not self.closed and not self.is_filtered:
             self.fast_path_limit = self.spec.limit
+
+    def open_if_parked(self) -> bool:
+        """Call `open` if the reader is parked, so that a first ask can take its step. Return whether that can be."""
+        if self.waiter is not None and self.waiter is not DORMANT:
+            self.open()
+        return len(self.data) < self.fast_path_limit
 
     def release(self) -> None:
         """Undo `open` for an empty, plain queue. The caller must not keep a reference to `data`."""
@@ -417,6 +427,8 @@ class MessageQueue:
         self.wake()
 
     def _control_queue(self) -> deque[MessageEnvelope] | IndexedQueue:
+        """Return the control queue, for a caller that adds to it."""
+        self.is_fifo = False
         if self.control is _NO_ITEMS:
             self.control = deque()
         return self.control
@@ -453,11 +465,13 @@ class MessageQueue:
         if not self.data:
             return None
         item = self.data.popleft() if self.arrivals is None else self.arrivals.take_fresh()
-        if item is not None and (self.waiting or self.held):
-            self.taken(item)
+        if not self.waiting and self.held is None:
+            self.is_fifo = self.arrivals is None and not self.control
+        elif item is not None:
+            self._release_behind(item)
         return item
 
-    def taken(self, item: MessageEnvelope) -> None:
+    def _release_behind(self, item: MessageEnvelope) -> None:
         """Release what waited for the reader to pop `item` from the data queue: notices, and a blocked sender."""
         if self.held is not None:
             self.held.popped(item)
@@ -561,6 +575,7 @@ class MessageQueue:
         if self.waiting is None:
             self.waiting = deque()
         self.waiting.append(parked)
+        self.is_fifo = False
         return parked
 
     def admit(self) -> None:
