@@ -6,7 +6,7 @@ import re
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, ClassVar, Final
+from typing import TYPE_CHECKING, Any, ClassVar, Final
 
 import attrs
 import msgspec
@@ -15,10 +15,12 @@ from actors._errors import ActorError
 from actors._jobs.table._control import UNFINISHED_STATES, JobState as JobState
 from actors._model.core._current import current_cell
 from lifecycle._util._error_classes import exported_from
-from lifecycle._util._error_observers import NOT_THE_TEST, report_job_read
+from lifecycle._util._error_observers import NOT_THE_TEST, is_observed, report_job_read
 from transport.wire._values import MASK, shown_value
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from actors._jobs.table._control import JobSummary
     from actors._jobs.table._values import AttemptRecord
 
@@ -91,31 +93,39 @@ class JobFailed(ActorError):
         return f"Job {info.name} {info.id} has failed" + (f": {info.attempts[-1].error}" if info.attempts else "")
 
 
+def job_infos(job: JobDefinition, rows: Sequence[JobSummary]) -> list[JobInfo]:
+    """Describe calls of `job` for the application, which thereby learns of their failed attempts."""
+    if is_observed():
+        for row in rows:  # A test that polls a job until it succeeds reads its failed attempts without looking at them.
+            report_job_read(row.id, current_cell() if row.state == "failed" else NOT_THE_TEST)
+    decoders, infos = job.arguments.decoders, list[JobInfo]()
+    for row in rows:
+        arguments: dict[str, Any] = stored_arguments(row.arguments)
+        for name, data in arguments.items():
+            try:
+                arguments[name] = decoders[name](data)
+            except KeyError, ValueError:  # It is from another version of the function.
+                arguments[name] = shown_argument(name, data, row.secret, job.arguments)
+        enqueued_at, attempts = utc_time(row.enqueued_at), row.attempts()
+        # The initializer of a frozen dataclass would take three times as long, and `dict.update` twice.
+        fields = (info := object.__new__(JobInfo)).__dict__
+        fields["id"] = row.id
+        fields["name"] = job.name
+        fields["state"] = row.state
+        fields["arguments"] = arguments
+        fields["priority"] = row.priority
+        fields["enqueued_at"] = enqueued_at
+        fields["scheduled_at"] = enqueued_at if row.scheduled_at == row.enqueued_at else utc_time(row.scheduled_at)
+        fields["finished_at"] = None if row.state in UNFINISHED_STATES else utc_time(row.at)
+        fields["attempts"] = tuple(map(_attempt_info, attempts)) if attempts else ()
+        fields["position_"] = row.time, row.at, row.id
+        infos.append(info)
+    return infos
+
+
 def job_info(job: JobDefinition, row: JobSummary) -> JobInfo:
-    """Describe one of the calls of `job` for the application, which thereby learns of its failed attempts."""
-    state, codec = row.state, job.arguments
-    # A test that polls a job until it succeeds reads its failed attempts without looking at them.
-    report_job_read(row.id, current_cell() if state == "failed" else NOT_THE_TEST)
-    arguments: dict[str, object] = {}
-    for name, data in stored_arguments(row.arguments).items():
-        try:
-            arguments[name] = codec.decode_one(name, data)
-        except KeyError, ValueError:  # It is from another version of the function.
-            arguments[name] = shown_argument(name, data, row.secret, codec)
-    enqueued_at, attempts = utc_time(row.enqueued_at), row.attempts()
-    # The initializer of a frozen dataclass would take three times as long, and `dict.update` twice.
-    fields = (info := object.__new__(JobInfo)).__dict__
-    fields["id"] = row.id
-    fields["name"] = job.name
-    fields["state"] = state
-    fields["arguments"] = arguments
-    fields["priority"] = row.priority
-    fields["enqueued_at"] = enqueued_at
-    fields["scheduled_at"] = enqueued_at if row.scheduled_at == row.enqueued_at else utc_time(row.scheduled_at)
-    fields["finished_at"] = None if state in UNFINISHED_STATES else utc_time(row.at)
-    fields["attempts"] = tuple(map(_attempt_info, attempts)) if attempts else ()
-    fields["position_"] = row.time, row.at, row.id
-    return info
+    """Like `job_infos`, for one call."""
+    return job_infos(job, [row])[0]
 
 
 def stored_id(text: str) -> str:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 import trio
 
 from actors._errors import InvalidSetting
-from actors._jobs._info import JobFailed, JobInfo, job_info, stored_id
+from actors._jobs._info import JobFailed, JobInfo, job_info, job_infos, stored_id
 from actors._jobs.table._control import JOB_STATES, START, WHOLE, Position
 from actors._jobs.table._values import MAX_PAGE_BYTES
 from leases import LeasesError
@@ -73,7 +73,7 @@ async def newest(
     position, found = Position(*place), list[JobInfo]()
     while size := min(limit - len(found), _PAGE):
         page = await control.summaries(job.channel, state, size, position)
-        found += [job_info(job, each) for each in page]
+        found += job_infos(job, page)
         is_last = len(page) < size and sum(len(each.arguments) for each in page) < MAX_PAGE_BYTES
         if is_last:
             break

@@ -11,7 +11,7 @@ import inspect
 import re
 import typing
 from contextlib import suppress
-from functools import cached_property
+from functools import cached_property, partial
 from inspect import isawaitable
 from types import GenericAlias
 from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias, final
@@ -280,6 +280,10 @@ def _evaluate(annotation: object, function: Callable[..., object], prefix: str) 
         raise InvalidSetting(f"{prefix}: its annotation cannot be evaluated ({error}). {advice}") from None
 
 
+def _decode_optional(codec: ValueCodec, data: bytes) -> object:
+    return None if data == _NIL else codec.decode(data)
+
+
 @final
 class ArgumentCodec:
     """The codec of one function's arguments. The constructor raises `InvalidSetting`."""
@@ -299,6 +303,11 @@ class ArgumentCodec:
         self._required = {each.name for each in self._parameters if each.default is each.empty}
         self._optional = {each.name for each in self._parameters if each.default is None}
         """These take None whatever their annotation is, as in `user_id: int = None`."""
+        self.decoders: dict[str, Callable[[bytes], object]] = {
+            name: partial(_decode_optional, codec) if name in self._optional else codec.decode
+            for name, codec in self._codecs.items()
+        }
+        """For each parameter, the function that returns its stored argument or raises `ValueError`."""
         self._is_plain = all(each.kind in (each.POSITIONAL_OR_KEYWORD, each.KEYWORD_ONLY) for each in self._parameters)
 
     def _codec(self, parameter: inspect.Parameter, function: Callable[..., object]) -> ValueCodec:
@@ -330,10 +339,6 @@ class ArgumentCodec:
         """Return a stored argument as plain data, with its secrets masked. Raises `ValueError`."""
         return self._codecs[name].show(data) if name in self._codecs else shown_value(data)
 
-    def decode_one(self, name: str, data: bytes) -> object:
-        """Return a stored argument. Raises `KeyError` for an unknown parameter, and `ValueError`."""
-        return None if name in self._optional and data == _NIL else self._codecs[name].decode(data)
-
     def _bind(self, args: tuple[object, ...], kwargs: Mapping[str, object]) -> Iterable[tuple[str, object]]:
         if self._is_plain:  # `Signature.bind` would be a tenth of the cost of an enqueue.
             if not kwargs and len(args) == len(self._named) == len(self._codecs):
@@ -358,11 +363,9 @@ class ArgumentCodec:
         problems: list[str] = []
         for name, kind, default in self._layout:
             value: Any = default
-            if name in self._optional and stored.get(name) == _NIL:
-                value = None
-            elif name in stored:
+            if name in stored:
                 try:
-                    value = self._codecs[name].decode(stored[name])
+                    value = self.decoders[name](stored[name])
                 except UnknownFields as error:
                     raise UnknownFields(f"{name}.{path}" for path in error.paths) from None
                 except ValueError as error:
