@@ -62,7 +62,7 @@ class Ask:
         self.deferred: bool = False
         self.parked: bool = False
         self.is_caller_running: bool = False
-        """Whether the caller is taking the receiver's step, so that it needs no wake-up."""
+        """Whether the caller is taking the receiver's step, so that it needs no wake-up. Not reset once `done`."""
 
     def settle(self, value: object) -> None:
         """Reply with `value`, which is dropped if the caller has left. Raise `ActorError` on a second call."""

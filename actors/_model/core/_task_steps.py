@@ -201,10 +201,13 @@ class EmptyRounds:
                     return EmptyRounds(steps, frame.f_locals)
         return None
 
-    def skip(self) -> bool:
-        """If a checkpoint would do nothing but resume the running task, count one and return True."""
+    def skip(self, overtaken: int = 0) -> bool:
+        """If a checkpoint would do nothing but resume the running task, count one and return True.
+
+        `overtaken` is the number of runnable tasks that the caller knows of, and that can wait for a later round.
+        """
         runner, scheduler = self._runner, self._scheduler
-        if runner.runq or scheduler["batch"] or self._steps.instruments or runner.ki_pending:
+        if len(runner.runq) > overtaken or scheduler["batch"] or self._steps.instruments or runner.ki_pending:
             return False
         task: Any = getattr(_THREAD_STATE, "task", None)  # A forked child has none, and its checkpoint must end it.
         is_nested = task is not scheduler.get("task")  # The task that takes this step is runnable too.

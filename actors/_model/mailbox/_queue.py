@@ -411,7 +411,7 @@ class MessageQueue:
             self.fast_path_limit = self.spec.limit
 
     def open_if_parked(self) -> bool:
-        """Call `open` if the reader is parked, so that a first ask can take its step. Return whether that can be."""
+        """Call `open` if the reader is parked, so that an ask can take its step. Return whether the fast path works."""
         if self.waiter is not None and self.waiter is not DORMANT:
             self.open()
         return len(self.data) < self.fast_path_limit
