@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 import trio
+import trio.testing
 
-from actors import Backoff, Child, Inbox, NoReply, Request, System, TreeDump, one_for_one
+from actors import Backoff, Child, Inbox, NoReply, Request, System, TreeDump, one_for_one, open_system
 from tests.actors._systems import Crash, Doer, Note, Recorder, busy, supervised
 from tests.actors._trees import Member, calls, crash, settled, sleeps, spawns, supervises
 
@@ -50,6 +51,28 @@ async def test_dump_has_state_depth_message_age_and_stack(actor_system: System) 
     assert (resting.state, resting.queued, resting.handled, resting.message) == ("idle", 0, 1, None)
     assert (resting.age, resting.stack) == (0, ())
     await ref.kill()
+
+
+@pytest.mark.parametrize("is_function", [False, True])
+@pytest.mark.parametrize("rate", [None, 1000])
+def test_the_age_of_a_message_follows_the_clock_of_the_run(is_function, rate):
+    async def function(inbox):
+        async for _ in inbox:
+            await trio.sleep_forever()
+
+    async def main():
+        async with open_system() as system:
+            ref = await system.spawn(function if is_function else Doer)
+            await trio.sleep(pause)
+            sent_at = trio.current_time()
+            ref.tell(sleeps(1e9))
+            await trio.testing.wait_all_tasks_blocked()
+            await trio.sleep(pause)
+            assert 0.99 * pause <= system.dump().actors[0].age <= trio.current_time() - sent_at
+            await ref.kill()
+
+    pause = 0.01 * (rate or 1)
+    trio.run(main, clock=rate and trio.testing.MockClock(rate))
 
 
 async def test_inbox_done_clears_the_current_message(actor_system: System) -> None:
