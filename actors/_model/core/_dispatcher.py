@@ -8,8 +8,7 @@ of an asyncio call does the same for the actor that awaits it.
 A round that would only resume the task that yields is saved. That applies at the end of a slice, and to the
 checkpoints of a handler whose step an ask takes.
 
-Only the order of runnable tasks differs from Trio's, which does not specify one. The exception is a sender that a full
-mailbox has blocked, which can miss some rounds; see `mailbox._wakeups`. `_task_steps` defines a step.
+Only the order of runnable tasks differs from Trio's, which does not specify one. `_task_steps` defines a step.
 
 Invariants:
 
@@ -77,15 +76,6 @@ class Dispatcher:
     def skip_round(self) -> bool:
         """Return True if a checkpoint is unnecessary, because it would raise nothing and run no other task."""
         return self._rounds is not None and self._rounds.skip()
-
-    def skip_round_between_slices(self, box: MessageQueue) -> bool:
-        """Like `skip_round` for the reader of `box`, which may also overtake the senders that it has woken."""
-        if self._rounds is None or (wakeups := self._slice.wakeups) is None:
-            return False
-        senders = wakeups.senders_to_overtake(box)
-        if senders and self.has_backlog(None):  # The reader may be telling one of them.
-            return False
-        return self._rounds.skip(senders)
 
     # -- waking
 

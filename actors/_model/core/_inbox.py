@@ -110,7 +110,7 @@ class Inbox(Generic[M_co]):
                         cell.system.shutdown_.note_change(cell)
                     box.set_waiter()  # `MessageQueue.park`, inlined to save a coroutine
                     await wait_again(self._parking)
-                elif not slice_.dispatcher.skip_round_between_slices(box):
+                elif not slice_.dispatcher.skip_round():
                     await checkpoint()
                 if (term := cell.namespace.term) is not None and term.has_expired():
                     await wait_for_kill(cell)

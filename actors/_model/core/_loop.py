@@ -193,7 +193,7 @@ async def serve(cell: Cell, is_new_task: bool = False) -> None:
                 return
             if box.data or box.control:
                 is_slice_new = is_new_task and slice_.skips_yields and not is_cancelled()
-                if not (is_slice_new or slice_.dispatcher.skip_round_between_slices(box)):
+                if not (is_slice_new or slice_.dispatcher.skip_round()):
                     await checkpoint()
             else:
                 if box.is_gated:

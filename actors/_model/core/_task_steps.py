@@ -201,13 +201,10 @@ class EmptyRounds:
                     return EmptyRounds(steps, frame.f_locals)
         return None
 
-    def skip(self, overtaken: int = 0) -> bool:
-        """If a checkpoint would do nothing but resume the running task, count one and return True.
-
-        `overtaken` is the number of runnable tasks that the caller knows of, and that can wait for a later round.
-        """
+    def skip(self) -> bool:
+        """If a checkpoint would do nothing but resume the running task, count one and return True."""
         runner, scheduler = self._runner, self._scheduler
-        if len(runner.runq) > overtaken or scheduler["batch"] or self._steps.instruments or runner.ki_pending:
+        if runner.runq or scheduler["batch"] or self._steps.instruments or runner.ki_pending:
             return False
         task: Any = getattr(_THREAD_STATE, "task", None)  # A forked child has none, and its checkpoint must end it.
         is_nested = task is not scheduler.get("task")  # The task that takes this step is runnable too.

@@ -18,13 +18,12 @@ Design: The receiver can suspend in any `await` of a handler, which only the sch
 instrument, which is installed only while there are delayed wakeups. Installing it costs as much as a few task
 switches, so a receiver must first show that it is fast, by admitting `MIN_STREAK` sends before any sender has run.
 
-One or two senders never make such a streak, and are woken at once. If nothing else is runnable, the receiver then
-*overtakes* them: it saves the rounds between its slices, within `MAX_DELAY` and `MAX_REFILL`. That needs no instrument,
-because Trio runs the senders when the receiver suspends.
-
 A system that counts its time slices does not use this, because stored replays of tests depend on the order of tasks.
 
-Rejected: A longer time slice for an overloaded receiver. It would delay every other task too.
+Rejected:
+
+- A longer time slice for an overloaded receiver. It would delay every other task too.
+- Also delaying a lone sender. It may collect the receiver's results between its sends, and their buffer would overflow.
 """
 
 from __future__ import annotations
@@ -66,14 +65,6 @@ class _Resumed(NamedTuple):
     depth: int
 
 
-class _Woken(NamedTuple):
-    """The bulk senders of a mailbox that are runnable, and the time at which they must run."""
-
-    box: MessageQueue
-    senders: int
-    deadline: float
-
-
 @final
 class DelayedWakeups(trio.abc.Instrument):
     """The senders of one system whose messages have been admitted, and that have yet to be woken."""
@@ -87,11 +78,10 @@ class DelayedWakeups(trio.abc.Instrument):
         self._deadline = 0.0
         self._slices_left = 0
         self._rotation = 0
-        self._woken: _Woken | None = None
 
     def note_resumed(self, sender: Task, box: MessageQueue) -> None:
         """Record that `sender` runs again after its send to `box` was blocked."""
-        box.admitted_streak, self._woken = 0, None
+        box.admitted_streak = 0
         # Trio clears this attribute whenever it schedules the task, so it lasts for exactly this step.
         sender.custom_sleep_data = _Resumed(box, self._clock(), len(box.data))
 
@@ -115,7 +105,6 @@ class DelayedWakeups(trio.abc.Instrument):
             return True
         box.admitted_streak += 1
         if box.admitted_streak < MIN_STREAK or box.bulk_seconds / box.bulk_sends > MAX_SEND_COST:
-            self._note_woken(box)
             return False
         if not self._senders:
             self._deadline = self._clock() + MAX_DELAY
@@ -123,19 +112,6 @@ class DelayedWakeups(trio.abc.Instrument):
             add_instrument(self)
         self._senders[receiver] = box, [sender]
         return True
-
-    def _note_woken(self, box: MessageQueue) -> None:
-        if (woken := self._woken) is not None and woken.box is box:
-            self._woken = _Woken(box, woken.senders + 1, woken.deadline)
-        else:
-            self._woken = _Woken(box, 1, self._clock() + MAX_DELAY)
-
-    def senders_to_overtake(self, box: MessageQueue) -> int:
-        """Return the number of runnable tasks that are senders to `box`, and can wait for another slice of it."""
-        if (woken := self._woken) is None or woken.box is not box:
-            return 0
-        is_due = self._clock() >= woken.deadline or _refill_time(box, woken.senders) >= MAX_REFILL
-        return 0 if is_due else woken.senders
 
     def task_scheduled(self, task: Task) -> None:
         if task in self._senders:
@@ -147,7 +123,8 @@ class DelayedWakeups(trio.abc.Instrument):
             self._slices_left -= 1
             is_suspended = task not in self._runnable  # One that has only yielded is scheduled already.
             self._runnable.discard(task)
-            if is_suspended or _refill_time(box, len(senders)) >= MAX_REFILL:
+            sends = box.spec.limit - len(box.data) + len(senders)
+            if is_suspended or sends * box.bulk_seconds / box.bulk_sends >= MAX_REFILL:
                 self._wake(task)
         if not self._slices_left or self._clock() >= self._deadline:
             for receiver in list(self._senders):
@@ -162,9 +139,3 @@ class DelayedWakeups(trio.abc.Instrument):
             reschedule(sender, RESUME)
         if not self._senders:
             remove_instrument(self)
-
-
-def _refill_time(box: MessageQueue, senders: int) -> float:
-    """Estimate the seconds that bulk senders would run until all of them have blocked again."""
-    sends = box.spec.limit - len(box.data) + senders
-    return sends * box.bulk_seconds / box.bulk_sends

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import sys
 from collections import Counter
 from contextlib import asynccontextmanager, suppress
-from itertools import pairwise
 
 import pytest
 import trio
@@ -274,66 +272,14 @@ async def test_a_receiver_can_ask_a_sender_whose_message_it_has_admitted(clock):
     assert answers == {name: name for name in range(SENDERS)}
 
 
-async def bursts_of_one_sender(ref, log, count=3000):
-    """Send without yielding, and return the numbers of handled messages at which the sender ran."""
-    seen = {}
-    for number in range(count):
-        await ref.send(("sender", number))
-        seen[len(log)] = None
-    return [*seen]
-
-
 @kinds
-@pytest.mark.skipif(sys.platform != "linux", reason="rounds are saved only with epoll")
-async def test_a_receiver_overtakes_its_only_sender_for_up_to_a_millisecond(body, clock):
-    log = Log(clock)
+async def test_a_lone_sender_can_collect_the_results_of_each_slice(body, clock):
+    log, batches = Log(clock), []
+    results, collected = trio.open_memory_channel(25)
+    log.on_message = results.send_nowait
     async with full_mailbox(body, log) as (ref, _):
-        bursts = await bursts_of_one_sender(ref, log)
-    assert [number for name, number in log if name == "sender"] == [*range(3000)]
-    assert len(bursts) < 3000 / 50
-    assert max(later - earlier for earlier, later in pairwise(bursts)) <= 1e-3 / 5e-6
-
-
-@kinds
-async def test_a_receiver_does_not_overtake_other_tasks_with_its_sender(body, clock):
-    log, turns = Log(clock), []
-
-    async def take_turns():
-        while True:
-            turns.append(len(log))
-            await trio.lowlevel.checkpoint()
-
-    async with full_mailbox(body, log) as (ref, nursery):
-        nursery.start_soon(take_turns)
-        await bursts_of_one_sender(ref, log)
-        nursery.cancel_scope.cancel()
-    assert max(later - earlier for earlier, later in pairwise(turns)) <= 2 * 11  # Trio may reverse a round.
-
-
-@kinds
-async def test_a_receiver_does_not_overtake_a_sender_that_it_tells(body, clock):
-    log, acknowledged, done = Log(clock), [], trio.Event()
-
-    class Sender(Actor[int | tuple]):
-        @handles(int)
-        async def send_batches(self, msg):
-            for number in range(30):
-                await ref.send(("sender", number))
-            if msg > 1:
-                self.context.ref.tell(msg - 1)
-
-        @handles(tuple)
-        def acknowledge(self, msg):
-            acknowledged.append(msg)
-            if len(acknowledged) == LIMIT + 100 * 30:
-                done.set()
-
-    async with open_system() as system:
-        ref = await system.spawn(body, log, mailbox=Mailbox(LIMIT))
-        sender = await system.spawn(Sender, mailbox=Mailbox(LIMIT - 50))
-        log.on_message = sender.tell
-        for number in range(LIMIT):
-            ref.tell(("backlog", number))
-        sender.tell(100)
-        await done.wait()
-    assert acknowledged == log
+        for number in range(3000):
+            await ref.send(("sender", number))
+            batches += [[collected.receive_nowait() for _ in range(collected.statistics().current_buffer_used)]]
+        log.on_message = lambda msg: None
+    assert max(map(len, batches)) <= 2 * 11  # Trio may reverse a round.
