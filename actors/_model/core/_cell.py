@@ -172,7 +172,6 @@ class Cell(TaskRecord):
         # The message being processed.
         self.current: MessageEnvelope | None = None
         self.since: float = 0.0
-        """When the latest message was taken, by `TimeSlice.message_clock`. `def` handlers do not set it."""
         self.activities: Mapping[object, Activity] | None = None
         """The running jobs of a worker, oldest first. Setting this makes the actor a worker."""
         self.handled: int = 0
@@ -395,7 +394,7 @@ class Cell(TaskRecord):
         message, _, _ = self.current or NO_ITEM
         if self.current is None or type(message) in self.sync_handlers:
             return 0.0
-        return max(0.0, self.system.slice.message_clock() - self.since)
+        return max(0.0, trio.current_time() - self.since)
 
     @property
     def awaits_decision(self) -> bool:
@@ -515,7 +514,7 @@ class Cell(TaskRecord):
             self.clear_current()
         else:
             self.current = item
-            self.since = self.system.slice.message_clock()
+            self.since = self.system.clock_()
             self.note_lower_load()  # The previous one may have been overdue; see `load`.
 
     # -- messages that get no normal reply

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from time import perf_counter
 from typing import TYPE_CHECKING, Final, Generic, Never, Self, TypeVar, final
 
 import trio
@@ -116,7 +117,7 @@ class Inbox(Generic[M_co]):
                     await wait_for_kill(cell)
                 slice_.left = self._left = slice_.messages
                 slice_.end = self._end = (now := slice_.clock()) + slice_.seconds
-            if box.is_fifo and box.data:
+            if box.can_pop and box.data:
                 item = box.data.popleft()
             elif (item := box.take()) is None:
                 continue
@@ -128,7 +129,7 @@ class Inbox(Generic[M_co]):
                 cell.refuse(item)
             else:
                 cell.current = item
-                cell.since = now if slice_.message_clock is slice_.clock else slice_.message_clock()
+                cell.since = now + slice_.trio_offset if perf_counter is slice_.trio_counter else cell.system.clock_()
                 self._answered = False
                 self._taken = True
                 return message  # type: ignore[return-value]  # pyright: ignore[reportReturnType]  # typed by the ref

@@ -45,7 +45,6 @@ from actors._model.mailbox._envelopes import NO_ITEM
 from actors._model.mailbox._queue import NO_HANDLERS
 from actors._model.mailbox._wakeups import DelayedWakeups
 from lifecycle._util._callables import refuse_coroutine
-from lifecycle._util._trio_internals import find_internal
 
 from ._blocking import wait_before_message
 from ._dispatch import adopt_subclass, dispatch_inline
@@ -72,13 +71,18 @@ MAX_MESSAGES = 64
 MAX_SECONDS = 50e-6
 """The maximum duration of a slice, checked after each message."""
 
-_SYSTEM_CLOCK = find_internal("trio._core._run.SystemClock")
-
 _BACKLOGS: RunVar[dict[MessageQueue, None]] = RunVar("tenure_backlogs")
 
 
 def _stopped_clock() -> float:
     return 0.0
+
+
+def _system_clock_offset() -> float | None:
+    """Return what Trio's default clock adds to `perf_counter`, or None if the run has another or a patched clock."""
+    clock = current_clock()
+    is_default = getattr(clock.current_time, "__qualname__", "") == "SystemClock.current_time"
+    return getattr(clock, "offset", None) if is_default else None
 
 
 @final
@@ -98,13 +102,14 @@ class TimeSlice:
         "end",
         "is_postponing",
         "left",
-        "message_clock",
         "messages",
         "runner",
         "seconds",
         "skips_yields",
         "thread",
         "told",
+        "trio_counter",
+        "trio_offset",
         "wakeups",
     )
 
@@ -112,9 +117,11 @@ class TimeSlice:
         self.messages: int = MAX_MESSAGES
         self.clock: Callable[[], float] = perf_counter if by == "time" else _stopped_clock
         self.seconds: float = MAX_SECONDS if by == "time" else inf
-        is_real_time = isbuiltin(self.clock) and type(current_clock()) is _SYSTEM_CLOCK  # A test can replace either.
-        self.message_clock: Callable[[], float] = self.clock if is_real_time else current_clock().current_time
-        """The clock of `Cell.since`, which runs as fast as Trio's. If it is `clock`, one reading serves for both."""
+        offset = _system_clock_offset() if isbuiltin(self.clock) else None
+        self.trio_counter: object = None if offset is None else self.clock
+        self.trio_offset: float = offset or 0.0
+        """While `perf_counter` is `trio_counter`, Trio's time is `clock() + trio_offset`, so one reading serves for
+        both. Compare them for each message, because freezegun can replace `perf_counter` in all modules at any time."""
         self.thread: int = get_ident()
         self.runner: object = current_runner()
         self.left: int = 0
@@ -169,7 +176,7 @@ async def serve(cell: Cell, is_new_task: bool = False) -> None:
     """
     box = cell.mailbox
     slice_ = box.slice
-    clock, message_clock, told, term = slice_.clock, slice_.message_clock, slice_.told, cell.namespace.term
+    clock, told, term = slice_.clock, slice_.told, cell.namespace.term
     task = current_task()
     item: MessageEnvelope | None
     parking = prepare_wait(box.abort_park)
@@ -214,9 +221,10 @@ async def serve(cell: Cell, is_new_task: bool = False) -> None:
                 return
             slice_.left = left = slice_.messages
             slice_.end = end = (now := clock()) + slice_.seconds
-            data, has_run_def = box.data, False
+            data = box.data
+            has_run_def = False  # since the last await. Only then can wake-ups be postponed, or a scope be unchecked.
             while left:
-                if has_run_def and told and not box.control:  # not cached: a handler may have just allocated the queue
+                if has_run_def and told and not box.control:  # A handler may allocate that queue, so it is not cached.
                     cell.current = None
                     if cell.load_indexes is not None:
                         cell.note_lower_load()
@@ -224,7 +232,7 @@ async def serve(cell: Cell, is_new_task: bool = False) -> None:
                     if cell.signal is not None:
                         break
                     continue
-                if box.is_fifo and data:
+                if box.can_pop and data:
                     item = data.popleft()
                 elif not (data or box.control) or (item := box.take()) is None:
                     break
@@ -236,7 +244,8 @@ async def serve(cell: Cell, is_new_task: bool = False) -> None:
                 handler = cell.sync_handlers.get(type(message))
                 if handler is not None:  # synchronous: no other task runs until it returns
                     if not has_run_def:
-                        has_run_def, slice_.is_postponing = True, slice_.skips_yields
+                        has_run_def = True
+                        slice_.is_postponing = slice_.skips_yields
                     if ask is None:
                         if (value := handler(cell.target, message)) is not None and type(value) is COROUTINE:
                             refuse_coroutine(value, handler, PLAIN_HANDLER)
@@ -267,7 +276,9 @@ async def serve(cell: Cell, is_new_task: bool = False) -> None:
                         cell.current = None
                         box.put_first(item)
                         return
-                    cell.since = now if message_clock is clock else message_clock()
+                    cell.since = (
+                        now + slice_.trio_offset if perf_counter is slice_.trio_counter else cell.system.clock_()
+                    )
                     value = await handler(cell.target, message)
                     if getattr(task, INNERMOST_SCOPE, None) is not scope:
                         await close_open_scopes(cell, scope, handler_of(message))

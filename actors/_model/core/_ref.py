@@ -6,8 +6,8 @@ the `Ask` object, which are most of the cost of a queued ask. For another handle
 
 Invariants:
 
-- The inline checkpoint comes before the handler, never between the handler and the reply. If the handler ran and
-  returned a value, the caller gets it.
+- No cancellation comes between an inline handler and the reply. If the handler ran and returned a value, the caller
+  gets it.
 - `tell` and `send` never run a handler.
 
 Design: A ref points to the mailbox, not the cell, because `tell` needs nothing else. The mailbox survives restarts, and
@@ -236,12 +236,11 @@ class Ref(Generic[M_contra]):
                 task = current_task()
                 scope = getattr(task, INNERMOST_SCOPE, None)
                 slice_.left -= 1
-                has_just_spawned = task.custom_sleep_data is DORMANT
-                if has_just_spawned and box.waiter is DORMANT and slice_.dispatcher.has_waiting_receiver():
-                    await checkpoint()  # With the end of the slice, these are the rounds of a start; see `_dormant`.
-                    await checkpoint()
-                    slice_.left = -1
-                if slice_.left < 0 or slice_.clock() > slice_.end:
+                may_be_new = box.waiter is DORMANT and task.custom_sleep_data is DORMANT
+                if may_be_new and slice_.dispatcher.has_waiting_receiver():
+                    await cell.system.dormant_.yield_before_first_ask(cell, msg, expires_at)
+                    handler = box.inline.get(type(msg))
+                elif slice_.left < 0 or slice_.clock() > slice_.end:
                     if not slice_.dispatcher.skip_round():
                         await checkpoint()
                     if timeout is not None and cell.system.clock_() >= expires_at:
@@ -254,17 +253,20 @@ class Ref(Generic[M_contra]):
                 if handler is not None and box.waiter is not None:  # pyright: ignore[reportUnnecessaryComparison]
                     cell.inline_expires_at = expires_at
                     value: R = run_inline(cell, handler, (msg, INLINE, None), task, scope)
-                    if value is not PENDING:
-                        return value
-                    return cast("R", await self._ask_deferred())
+                    if value is PENDING:
+                        return cast("R", await self._ask_deferred())
+                    if may_be_new and slice_.dispatcher.has_waiting_receiver():
+                        await cell.system.dormant_.yield_after_first_ask(cell)
+                    return value
         if (caller := uncancelled_task(box.slice.runner)) is None:  # It may be cancelled, or in another run.
             caller = current_task()
             await checkpoint_if_cancelled()
             cell.check_thread()
         asker = current_cell()
         ask = Ask(msg, asker, cell, expires_at)
-        has_fast_path = len(box.data) < box.fast_path_limit or box.open_if_parked()
-        if not has_fast_path or type(msg) not in box.data_types:
+        if not box.fast_path_limit and box.waiter is not None and box.waiter is not DORMANT:
+            box.open()  # The first request to an idle actor can then take its step too.
+        if len(box.data) >= box.fast_path_limit or type(msg) not in box.data_types:
             return cast("R", await self._ask_by_offer(ask))
         blocks_asker = asker is not None and begin_ask(asker, ask, caller)
         try:

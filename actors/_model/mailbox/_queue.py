@@ -11,7 +11,7 @@ Invariants:
 - Blocked sends are admitted oldest first, in the same step that frees their space, so a new send cannot take it.
 - `waiter` is set only while the reader is parked, and the next message to arrive wakes it. A dormant actor counts as
   parked.
-- Code that adds a control message, a blocked send or a held notice clears `is_fifo`. Only `take` sets it again.
+- Code that adds a control message, a blocked send, a held notice or arrival times clears `can_pop`. `take` sets it.
 - Once allocated, `data` is changed only in place, because the message loop caches it.
 - Only framework messages (`post`), requeued ones (`put_first`, `put_back`) and those of other nodes (at `close`) may
   exceed the limits. Refusing them would lose a termination notice or a message that was already accepted.
@@ -95,6 +95,7 @@ class MessageQueue:
         "arrivals",
         "bulk_seconds",
         "bulk_sends",
+        "can_pop",
         "cancelled_count",
         "cell",
         "closed",
@@ -107,7 +108,6 @@ class MessageQueue:
         "held",
         "inline",
         "is_control",
-        "is_fifo",
         "is_filtered",
         "is_gated",
         "keys",
@@ -128,8 +128,8 @@ class MessageQueue:
         self.data: deque[MessageEnvelope] = _NO_ITEMS
         self.control: deque[MessageEnvelope] | IndexedQueue = _NO_ITEMS
         self.fast_path_limit: int = 0
-        self.is_fifo: bool = True
-        """Whether `take` would only pop `data`, so that the reader can save the call."""
+        self.can_pop: bool = True
+        """Whether `take` would only pop `data`, so that the reader may do that itself."""
         self.waiter: trio.lowlevel.Task | None = None
         self.postponed: trio.lowlevel.Task | None = None
         """The reader instead of `waiter`, while a hand-off may process its messages; see `core._inline`."""
@@ -245,7 +245,8 @@ class MessageQueue:
         if notice.about is None or not (self.data or self.waiting):
             self.put_control(notice)
         else:
-            self.held, self.is_fifo = self.held or HeldNotices(self), False
+            self.can_pop = False
+            self.held = self.held or HeldNotices(self)
             self.held.add(notice)
 
     def offer(self, item: MessageEnvelope) -> bool:
@@ -406,15 +407,10 @@ class MessageQueue:
         if isinstance(self.spec.policy, CoalescePolicy):
             self.keys = CoalescingKeys(self, self.spec.policy)
         elif isinstance(self.spec.policy, DropStalePolicy):
-            self.arrivals, self.is_fifo = ArrivalTimes(self, self.spec.policy), False
+            self.can_pop = False
+            self.arrivals = ArrivalTimes(self, self.spec.policy)
         elif self.has_fast_path and not self.closed and not self.is_filtered:
             self.fast_path_limit = self.spec.limit
-
-    def open_if_parked(self) -> bool:
-        """Call `open` if the reader is parked, so that an ask can take its step. Return whether the fast path works."""
-        if self.waiter is not None and self.waiter is not DORMANT:
-            self.open()
-        return len(self.data) < self.fast_path_limit
 
     def release(self) -> None:
         """Undo `open` for an empty, plain queue. The caller must not keep a reference to `data`."""
@@ -428,7 +424,7 @@ class MessageQueue:
 
     def _control_queue(self) -> deque[MessageEnvelope] | IndexedQueue:
         """Return the control queue, for a caller that adds to it."""
-        self.is_fifo = False
+        self.can_pop = False
         if self.control is _NO_ITEMS:
             self.control = deque()
         return self.control
@@ -466,7 +462,7 @@ class MessageQueue:
             return None
         item = self.data.popleft() if self.arrivals is None else self.arrivals.take_fresh()
         if not self.waiting and self.held is None:
-            self.is_fifo = self.arrivals is None and not self.control
+            self.can_pop = self.arrivals is None and not self.control
         elif item is not None:
             self._release_behind(item)
         return item
@@ -575,7 +571,7 @@ class MessageQueue:
         if self.waiting is None:
             self.waiting = deque()
         self.waiting.append(parked)
-        self.is_fifo = False
+        self.can_pop = False
         return parked
 
     def admit(self) -> None:

@@ -83,7 +83,7 @@ def _delay_of(cell: Cell) -> str | None:
         return None
     if cell.instance == "inbox_ended":
         return f"the code after the inbox loop of {cell.path}. {remedy}"
-    if cell.mailbox.waiter is None and cell.system.slice.message_clock() - cell.since >= DEFAULT_TIMEOUT:
+    if cell.mailbox.waiter is None and cell.system.now() - cell.since >= DEFAULT_TIMEOUT:
         remedy = remedy if is_killed else "Read it, check context.stopping, or use kill()."
         return f"{cell.path}, which is not reading its inbox. {remedy}"
     return None

@@ -13,7 +13,7 @@ Invariants:
 - Trio's cancellation reaches only tasks, so a cancellation around the system gives every dormant actor its task.
 - While another actor waits for a round to handle its messages, a supervised start, a stop and an ask in the same step
   as the spawn take at least as many rounds as with a task. A loop over new actors would otherwise outrun a receiver
-  that it tells. A later ask takes no extra round, because its timeout could expire meanwhile.
+  that it tells. Those rounds must not time out an ask that a task would have answered.
 
 No actor is dormant with `inline=False`, or where slices are counted, because stored replays depend on the tasks.
 
@@ -31,12 +31,13 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, final
 
 import trio
-from trio.lowlevel import enable_ki_protection
+from trio.lowlevel import cancel_shielded_checkpoint, checkpoint, checkpoint_if_cancelled, enable_ki_protection
 
 from actors._model.core._cell import Cell
 from actors._model.core._dispatch import dispatch_inline
 from actors._model.core._ended import break_cycles
 from actors._model.core._open_scopes import uncancelled_task
+from actors._model.core._reply import raise_timeout
 from actors._model.mailbox._envelopes import DORMANT
 from actors._model.telemetry._tracing import clear_trace_context
 
@@ -82,6 +83,22 @@ class DormantActors:
             spawner.custom_sleep_data = DORMANT  # For `Ref.ask`. Trio clears it when it next schedules that task.
         clear_trace_context()
         return True
+
+    async def yield_before_first_ask(self, cell: Cell, message: object, expires_at: float) -> None:
+        """Take the rounds in which a new task would not yet have replied, so that a timeout could end the ask."""
+        if cell.supervisor is None:  # Its first step would reply.
+            await checkpoint_if_cancelled()
+            return
+        await checkpoint()
+        if cell.system.clock_() >= expires_at:
+            await raise_timeout(cell.path, message)
+        await checkpoint()
+
+    async def yield_after_first_ask(self, cell: Cell) -> None:
+        """Take the rounds of that reply and of the caller's wake-up. Shielded, because the handler has run."""
+        await cancel_shielded_checkpoint()
+        await cancel_shielded_checkpoint()
+        cell.system.slice.renew()
 
     @enable_ki_protection
     def wake(self, cell: Cell) -> None:

@@ -562,3 +562,55 @@ def test_the_first_ask_of_an_old_actor_does_not_wait_for_the_backlog_of_another(
             return trio.current_time() - began
 
     assert max(trio.run(main, clock=clock) for _ in range(20)) <= 1
+
+
+@pytest.mark.parametrize("asks_new", [True, False])
+def test_an_ask_after_a_spawn_does_not_time_out_for_the_backlog_of_another_actor(asks_new):
+    clock = MockClock()
+
+    async def receive(inbox):
+        async for _ in inbox:
+            clock.jump(1)
+            await trio.lowlevel.checkpoint()
+
+    async def main():
+        async with open_system() as system:
+            old, receiver = await system.spawn(Plain), await system.spawn(receive)
+            await wait_all_tasks_blocked()
+            for number in range(10):
+                receiver.tell(number)
+            new = await system.spawn(Plain)
+            began = trio.current_time()
+            with trio.fail_after(0.5):
+                await (new if asks_new else old).ask(Plain.get(), timeout=0.5)
+            return trio.current_time() - began
+
+    assert max(trio.run(main, clock=clock) for _ in range(20)) <= 3
+
+
+@pytest.mark.parametrize(("is_key", "checkpoints"), [(False, 0), (False, 1), (True, 0), (True, 2)])
+async def test_the_handlers_of_new_actors_do_not_overflow_a_mailbox_for_one(is_key, checkpoints):
+    seen = []
+
+    class Reporter(Actor[Call["Reporter"]]):
+        def __init__(self, key):
+            self.key = key
+
+        @method
+        def report(self) -> None:
+            receiver.tell(self.key)
+
+    async def receive(inbox):
+        async for message in inbox:
+            seen.append(message)
+            for _ in range(checkpoints):
+                await trio.lowlevel.checkpoint()
+
+    async with open_system() as system:
+        receiver, keys = await system.spawn(receive, mailbox=Mailbox(1)), await system.per_key(Reporter)
+        for key in range(100):
+            if is_key:
+                await keys.ask(key, Reporter.report())
+            else:
+                await (await system.spawn(Reporter, key)).ask(Reporter.report())
+    assert seen == list(range(100))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 import trio
 import trio.testing
+from freezegun import freeze_time
 
 from actors import Backoff, Child, Inbox, NoReply, Request, System, TreeDump, one_for_one, open_system
 from tests.actors._systems import Crash, Doer, Note, Recorder, busy, supervised
@@ -73,6 +74,26 @@ def test_the_age_of_a_message_follows_the_clock_of_the_run(is_function, rate):
 
     pause = 0.01 * (rate or 1)
     trio.run(main, clock=rate and trio.testing.MockClock(rate))
+
+
+@pytest.mark.parametrize("is_function", [False, True])
+def test_the_age_of_a_message_follows_a_clock_that_is_frozen_while_the_system_runs(is_function):
+    async def function(inbox):
+        async for _ in inbox:
+            await trio.sleep_forever()
+
+    async def main():
+        async with open_system() as system:
+            ref = await system.spawn(function if is_function else Doer)
+            with freeze_time() as frozen:
+                ref.tell(sleeps(1e9))
+                await trio.testing.wait_all_tasks_blocked()
+                frozen.tick(100)
+                age = system.dump().actors[0].age
+            await ref.kill()
+            return age
+
+    assert trio.run(main) == pytest.approx(100)
 
 
 async def test_inbox_done_clears_the_current_message(actor_system: System) -> None:
