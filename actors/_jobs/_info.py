@@ -6,7 +6,7 @@ import re
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any, ClassVar, Final
+from typing import TYPE_CHECKING, ClassVar, Final
 
 import attrs
 import msgspec
@@ -100,8 +100,8 @@ def job_infos(job: JobDefinition, rows: Sequence[JobSummary]) -> list[JobInfo]:
             report_job_read(row.id, current_cell() if row.state == "failed" else NOT_THE_TEST)
     decoders, infos = job.arguments.decoders, list[JobInfo]()
     for row in rows:
-        arguments: dict[str, Any] = stored_arguments(row.arguments)
-        for name, data in arguments.items():
+        arguments: dict[str, object] = {}
+        for name, data in stored_arguments(row.arguments).items():
             try:
                 arguments[name] = decoders[name](data)
             except KeyError, ValueError:  # It is from another version of the function.

@@ -118,14 +118,16 @@ class Cell(TaskRecord):
         "blocking_asks", "body", "children", "context_", "current", "deferred", "ending", "exit", "failures",
         "generation", "handled", "hook_scope", "inline_error", "inline_expires_at", "instance", "is_probe",
         "is_temporary", "links", "load_indexes", "mailbox", "namespace", "needs", "outer_nurseries", "recovery", "ref_",
-        "remains", "resources", "runner", "scope", "signal", "since", "state", "stop_origin", "supervision",
-        "supervisor", "sync_handlers", "system", "target", "vars", "waits",
+        "remains", "resources", "runner", "scope", "signal", "since", "spawn_step", "state", "stop_origin",
+        "supervision", "supervisor", "sync_handlers", "system", "target", "vars", "waits",
     )  # fmt: skip
 
     kind: TaskKind = "actor"
     task: trio.lowlevel.Task | None
     remains: tuple[Mailbox, weakref.ref[Ref[Any]] | None]
     """The mailbox settings and the ref of an `EndedCell`."""
+    spawn_step: object
+    """For a dormant actor, the mark of the step in which it was spawned."""
 
     def __init__(
         self,

@@ -39,7 +39,7 @@ from __future__ import annotations
 from collections import deque
 from math import inf
 from threading import get_ident
-from typing import TYPE_CHECKING, final
+from typing import TYPE_CHECKING, Final, final
 
 import trio
 from trio.lowlevel import Abort, checkpoint, enable_ki_protection, reschedule
@@ -54,6 +54,10 @@ if TYPE_CHECKING:
 
     from ._loop import TimeSlice
     from ._reply import Ask
+
+SMALL_MAILBOX: Final = 8
+"""Up to this limit, a backlog counts even if its reader runs next. That reader may suspend in its first message, and
+its senders are then a round ahead, for which only a larger mailbox has room."""
 
 
 @final
@@ -119,7 +123,7 @@ class Dispatcher:
 
     def _needs_round(self, box: MessageQueue, woken: Task | None) -> bool:
         """Return whether the reader of a busy mailbox could fall behind its senders without a round."""
-        if box.spec.limit == 1 or box.slice is not self._slice:  # Another system's dispatcher needs a round too.
+        if box.spec.limit <= SMALL_MAILBOX or box.slice is not self._slice:  # Another dispatcher needs a round too.
             return True
         reader = box.cell.task
         runs_next = reader is not None and (reader is woken or (self._is_open and is_claimed_or_running(reader)))

@@ -129,7 +129,10 @@ class Inbox(Generic[M_co]):
                 cell.refuse(item)
             else:
                 cell.current = item
-                cell.since = now + slice_.trio_offset if perf_counter is slice_.trio_counter else cell.system.clock_()
+                if perf_counter is slice_.trio_counter:  # This saves a reading of the clock.
+                    cell.since = now + slice_.trio_offset
+                else:
+                    cell.since = cell.system.clock_()
                 self._answered = False
                 self._taken = True
                 return message  # type: ignore[return-value]  # pyright: ignore[reportReturnType]  # typed by the ref

@@ -222,7 +222,8 @@ async def serve(cell: Cell, is_new_task: bool = False) -> None:
             slice_.left = left = slice_.messages
             slice_.end = end = (now := clock()) + slice_.seconds
             data = box.data
-            has_run_def = False  # since the last await. Only then can wake-ups be postponed, or a scope be unchecked.
+            # After a `def` handler, the loop must make the postponed wake-ups and check the scopes before it awaits.
+            has_run_def = False
             while left:
                 if has_run_def and told and not box.control:  # A handler may allocate that queue, so it is not cached.
                     cell.current = None
@@ -276,9 +277,10 @@ async def serve(cell: Cell, is_new_task: bool = False) -> None:
                         cell.current = None
                         box.put_first(item)
                         return
-                    cell.since = (
-                        now + slice_.trio_offset if perf_counter is slice_.trio_counter else cell.system.clock_()
-                    )
+                    if perf_counter is slice_.trio_counter:  # This saves a reading of the clock.
+                        cell.since = now + slice_.trio_offset
+                    else:
+                        cell.since = cell.system.clock_()
                     value = await handler(cell.target, message)
                     if getattr(task, INNERMOST_SCOPE, None) is not scope:
                         await close_open_scopes(cell, scope, handler_of(message))

@@ -236,10 +236,9 @@ class Ref(Generic[M_contra]):
                 task = current_task()
                 scope = getattr(task, INNERMOST_SCOPE, None)
                 slice_.left -= 1
-                may_be_new = box.waiter is DORMANT and task.custom_sleep_data is DORMANT
-                if may_be_new and slice_.dispatcher.has_waiting_receiver():
-                    await cell.system.dormant_.yield_before_first_ask(cell, msg, expires_at)
-                    handler = box.inline.get(type(msg))
+                is_new = box.waiter is DORMANT and cell.spawn_step is task.custom_sleep_data and not cell.handled
+                if is_new and slice_.dispatcher.has_waiting_receiver():
+                    handler = None  # The start of the actor's task paces the caller; see `_dormant`.
                 elif slice_.left < 0 or slice_.clock() > slice_.end:
                     if not slice_.dispatcher.skip_round():
                         await checkpoint()
@@ -255,8 +254,8 @@ class Ref(Generic[M_contra]):
                     value: R = run_inline(cell, handler, (msg, INLINE, None), task, scope)
                     if value is PENDING:
                         return cast("R", await self._ask_deferred())
-                    if may_be_new and slice_.dispatcher.has_waiting_receiver():
-                        await cell.system.dormant_.yield_after_first_ask(cell)
+                    if is_new and slice_.dispatcher.has_waiting_receiver():  # The handler has told one.
+                        await cancel_shielded_checkpoint()
                     return value
         if (caller := uncancelled_task(box.slice.runner)) is None:  # It may be cancelled, or in another run.
             caller = current_task()

@@ -42,4 +42,7 @@ def prepare_wait(abort: Callable[[Any], Abort]) -> object:
 def wait_again(request: object) -> Generator[object, Outcome[None]]:
     """Wait as `wait_task_rescheduled` does, without its coroutine and its new request."""
     if (result := (yield request)) is not RESUME:
-        result.unwrap()
+        try:
+            result.unwrap()
+        finally:
+            del result  # avoid a reference cycle between the frame and the exception

@@ -11,9 +11,9 @@ Invariants:
   waiter directly need a queue, so only `MessageQueue.wake` has to know the difference.
 - A request to stop never terminates the actor within that call, whose callers may be iterating over its siblings.
 - Trio's cancellation reaches only tasks, so a cancellation around the system gives every dormant actor its task.
-- While another actor waits for a round to handle its messages, a supervised start, a stop and an ask in the same step
-  as the spawn take at least as many rounds as with a task. A loop over new actors would otherwise outrun a receiver
-  that it tells. Those rounds must not time out an ask that a task would have answered.
+- While another actor waits for a round to handle its messages, a supervised start and a stop take at least as many
+  rounds as with a task, and a first ask in the same step as the spawn gives the actor its task. A loop over new actors
+  would otherwise outrun a receiver that it tells.
 
 No actor is dormant with `inline=False`, or where slices are counted, because stored replays depend on the tasks.
 
@@ -21,6 +21,8 @@ Rejected:
 
 - Ending the task of an actor that has become idle again. Its locks would change their owner, and each message to an
   async handler could cost a new task.
+- Pacing that first ask with checkpoints. Before the handler, they would use up its timeout, and let other requests
+  overtake it. After the handler, they would come too late for a deadline that has passed.
 - A dormant actor with a `stopping` hook. It needs a task in any case, which would then cost time in the shutdown.
 """
 
@@ -31,14 +33,12 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, final
 
 import trio
-from trio.lowlevel import cancel_shielded_checkpoint, checkpoint, checkpoint_if_cancelled, enable_ki_protection
+from trio.lowlevel import enable_ki_protection
 
 from actors._model.core._cell import Cell
 from actors._model.core._dispatch import dispatch_inline
 from actors._model.core._ended import break_cycles
 from actors._model.core._open_scopes import uncancelled_task
-from actors._model.core._reply import raise_timeout
-from actors._model.mailbox._envelopes import DORMANT
 from actors._model.telemetry._tracing import clear_trace_context
 
 from ._cleanup import EXITS
@@ -47,6 +47,8 @@ from ._termination import publish_exit, stop_taking_messages
 
 if TYPE_CHECKING:
     from contextvars import Context
+
+    from trio.lowlevel import Task
 
     from actors._model.core._actor import Actor
     from lifecycle import StopMode, TaskGroup
@@ -79,26 +81,9 @@ class DormantActors:
         if not cell.mailbox.make_dormant():
             return False
         cell.runner, cell.vars = "dormant", context
-        if (spawner := uncancelled_task(cell.system.slice.runner)) is not None:
-            spawner.custom_sleep_data = DORMANT  # For `Ref.ask`. Trio clears it when it next schedules that task.
+        cell.spawn_step = _mark_step(uncancelled_task(cell.system.slice.runner))
         clear_trace_context()
         return True
-
-    async def yield_before_first_ask(self, cell: Cell, message: object, expires_at: float) -> None:
-        """Take the rounds in which a new task would not yet have replied, so that a timeout could end the ask."""
-        if cell.supervisor is None:  # Its first step would reply.
-            await checkpoint_if_cancelled()
-            return
-        await checkpoint()
-        if cell.system.clock_() >= expires_at:
-            await raise_timeout(cell.path, message)
-        await checkpoint()
-
-    async def yield_after_first_ask(self, cell: Cell) -> None:
-        """Take the rounds of that reply and of the caller's wake-up. Shielded, because the handler has run."""
-        await cancel_shielded_checkpoint()
-        await cancel_shielded_checkpoint()
-        cell.system.slice.renew()
 
     @enable_ki_protection
     def wake(self, cell: Cell) -> None:
@@ -138,6 +123,15 @@ class DormantActors:
         for record in [record for group in top.walk() for record in group.scan_tasks()]:
             if isinstance(record, Cell) and record.runner == "dormant":
                 record.mailbox.wake()
+
+
+def _mark_step(task: Task | None) -> object:
+    """Return an object that is the `custom_sleep_data` of the running task until Trio next schedules it."""
+    if task is None:
+        return object()
+    if type(task.custom_sleep_data) is not object:
+        task.custom_sleep_data = object()
+    return task.custom_sleep_data
 
 
 def _start_woken_task(cell: Cell) -> None:

@@ -564,28 +564,81 @@ def test_the_first_ask_of_an_old_actor_does_not_wait_for_the_backlog_of_another(
     assert max(trio.run(main, clock=clock) for _ in range(20)) <= 1
 
 
-@pytest.mark.parametrize("asks_new", [True, False])
-def test_an_ask_after_a_spawn_does_not_time_out_for_the_backlog_of_another_actor(asks_new):
-    clock = MockClock()
+async def start_backlog(system, on_message=lambda: None):
+    """Return an actor that will need many rounds for its messages."""
 
     async def receive(inbox):
         async for _ in inbox:
-            clock.jump(1)
+            on_message()
             await trio.lowlevel.checkpoint()
+
+    receiver = await system.spawn(receive)
+    await wait_all_tasks_blocked()
+    for number in range(10):
+        receiver.tell(number)
+    return receiver
+
+
+@pytest.mark.parametrize(("asks_new", "timeout"), [(True, 1.5), (False, 0.5)])
+def test_an_ask_after_a_spawn_does_not_time_out_for_the_backlog_of_another_actor(asks_new, timeout, monkeypatch):
+    clock = MockClock()
+    monkeypatch.setattr("actors._model.core._loop.MAX_SECONDS", 60)  # The end of a slice would add a round.
 
     async def main():
         async with open_system() as system:
-            old, receiver = await system.spawn(Plain), await system.spawn(receive)
-            await wait_all_tasks_blocked()
-            for number in range(10):
-                receiver.tell(number)
+            old = await system.spawn(Plain)
+            await start_backlog(system, lambda: clock.jump(1))
             new = await system.spawn(Plain)
-            began = trio.current_time()
-            with trio.fail_after(0.5):
-                await (new if asks_new else old).ask(Plain.get(), timeout=0.5)
-            return trio.current_time() - began
+            with trio.fail_after(timeout):
+                return await (new if asks_new else old).ask(Plain.get(), timeout=timeout)
 
-    assert max(trio.run(main, clock=clock) for _ in range(20)) <= 3
+    assert len({trio.run(main, clock=clock) for _ in range(20)}) == 1
+
+
+class Missing(Actor[Call["Missing"]]):
+    def __init__(self, key=None):
+        self.key = key
+
+    @method(raises=LookupError)
+    def get(self, asked: list) -> None:
+        asked.append(self.key)
+        raise LookupError
+
+
+async def test_a_loop_of_failing_asks_to_a_new_actor_lets_a_backlog_shrink():
+    async with open_system() as system:
+        receiver, missing = await start_backlog(system), await system.spawn(Missing)
+        for _ in range(2000):
+            with pytest.raises(LookupError):
+                await missing.ask(Missing.get([]))
+        assert receiver.depth == 0
+
+
+def test_a_first_ask_beside_a_backlog_is_skipped_if_its_deadline_has_passed():
+    clock, asked = MockClock(), []
+
+    async def main():
+        async with open_system() as system:
+            await start_backlog(system)
+            with trio.move_on_after(1) as scope:
+                missing = await system.spawn(Missing)
+                clock.jump(2)
+                await missing.ask(Missing.get(asked))
+            return scope.cancelled_caught
+
+    assert (trio.run(main, clock=clock), asked) == (True, [])
+
+
+async def test_the_first_ask_of_a_key_beside_a_backlog_is_accepted_before_its_caller_suspends():
+    async def drain():
+        system.drain()
+
+    async with open_system() as system, trio.open_nursery() as nursery:
+        keys = await system.per_key(Missing)
+        await start_backlog(system)
+        nursery.start_soon(drain)
+        with pytest.raises(LookupError):
+            await keys.ask("key", Missing.get([]))
 
 
 @pytest.mark.parametrize(("is_key", "checkpoints"), [(False, 0), (False, 1), (True, 0), (True, 2)])
@@ -614,3 +667,33 @@ async def test_the_handlers_of_new_actors_do_not_overflow_a_mailbox_for_one(is_k
             else:
                 await (await system.spawn(Reporter, key)).ask(Reporter.report())
     assert seen == list(range(100))
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+async def test_two_tells_for_each_new_actor_fit_a_mailbox_for_two(is_async):
+    seen = []
+
+    class Reporter(Actor[Call["Reporter"]]):
+        @method
+        def report(self) -> None:
+            receiver.tell("handler")
+
+        @method
+        async def report_async(self) -> None:
+            receiver.tell("handler")
+
+    async def receive(inbox):
+        async for message in inbox:
+            seen.append(message)
+            await trio.lowlevel.checkpoint()
+
+    async with open_system() as system:
+        receiver = await system.spawn(receive, mailbox=Mailbox(2))
+        receiver.tell("first")
+        await wait_all_tasks_blocked()
+        for _ in range(100):
+            reporter = await system.spawn(Reporter)
+            receiver.tell("caller")
+            await reporter.ask(Reporter.report_async() if is_async else Reporter.report())
+            await reporter.drain()
+    assert seen == ["first", *["caller", "handler"] * 100]
