@@ -44,7 +44,7 @@ from typing import TYPE_CHECKING, Final, final
 import trio
 from trio.lowlevel import Abort, checkpoint, enable_ki_protection, reschedule
 
-from ._task_steps import EmptyRounds, TaskSteps, can_step, is_claimed_or_running
+from ._task_steps import EmptyRounds, TaskSteps, can_step, is_claimed
 from ._waits import RESUME, prepare_wait, wait_again
 
 if TYPE_CHECKING:
@@ -108,26 +108,34 @@ class Dispatcher:
         return bool(self._queue or (self._slice.backlogs and self.has_backlog(woken)))
 
     def has_backlog(self, woken: Task | None) -> bool:
-        """Return whether one of `TimeSlice.backlogs` waits for a round. Forget the others until their next message.
+        """Return whether one of `TimeSlice.backlogs` waits for a round. Remove those that are sure not to.
 
         `woken` is the task that is about to run, if any. Its own messages need no round.
         """
         backlogs = self._slice.backlogs
-        while backlogs:
+        kept: list[MessageQueue] = []
+        is_waiting = False
+        while backlogs and not is_waiting:
             box, _ = backlogs.popitem()
-            is_handling_its_only_message = box.spec.limit == 1 and box.cell.current is not None
-            if (box.data or is_handling_its_only_message) and self._needs_round(box, woken):
-                backlogs[box] = None
-                return True
-        return False
-
-    def _needs_round(self, box: MessageQueue, woken: Task | None) -> bool:
-        """Return whether the reader of a busy mailbox could fall behind its senders without a round."""
-        if box.spec.limit <= SMALL_MAILBOX or box.slice is not self._slice:  # Another dispatcher needs a round too.
-            return True
-        reader = box.cell.task
-        runs_next = reader is not None and (reader is woken or (self._is_open and is_claimed_or_running(reader)))
-        return not runs_next and box.postponed is None
+            if not (box.data or (box.spec.limit == 1 and box.cell.current is not None)):
+                continue  # Its next message adds it again.
+            reader = box.cell.task
+            is_in_other_system = box.slice is not self._slice  # Its dispatcher needs a round too.
+            if reader is None or is_in_other_system or box.spec.limit <= SMALL_MAILBOX:
+                is_waiting = True
+            elif reader is woken or (self._is_open and reader.coro.cr_running):
+                pass  # It needs no round now, but may yet suspend.
+            elif box.postponed is not None:
+                continue  # `MessageQueue.wake` adds it again.
+            elif self._is_open and is_claimed(reader):
+                reader.custom_sleep_data = box  # `_take_turn` adds it again. Keeping it would make each call a scan.
+                continue
+            else:
+                is_waiting = True
+            kept.append(box)
+        for box in kept:
+            backlogs[box] = None
+        return is_waiting
 
     def wake_asker(self, task: Task) -> None:
         """Resume a task that waits for a reply."""
@@ -239,12 +247,15 @@ class Dispatcher:
         step, take = steps.step, queue.popleft
         if steps.instruments:
             steps.tell_instruments("after_task_step", own)
-        end, left = clock() + self._slice.seconds, self._slice.messages
-        for _ in range(len(queue)):
-            step(take(), own)
-        while queue and left and clock() < end:  # The count matters only if a test has frozen the clock.
-            step(take(), own)
-            left -= 1
+        end, woken_before = clock() + self._slice.seconds, len(queue)
+        for number in range(woken_before + self._slice.messages):  # The count matters if a test has frozen the clock.
+            if not queue or (number >= woken_before and clock() >= end):
+                break
+            task = take()
+            if (box := task.custom_sleep_data) is not None:  # from `has_backlog`
+                task.custom_sleep_data = None
+                box.note_backlog()
+            step(task, own)
         if steps.instruments:
             self._announce_return(own)
 

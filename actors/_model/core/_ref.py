@@ -201,8 +201,8 @@ class Ref(Generic[M_contra]):
         cancelled (see `Request.shield`) and may have had partial effects. Always checks for cancellation before
         sending, and lets other tasks run at least once per time slice.
 
-        If the actor is idle and the handler is a `def`, the handler runs inline on the caller's stack. A `def` handler
-        cannot be interrupted, so its reply is returned even if it ran past the timeout. An idle actor with an
+        If the actor is idle and the handler is a `def`, the handler usually runs inline on the caller's stack. A `def`
+        handler cannot be interrupted, so its reply is returned even if it ran past the timeout. An idle actor with an
         `async def` handler also starts at once, but in its own task. If it replies without suspending, so does `ask`.
 
         Raises:
@@ -236,9 +236,10 @@ class Ref(Generic[M_contra]):
                 task = current_task()
                 scope = getattr(task, INNERMOST_SCOPE, None)
                 slice_.left -= 1
+                # The first ask, in the step of the spawn. In a loop, it could outrun a receiver; see `_dormant`.
                 is_new = box.waiter is DORMANT and cell.spawn_step is task.custom_sleep_data and not cell.handled
                 if is_new and slice_.dispatcher.has_waiting_receiver():
-                    handler = None  # The start of the actor's task paces the caller; see `_dormant`.
+                    handler = None  # The start of the actor's task paces the caller.
                 elif slice_.left < 0 or slice_.clock() > slice_.end:
                     if not slice_.dispatcher.skip_round():
                         await checkpoint()
@@ -254,7 +255,7 @@ class Ref(Generic[M_contra]):
                     value: R = run_inline(cell, handler, (msg, INLINE, None), task, scope)
                     if value is PENDING:
                         return cast("R", await self._ask_deferred())
-                    if is_new and slice_.dispatcher.has_waiting_receiver():  # The handler has told one.
+                    if is_new and slice_.dispatcher.has_waiting_receiver():  # The handler may have told that receiver.
                         await cancel_shielded_checkpoint()
                     return value
         if (caller := uncancelled_task(box.slice.runner)) is None:  # It may be cancelled, or in another run.

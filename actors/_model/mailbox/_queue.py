@@ -193,7 +193,14 @@ class MessageQueue:
             self.cell.system.dormant_.wake(self.cell)
         elif waiter is not None:
             self.slice.dispatcher.wake(waiter)
+            if self.postponed is not None and len(self.data) > 1:
+                self.note_backlog()
             self.waiter = self.postponed = None
+
+    def note_backlog(self) -> None:
+        """Add an open mailbox to `TimeSlice.backlogs`."""
+        if not self.closed:
+            self.slice.backlogs[self] = None
 
     def make_dormant(self) -> bool:
         """Wait for messages without a reader and return True, if handlers can run inline and nothing was queued."""
@@ -259,8 +266,8 @@ class MessageQueue:
             raise WrongThread(self.cell.path)
         if (self.closed or self.is_filtered) and not self._accepts_during_stop(item):
             return True
-        if (self.waiter is None or self.waiter is DORMANT or self.spec.limit == 1) and not self.closed:
-            self.slice.backlogs[self] = None
+        if self.waiter is None or self.waiter is DORMANT or self.spec.limit == 1:
+            self.note_backlog()
         message, _, _ = item
         if self.is_control[type(message)]:
             self.put_control(self._accept_control(item))

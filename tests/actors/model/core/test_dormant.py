@@ -697,3 +697,30 @@ async def test_two_tells_for_each_new_actor_fit_a_mailbox_for_two(is_async):
             await reporter.ask(Reporter.report_async() if is_async else Reporter.report())
             await reporter.drain()
     assert seen == ["first", *["caller", "handler"] * 100]
+
+
+@pytest.mark.parametrize("teller", ["receiver", "loop"])
+async def test_a_backlog_still_paces_a_loop_after_a_message_to_another_actor(teller):
+    depths = []
+
+    async def count(inbox):
+        async for _ in inbox:
+            pass
+
+    async def receive(inbox):
+        async for _ in inbox:
+            await trio.lowlevel.checkpoint()
+            if teller == "receiver":
+                counter.tell(1)
+
+    async with open_system() as system:
+        counter, receiver = await system.spawn(count), await system.spawn(receive)
+        for _ in range(10):
+            for number in range(100):
+                receiver.tell(number)
+            if teller == "loop":
+                counter.tell(1)
+            for _ in range(100):
+                await (await system.spawn(Plain)).ask(Plain.get())
+            depths.append(receiver.depth)
+    assert depths == [0] * 10
