@@ -44,7 +44,7 @@ from typing import TYPE_CHECKING, Final, final
 import trio
 from trio.lowlevel import Abort, checkpoint, enable_ki_protection, reschedule
 
-from ._task_steps import EmptyRounds, TaskSteps, can_step, is_claimed
+from ._task_steps import EmptyRounds, TaskSteps, can_step
 from ._waits import RESUME, prepare_wait, wait_again
 
 if TYPE_CHECKING:
@@ -54,6 +54,9 @@ if TYPE_CHECKING:
 
     from ._loop import TimeSlice
     from ._reply import Ask
+
+_QUEUED: Final = object()
+"""The `custom_sleep_data` of a task in the queue, unless `has_backlog` has replaced it with its mailbox."""
 
 SMALL_MAILBOX: Final = 8
 """Up to this limit, a backlog counts even if its reader runs next. That reader may suspend in its first message, and
@@ -98,6 +101,7 @@ class Dispatcher:
             reschedule(task, RESUME)
             return
         self._steps.claim(task)
+        task.custom_sleep_data = _QUEUED
         self._queue.append(task)
         if self._sleeper is not None:
             reschedule(self._sleeper, RESUME)
@@ -127,7 +131,7 @@ class Dispatcher:
                 pass  # It needs no round now, but may yet suspend.
             elif box.postponed is not None:
                 continue  # `MessageQueue.wake` adds it again.
-            elif self._is_open and is_claimed(reader):
+            elif reader.custom_sleep_data is _QUEUED or reader.custom_sleep_data is box:
                 reader.custom_sleep_data = box  # `_take_turn` adds it again. Keeping it would make each call a scan.
                 continue
             else:
@@ -252,8 +256,8 @@ class Dispatcher:
             if not queue or (number >= woken_before and clock() >= end):
                 break
             task = take()
-            if (box := task.custom_sleep_data) is not None:  # from `has_backlog`
-                task.custom_sleep_data = None
+            box, task.custom_sleep_data = task.custom_sleep_data, None
+            if box is not _QUEUED:
                 box.note_backlog()
             step(task, own)
         if steps.instruments:

@@ -73,11 +73,6 @@ def _scheduler_code() -> object:
     return find_internal(f"{_RUN}.unrolled_run.__code__") if has_names else None
 
 
-def is_claimed(task: Any) -> bool:
-    """Return whether a suspended `task` neither waits nor is in Trio's queue of runnable tasks."""
-    return task._abort_func is None and task._next_send_fn is None
-
-
 @final
 class TaskSteps:
     """The steps that Tenure takes in the current Trio run."""

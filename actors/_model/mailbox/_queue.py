@@ -193,7 +193,7 @@ class MessageQueue:
             self.cell.system.dormant_.wake(self.cell)
         elif waiter is not None:
             self.slice.dispatcher.wake(waiter)
-            if self.postponed is not None and len(self.data) > 1:
+            if self.postponed is not None and len(self.data) > 1:  # The reader takes the first one in its next step.
                 self.note_backlog()
             self.waiter = self.postponed = None
 

@@ -29,6 +29,7 @@ from actors import (
     Call,
     Group,
     Mailbox,
+    Request,
     StartFailed,
     SystemStopped,
     Topic,
@@ -661,3 +662,50 @@ def test_an_abandoned_ask_from_asyncio_cancels_its_handler(how):
     ended = []
     on_asyncio(test)
     assert ended == [None]
+
+
+async def test_a_receiver_that_waits_for_its_cancelled_nursery_still_paces_a_loop_of_asks():
+    class Ping(Request[None]):
+        pass
+
+    async def respond(inbox):
+        async for message in inbox:
+            inbox.reply(message, None)
+
+    async def receive(inbox):
+        async for _ in inbox:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(trio.sleep_forever)
+                nursery.cancel_scope.cancel()
+
+    async with open_system() as system:
+        responder, receiver, depths = await system.spawn(respond), await system.spawn(receive), []
+        for _ in range(5):
+            for number in range(100):
+                receiver.tell(number)
+            for _ in range(300):
+                await responder.ask(Ping())
+            depths.append(receiver.depth)
+    assert depths == [0] * 5
+
+
+async def test_a_backlog_leaves_the_sleep_data_of_a_handler_whose_abort_has_failed():
+    tasks, seen = [], []
+
+    async def receive(inbox):
+        async for message in inbox:
+            if message == "wait":
+                tasks.append(task := trio.lowlevel.current_task())
+                task.custom_sleep_data = "request"
+                with trio.move_on_after(0):
+                    await trio.lowlevel.wait_task_rescheduled(lambda _: trio.lowlevel.Abort.FAILED)
+
+    async with open_system() as system:
+        waiting, other = await system.spawn(receive), await system.spawn(receive)
+        waiting.tell("wait")
+        await trio.testing.wait_all_tasks_blocked()
+        waiting.tell("queued")
+        other.tell("woken")
+        seen.append(tasks[0].custom_sleep_data)
+        trio.lowlevel.reschedule(tasks[0])
+    assert seen == ["request"]
