@@ -121,7 +121,8 @@ class Dispatcher:
         is_waiting = False
         while backlogs and not is_waiting:
             box, _ = backlogs.popitem()
-            if not (box.data or (box.spec.limit == 1 and box.cell.current is not None)):
+            is_handling_its_only_message = box.spec.limit == 1 and box.cell.current is not None
+            if not (box.data or is_handling_its_only_message):
                 continue  # Its next message adds it again.
             reader = box.cell.task
             is_in_other_system = box.slice is not self._slice  # Its dispatcher needs a round too.
@@ -253,11 +254,12 @@ class Dispatcher:
             steps.tell_instruments("after_task_step", own)
         end, woken_before = clock() + self._slice.seconds, len(queue)
         for number in range(woken_before + self._slice.messages):  # The count matters if a test has frozen the clock.
-            if not queue or (number >= woken_before and clock() >= end):
+            was_woken_in_turn = number >= woken_before
+            if not queue or (was_woken_in_turn and clock() >= end):
                 break
             task = take()
             box, task.custom_sleep_data = task.custom_sleep_data, None
-            if box is not _QUEUED:
+            if box is not _QUEUED:  # `has_backlog` has set its mailbox aside until this step.
                 box.note_backlog()
             step(task, own)
         if steps.instruments:

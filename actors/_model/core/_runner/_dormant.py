@@ -13,7 +13,8 @@ Invariants:
 - Trio's cancellation reaches only tasks, so a cancellation around the system gives every dormant actor its task.
 - While another actor waits for a round to handle its messages, a supervised start and a stop take at least as many
   rounds as with a task, and a first ask in the same step as the spawn gives the actor its task. A loop over new actors
-  would otherwise outrun a receiver that it tells.
+  would otherwise outrun a receiver that it tells. If only the handler of that ask has told one, the ask runs inline
+  and then yields once.
 
 No actor is dormant with `inline=False`, or where slices are counted, because stored replays depend on the tasks.
 
@@ -21,7 +22,7 @@ Rejected:
 
 - Ending the task of an actor that has become idle again. Its locks would change their owner, and each message to an
   async handler could cost a new task.
-- Pacing that first ask with checkpoints. Before the handler, they would use up its timeout, and let other requests
+- Checkpoints instead of that task. Before the handler, they would use up the ask's timeout, and let other requests
   overtake it. After the handler, they would come too late for a deadline that has passed.
 - A dormant actor with a `stopping` hook. It needs a task in any case, which would then cost time in the shutdown.
 """
