@@ -98,14 +98,14 @@ def job_infos(job: JobDefinition, rows: Sequence[JobSummary]) -> list[JobInfo]:
     if is_observed():
         for row in rows:  # A test that polls a job until it succeeds reads its failed attempts without looking at them.
             report_job_read(row.id, current_cell() if row.state == "failed" else NOT_THE_TEST)
-    decoders, infos = job.arguments.decoders, list[JobInfo]()
+    readers, infos = job.arguments.readers, list[JobInfo]()
     for row in rows:
         arguments: dict[str, object] = {}
         for name, data in stored_arguments(row.arguments).items():
             try:
-                arguments[name] = decoders[name](data)
-            except KeyError, ValueError:  # It is from another version of the function.
-                arguments[name] = shown_argument(name, data, row.secret, job.arguments)
+                arguments[name] = readers[name](data)
+            except Exception:
+                arguments[name] = _other_argument(name, data, row.secret, job.arguments)
         enqueued_at, attempts = utc_time(row.enqueued_at), row.attempts()
         # The initializer of a frozen dataclass would take three times as long, and `dict.update` twice.
         fields = (info := object.__new__(JobInfo)).__dict__
@@ -121,6 +121,14 @@ def job_infos(job: JobDefinition, rows: Sequence[JobSummary]) -> list[JobInfo]:
         fields["position_"] = row.time, row.at, row.id
         infos.append(info)
     return infos
+
+
+def _other_argument(name: str, data: bytes, secret: str, codec: ArgumentCodec) -> object:
+    """Return an argument that needs a conversion, or is from another version of the function."""
+    try:
+        return codec.decode_argument(name, data)
+    except KeyError, ValueError:
+        return shown_argument(name, data, secret, codec)
 
 
 def job_info(job: JobDefinition, row: JobSummary) -> JobInfo:
@@ -147,7 +155,7 @@ def _attempt_info(record: AttemptRecord) -> AttemptInfo:
 def stored_arguments(data: bytes) -> dict[str, bytes]:
     """Return a row's serialized arguments, or none if they are gone or were not written by `enqueue`."""
     try:
-        return _decode_arguments(data)
+        return _decode_arguments(data) if data else {}
     except msgspec.MsgspecError, UnicodeError:
         return {}
 

@@ -280,10 +280,6 @@ def _evaluate(annotation: object, function: Callable[..., object], prefix: str) 
         raise InvalidSetting(f"{prefix}: its annotation cannot be evaluated ({error}). {advice}") from None
 
 
-def _decode_optional(codec: ValueCodec, data: bytes) -> object:
-    return None if data == _NIL else codec.decode(data)
-
-
 @final
 class ArgumentCodec:
     """The codec of one function's arguments. The constructor raises `InvalidSetting`."""
@@ -303,11 +299,11 @@ class ArgumentCodec:
         self._required = {each.name for each in self._parameters if each.default is each.empty}
         self._optional = {each.name for each in self._parameters if each.default is None}
         """These take None whatever their annotation is, as in `user_id: int = None`."""
-        self.decoders: dict[str, Callable[[bytes], object]] = {
-            name: partial(_decode_optional, codec) if name in self._optional else codec.decode
+        self.readers: dict[str, Callable[[bytes], object]] = {
+            name: partial(self.decode_argument, name) if name in self._optional else codec.reader
             for name, codec in self._codecs.items()
         }
-        """For each parameter, the function that returns its stored argument or raises `ValueError`."""
+        """For each parameter, a function that returns what `decode_argument` does, or else raises any exception."""
         self._is_plain = all(each.kind in (each.POSITIONAL_OR_KEYWORD, each.KEYWORD_ONLY) for each in self._parameters)
 
     def _codec(self, parameter: inspect.Parameter, function: Callable[..., object]) -> ValueCodec:
@@ -334,6 +330,10 @@ class ArgumentCodec:
             except ValueError as error:
                 raise TypeError(f"Cannot enqueue {self._name}: invalid argument {name!r}: {error}") from None
         return encoded
+
+    def decode_argument(self, name: str, data: bytes) -> object:
+        """Return a stored argument. Raises `KeyError` for an unknown parameter, and otherwise `ValueError`."""
+        return None if data == _NIL and name in self._optional else self._codecs[name].decode(data)
 
     def show(self, name: str, data: bytes) -> object:
         """Return a stored argument as plain data, with its secrets masked. Raises `ValueError`."""
@@ -365,7 +365,7 @@ class ArgumentCodec:
             value: Any = default
             if name in stored:
                 try:
-                    value = self.decoders[name](stored[name])
+                    value = self.decode_argument(name, stored[name])
                 except UnknownFields as error:
                     raise UnknownFields(f"{name}.{path}" for path in error.paths) from None
                 except ValueError as error:

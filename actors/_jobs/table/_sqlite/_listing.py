@@ -1,15 +1,19 @@
-"""The query that finds the newest jobs, for `JobControl.newest` and `JobControl.summaries`.
+"""The queries that find the newest jobs, for `JobControl.newest` and `JobControl.summaries`.
 
-No index has the order of a listing. But each state and priority of a queue has a *range* of an index that does. So the
-query takes a page from each range, and sorts only those jobs. Its cost does not grow with the size of a queue.
+No index has the order of a listing. But each state and priority of a queue has a *range* of an index that does. So
+`newest_query` takes a page from each range, and sorts only those jobs. Its cost does not grow with the size of a queue.
+
+One queue usually has jobs in only a few ranges. `summaries` then merges those, which reads no job that it does not
+return, apart from one in each range.
 """
 
 from __future__ import annotations
 
-from contextlib import closing
 from functools import cache
-from itertools import starmap
-from typing import TYPE_CHECKING, Final, cast
+from heapq import merge
+from itertools import islice, starmap
+from operator import attrgetter
+from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
 from actors._jobs.table._control import DELAY_CAUSE, JOB_STATES, SELECTIONS, JobSummary
 from actors._jobs.table._values import decode_attempts
@@ -19,16 +23,21 @@ from ._schema import FAILED, IS_ACTIVE, SCHEDULED, SUCCEEDED
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
+    from sqlite3 import Cursor
 
     from actors._jobs.table._control import JobState, Position
 
     from ._transaction import JobTransaction
 
+MAX_MERGED: Final = 8
+"""The most ranges that `summaries` merges. Each holds a job in memory, and a statement in the connection's cache."""
+
 NAMED_QUEUES: Final = """FROM tenure_job_queues
     WHERE app = :app AND name BETWEEN coalesce(:name, '') AND coalesce(:name, x'')"""
 """The queue `:name`, or all if that is NULL, because a blob sorts after any text. OR would not use the index."""
 
-_ACTIVE: Final = f"FROM tenure_jobs INDEXED BY tenure_jobs_active WHERE {IS_ACTIVE} AND state = state_number"
+_WITH_QUEUES: Final = f"WITH queues AS (SELECT id {NAMED_QUEUES})"
+_ACTIVE: Final = f"FROM tenure_jobs INDEXED BY tenure_jobs_active WHERE {IS_ACTIVE}"
 _BY_AT: Final = "AND at <= {} AND (+at < :below OR +id < :below_id) ORDER BY at DESC, id DESC LIMIT +:limit"
 
 # The recursion reads one job of each rank. It begins below all ranks, and ends with NULL.
@@ -36,54 +45,74 @@ _RANKS: Final = f"""
     WITH RECURSIVE ranks(queue_id, state_number, state_name, job_rank) AS (
         SELECT id, column1, column2, -1e300 FROM queues, (VALUES {{}})
         UNION ALL
-        SELECT queue_id, state_number, state_name, (SELECT min(rank) {_ACTIVE} AND queue = queue_id AND rank > job_rank)
+        SELECT queue_id, state_number, state_name,
+            (SELECT min(rank) {_ACTIVE} AND state = state_number AND queue = queue_id AND rank > job_rank)
         FROM ranks WHERE job_rank IS NOT NULL)
     SELECT * FROM ranks WHERE job_rank > -1e300"""
-_OF_RANK: Final = f"""{_ACTIVE} AND queue = queue_id AND rank = job_rank
-    {_BY_AT.format(f"CASE state_number WHEN {SCHEDULED} THEN min(:now, :below) ELSE :below END")}"""
+_UNRANKED: Final = "SELECT id AS queue_id, {} AS state_number, '{}' AS state_name, NULL AS job_rank FROM queues"
+
+_OF_RANK: Final = f"""{_ACTIVE} AND state = {{state}} AND queue = {{queue}} AND rank = {{rank}}
+    {_BY_AT.format(f"CASE {{state}} WHEN {SCHEDULED} THEN min(:now, :below) ELSE :below END")}"""
 _FAILED: Final = f"""FROM tenure_jobs INDEXED BY tenure_jobs_failed
-    WHERE state = {FAILED} AND queue = queues.id {_BY_AT.format(":below")}"""
+    WHERE state = {FAILED} AND queue = {{queue}} {_BY_AT.format(":below")}"""
 _KEPT: Final = f"""FROM tenure_jobs INDEXED BY tenure_jobs_kept
-    WHERE queue = queues.id AND state = {{}} AND result_expires_at IS NOT NULL AND +result_expires_at > :now
+    WHERE queue = {{queue}} AND state = {{state}} AND result_expires_at IS NOT NULL AND +result_expires_at > :now
     {_BY_AT.format(":below")}"""
-_NOT_DUE: Final = f"""FROM tenure_jobs INDEXED BY tenure_jobs_delayed
-    WHERE state = {SCHEDULED} AND queue = queues.id AND +at > :now AND {DELAY_CAUSE} = {{}}
-        AND (enqueued_at, at, id) < (:time, :at, :id)
-    ORDER BY enqueued_at DESC, at DESC, id DESC LIMIT +:limit"""
 _WITHOUT_RESULT: Final = f"""FROM tenure_jobs INDEXED BY tenure_jobs_finished
     WHERE state >= {SUCCEEDED} AND result_expires_at IS NULL AND app = :app AND queue IN queues
     {_BY_AT.format(":below")}"""
 
 # The columns are the fields of `JobSummary`, in order.
-_SUMMARIES: Final = """
-    SELECT id, state_name, time, at, enqueued_at, scheduled_at, -rank, secret, arguments, worker, started_at,
-        nullif(attempts, '[]')
-    FROM ({}) CROSS JOIN tenure_jobs ON tenure_jobs.rowid = wanted"""
+_SUMMARY: Final = """SELECT id, {state_name}, {time}, at, enqueued_at, scheduled_at, -rank, secret, arguments, worker,
+    started_at, nullif(attempts, '[]')"""
+_SORTED_SUMMARIES: Final = f"""{_SUMMARY.format(state_name="state_name", time="time")}
+    FROM ({{}}) CROSS JOIN tenure_jobs ON tenure_jobs.rowid = wanted"""
+
+_POSITION: Final = attrgetter("time", "at", "id")
 
 
-def _pages(state: JobState | None) -> Iterator[str]:
-    """Yield the queries for a page from each range that has jobs in `state`."""
+class _Ranges(NamedTuple):
+    """The ranges that one query can read."""
 
-    def page(ranges: str, jobs: str, state_name: str, time: str = "at") -> str:
-        return f"""
-            SELECT job.{time} AS time, job.at AS listed_at, job.id AS listed_id, job.rowid AS wanted,
-                {state_name} AS state_name
-            FROM {ranges} CROSS JOIN tenure_jobs AS job ON job.rowid IN (SELECT rowid {jobs})"""
+    keys: str
+    """A query for the `queue_id`, `state_number`, `state_name` and `job_rank` of each range."""
+    jobs: str
+    """The clauses that select a page from one range, with the fields `queue`, `state` and `rank` to format."""
+    time: str = "at"
+    """The column for `Position.time`."""
 
+    @property
+    def correlated_jobs(self) -> str:
+        """`jobs` for a subquery that runs for each row of `keys`."""
+        return self.jobs.format(queue="queue_id", state="state_number", rank="job_rank")
+
+
+def _not_due(cause: int) -> str:
+    return f"""FROM tenure_jobs INDEXED BY tenure_jobs_delayed
+        WHERE state = {SCHEDULED} AND queue = {{queue}} AND +at > :now AND {DELAY_CAUSE} = {cause}
+            AND (enqueued_at, at, id) < (:time, :at, :id)
+        ORDER BY enqueued_at DESC, at DESC, id DESC LIMIT +:limit"""
+
+
+@cache
+def _ranges_of(state: JobState | None) -> list[_Ranges]:
+    """Return the ranges that can have jobs in `state`."""
+    found: list[_Ranges] = []
     active: list[str] = []
     for name in JOB_STATES if state is None else (state,):
         states, causes = SELECTIONS[name]
         for one in states:
+            keys = _UNRANKED.format(one.value, name)
             if one < FAILED:
                 active.append(f"({one.value}, '{name}')")
             else:
-                yield page("queues", _FAILED if one == FAILED else _KEPT.format(one.value), f"'{name}'")
+                found.append(_Ranges(keys, _FAILED if one == FAILED else _KEPT))
             if one == SUCCEEDED:  # One range serves all queues. If none exists, it must not be read to its end.
-                yield page("(SELECT 1 FROM queues LIMIT 1)", _WITHOUT_RESULT, f"'{name}'")
-        for cause in causes:
-            yield page("queues", _NOT_DUE.format(cause), f"'{name}'", "enqueued_at")
+                found.append(_Ranges(f"{keys} LIMIT 1", _WITHOUT_RESULT))
+        found += [_Ranges(_UNRANKED.format(SCHEDULED, name), _not_due(cause), "enqueued_at") for cause in causes]
     if active:
-        yield page(f"({_RANKS.format(', '.join(active))})", _OF_RANK, "state_name")
+        found.append(_Ranges(_RANKS.format(", ".join(active)), _OF_RANK))
+    return found
 
 
 @cache
@@ -92,9 +121,12 @@ def newest_query(outer: str, state: JobState | None) -> str:
 
     `outer` must keep that order with a CROSS JOIN. ORDER BY would read all arguments before the first row.
     """
-    return outer.format(f"""
-        WITH queues AS (SELECT id {NAMED_QUEUES})
-        SELECT * FROM ({" UNION ALL ".join(_pages(state))})
+    pages = (
+        f"""SELECT job.{ranges.time} AS time, job.at AS listed_at, job.id AS listed_id, job.rowid AS wanted, state_name
+        FROM ({ranges.keys}) CROSS JOIN tenure_jobs AS job ON job.rowid IN (SELECT rowid {ranges.correlated_jobs})"""
+        for ranges in _ranges_of(state)
+    )
+    return outer.format(f"""{_WITH_QUEUES} SELECT * FROM ({" UNION ALL ".join(pages)})
         ORDER BY time DESC, listed_at DESC, listed_id DESC LIMIT +:limit""")
 
 
@@ -107,9 +139,50 @@ def newest_parameters(tx: JobTransaction, queue: str | None, limit: int, after: 
 
 def summaries(tx: JobTransaction, queue: str, state: JobState | None, limit: int, after: Position) -> list[JobSummary]:
     """See `JobControl.summaries`."""
-    query, parameters = newest_query(_SUMMARIES, state), newest_parameters(tx, queue, limit, after)
-    with closing(tx.connection.execute(query, parameters)) as rows:
-        page = page_of(starmap(JobSummary, rows))
+    cursors: list[Cursor] = []
+    try:
+        for query, parameters in _sorted_parts(tx, state, newest_parameters(tx, queue, limit, after)):
+            cursors.append(tx.connection.execute(query, parameters))
+        parts = [starmap(JobSummary, cursor) for cursor in cursors]
+        page = page_of(parts[0] if len(parts) == 1 else islice(merge(*parts, key=_POSITION, reverse=True), limit))
+    finally:
+        for cursor in cursors:
+            cursor.close()
     for job in page:  # Decoding the JSON in place is faster than copying each row.
         job.failed_attempts = decode_attempts(cast("str", job.failed_attempts)) if job.failed_attempts else ()
     return page
+
+
+def _sorted_parts(
+    tx: JobTransaction, state: JobState | None, parameters: dict[str, object]
+) -> Iterator[tuple[str, dict[str, object]]]:
+    """Yield queries with their parameters. Each is in the order of the listing, and together they cover its page."""
+    occupied = tx.connection.execute(_occupied_query(state), parameters).fetchall()
+    if len(occupied) > MAX_MERGED:
+        yield newest_query(_SORTED_SUMMARIES, state), parameters
+        return
+    for number, (index, queue_id, state_number, state_name, rank) in enumerate(occupied):
+        keys = {"queue": queue_id, "state": state_number, "state_name": state_name, "rank": rank}
+        yield _range_query(_ranges_of(state)[index], number), parameters | keys
+
+
+@cache
+def _occupied_query(state: JobState | None) -> str:
+    """Return a query for the ranges that have a job for the page, each as its index in `_ranges_of` and its keys."""
+    parts = (
+        f"SELECT {index}, * FROM ({ranges.keys}) WHERE EXISTS (SELECT 1 {ranges.correlated_jobs})"
+        for index, ranges in enumerate(_ranges_of(state))
+    )
+    return f"{_WITH_QUEUES} {' UNION ALL '.join(parts)} LIMIT {MAX_MERGED + 1}"
+
+
+@cache
+def _range_query(ranges: _Ranges, number: int) -> str:
+    """Return a query for the summaries in one range.
+
+    Those that are open together need different numbers, because `sqlite3` caches only one statement for each text.
+    """
+    columns = _SUMMARY.format(state_name=":state_name", time=ranges.time)
+    # Without the plus, SQLite would compile the statement again for each state, to choose a partial index.
+    jobs = ranges.jobs.format(queue=":queue", state="+:state", rank=":rank")
+    return f"{_WITH_QUEUES} {columns} {jobs} -- {number}"

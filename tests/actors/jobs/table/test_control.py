@@ -98,6 +98,15 @@ async def test_summaries_are_those_of_the_listed_details(table, limit):
         assert [*map(shown, await summarized(table, state, limit))] == [shown(each.summary()) for each in details]
 
 
+@pytest.mark.parametrize("priorities", [1, 2, 8, 9])
+@pytest.mark.parametrize("limit", [1, 7, 100])
+async def test_summaries_interleave_the_priorities(table, priorities, limit):
+    for batch in "abc":  # The jobs of a batch have the same time, so their ids order them.
+        await table.jobs.insert_all([new(f"{batch}{n:02}", priority=n % priorities) for n in range(12)])
+    found = [(job.id, job.priority) for job in await summarized(table, None, limit)]
+    assert found == [(f"{batch}{n:02}", n % priorities) for batch in "cba" for n in reversed(range(12))]
+
+
 async def test_details_have_the_worker_the_result_and_the_arguments(table):
     await one_in_each_state(table)
     find = table.jobs.control.find

@@ -66,6 +66,8 @@ async def test_a_batch_and_a_page_of_jobs_need_no_query_for_each_job(table):
 
 async def test_a_statement_is_not_compiled_again_for_another_limit(table):
     await table.add(*"abcdefghij")
+    await table.add("k", "l", priority=-1)
+    await table.add("m", "n", priority=-2)
     worker, actions = await table.worker(), []
 
     def note_compilation(action, *_):  # SQLite calls an authorizer only while it compiles.
@@ -74,7 +76,7 @@ async def test_a_statement_is_not_compiled_again_for_another_limit(table):
 
     await table.store.run_sql_("test", lambda db: db.set_authorizer(note_compilation))
     queries = []
-    for limit in (1, 2, 3):
+    for limit in (1, 2, 3, 1):
         actions.clear()
         assert len(await table.jobs.control.summaries("q", None, limit, START)) == limit
         assert len(await worker.claim(limit)) == limit
