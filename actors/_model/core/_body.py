@@ -178,7 +178,7 @@ class ClassBody(Body):
 
     def __init__(self, factory: Any, args: tuple[Any, ...], inline: bool) -> None:
         self.factory, self.args, self.inline, self.transparent = factory, args, inline, False
-        self.interrupt_on_stop = bool(getattr(factory, "interrupt_on_stop_", False))
+        self.interrupt_on_stop = getattr(factory, "interrupt_on_stop_", False)
         self.actor_class: type[Actor[Any]] | None = None
         """The class of the most recently created instance."""
 
@@ -196,7 +196,7 @@ class ClassBody(Body):
             if inspect.iscoroutine(target):
                 target.close()
             raise NotABody(repr(factory), repr(type(target)))
-        _check_no_handler_is_replaced(target)
+        check_no_handler_is_replaced(target)
         if not (is_new and target.handlers_.is_context_checked):
             _check_context(cell, target)
         self.actor_class = type(target)
@@ -273,12 +273,13 @@ def _check_context(cell: Cell, target: Actor[Any]) -> None:
     target.handlers_.is_context_checked = True
 
 
-def _check_no_handler_is_replaced(target: Actor[Any]) -> None:
+def check_no_handler_is_replaced(target: Actor[Any]) -> None:
     """Refuse a mock or another function on the instance, because a message would run the real handler anyway."""
     # Reading `__dict__` creates it, for the life of the instance. Until then, the referents include the attributes.
-    referents = get_referents(target)
-    is_only_its_class_callable = sum(map(callable, referents)) == 1
-    if is_only_its_class_callable and dict not in map(type, referents):
+    for each in get_referents(target):
+        if each is not type(target) and (callable(each) or type(each) is dict):
+            break
+    else:
         return
     attributes: dict[str, object] = getattr(target, "__dict__", {})
     for name in target.handlers_.names:

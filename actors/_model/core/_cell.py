@@ -37,7 +37,6 @@ from __future__ import annotations
 
 import weakref
 from itertools import chain
-from math import inf
 from threading import get_ident
 from typing import TYPE_CHECKING, Any, Protocol
 
@@ -126,6 +125,10 @@ class Cell(TaskRecord):
     task: trio.lowlevel.Task | None
     remains: tuple[Mailbox, weakref.ref[Ref[Any]] | None]
     """The mailbox settings and the ref of an `EndedCell`."""
+    vars: contextvars.Context
+    """The context variables of its handlers. It is set with `runner`, before anything reads it."""
+    inline_expires_at: float
+    """The `Ask.expires_at` of the current inline ask, which has no `Ask` object. Each such ask sets it."""
     spawn_step: object
     """For a dormant actor, the mark of the step in which it was spawned."""
 
@@ -138,10 +141,9 @@ class Cell(TaskRecord):
         supervisor: ChildSupervisor | None,
         group: TaskGroup,
     ) -> None:
-        super().__init__(name, group)
-        system = namespace.system
+        self.name, self.group, self.task = name, group, None  # `TaskRecord.__init__`, inlined to save a call
         self.namespace: ChildNamespace = namespace
-        self.system: SystemCore = system
+        self.system: SystemCore = namespace.system
         self.body: Body = body
         self.supervisor: ChildSupervisor | None = supervisor
         self.is_temporary: bool = False
@@ -164,7 +166,6 @@ class Cell(TaskRecord):
         self.sync_handlers: dict[type[object], Any] = NO_HANDLERS
         self.async_handlers: dict[type[object], Any] = NO_HANDLERS
         self.accepts: tuple[type[object], ...] | None = None
-        self.vars: contextvars.Context = None  # type: ignore[assignment]  # set with `runner`, before anything reads it
         self.scope: trio.CancelScope | None = None
         """The scope that cancels the current handler. A class actor creates it only once it needs to await."""
         self.hook_scope: trio.CancelScope | None = None
@@ -179,8 +180,6 @@ class Cell(TaskRecord):
         self.handled: int = 0
         self.abandoned: int = 0
         self.inline_error: Exception | None = None
-        self.inline_expires_at: float = inf
-        """The `Ask.expires_at` of the current inline ask, which has no `Ask` object."""
         # Termination.
         self.failures: list[Exception] | None = None
         """The failures of this incarnation, including those of its unsupervised children."""
@@ -711,12 +710,12 @@ class Cell(TaskRecord):
 
 def create_mailbox(spec: Mailbox, cell: Cell) -> MessageQueue:
     """Create an actor's message queue. Budget and tracing support are imported only when needed."""
-    is_traced = cell.system.tracer is not None
     if spec.budget is not None:
         from actors._model.mailbox._budgeted import BudgetedMessageQueue, TracedBudgetedMessageQueue
 
-        return (TracedBudgetedMessageQueue if is_traced else BudgetedMessageQueue)(spec, spec.budget, cell)
-    if is_traced:
+        made = BudgetedMessageQueue if cell.system.tracer is None else TracedBudgetedMessageQueue
+        return made(spec, spec.budget, cell)
+    if cell.system.tracer is not None:
         from actors._model.mailbox._traced import TracedMessageQueue
 
         return TracedMessageQueue(spec, cell)

@@ -127,6 +127,7 @@ def dispatch_inline(cell: Cell) -> None:
     """Allow callers to run synchronous handlers inline while the loop is parked, if the settings permit it."""
     target, box = cell.target, cell.mailbox
     if target is not None and not box.closed:
-        inline = cell.body.inline and target.inline and not box.charged and not box.is_gated
-        is_under_lock = cell.namespace.term is not None  # Only the message loop checks that the lock is still held.
-        box.inline = target.handlers_.sync_handlers if inline and not is_under_lock else NONE_INLINE
+        if box.charged or box.is_gated or cell.namespace.term is not None:  # Only the message loop checks these.
+            box.inline = NONE_INLINE
+        else:
+            box.inline = target.handlers_.sync_handlers if cell.body.inline and target.inline else NONE_INLINE

@@ -100,9 +100,13 @@ class ChildNamespace:
             if name not in names:
                 return name
 
-    def take(self, cell: Cell) -> None:
+    def add(self, cell: Cell) -> None:
+        """Register a new child under its name and in its task group."""
         self.system.changes += 1
         self._taken[cell.name] = cell
+        cell.group.register(cell)
+        if self.cell is not None and self.cell.mailbox.is_gated:
+            self.system.shutdown_.intake.gate(cell)
 
     def forget(self, cell: Cell) -> None:
         """Release the name of a terminated child."""
@@ -119,7 +123,6 @@ class ChildNamespace:
         try:
             if cell is None:
                 group = self.system.group
-                group.check_open()
             else:
                 # A channel client's supervisor starts producers for as long as it waits for their users.
                 is_in_use = self.supervisor is not None and self.supervisor.is_in_use_
@@ -132,6 +135,7 @@ class ChildNamespace:
                 elif self.task_group is None:
                     self.task_group = cell.group.child(cell.name, owner=cell)
                 group = self.task_group
+            if group.state != "open":
                 group.check_open()
         except (GroupClosed, GroupPoisoned) as exc:
             if cell is None or self.system.stopping.is_set():

@@ -40,7 +40,7 @@ from ._deferred import take_inline_ask
 from ._inline import PENDING, run_inline
 from ._internals import cell_of
 from ._methods._ref_errors import missing_attribute
-from ._open_scopes import INNERMOST_SCOPE, IS_CANCELLED, uncancelled_task
+from ._open_scopes import INNERMOST_SCOPE, uncancelled_task
 from ._reply import Ask, check_timeout, raise_timeout
 
 if TYPE_CHECKING:
@@ -227,41 +227,37 @@ class Ref(Generic[M_contra]):
             expires_at = cell.system.clock_() + seconds
         else:
             await raise_timeout(cell.path, msg)
-        # A parked loop implies an empty mailbox and no running handler, so an inline call can neither overtake nor
-        # overlap another message.
-        if box.waiter is not None:
-            handler = box.inline.get(type(msg))
-            slice_ = box.slice
-            if handler is not None and slice_.thread == get_ident():
-                task = current_task()
-                scope = getattr(task, INNERMOST_SCOPE, None)
-                slice_.left -= 1
-                # The first ask, in the step of the spawn. In a loop, it could outrun a receiver; see `_dormant`.
-                is_new = box.waiter is DORMANT and cell.spawn_step is task.custom_sleep_data and not cell.handled
-                if is_new and slice_.dispatcher.has_waiting_receiver():
-                    handler = None  # The start of the actor's task paces the caller.
-                elif slice_.left < 0 or slice_.clock() > slice_.end:
-                    if not slice_.dispatcher.skip_round():
-                        await checkpoint()
-                    if timeout is not None and cell.system.clock_() >= expires_at:
-                        await raise_timeout(cell.path, msg)
-                    slice_.renew()
-                    handler = box.inline.get(type(msg))
-                elif getattr(scope, IS_CANCELLED, True):  # saves a coroutine
-                    await checkpoint_if_cancelled()
-                # Check again: other tasks may have run during the checkpoint.
-                if handler is not None and box.waiter is not None:  # pyright: ignore[reportUnnecessaryComparison]
-                    cell.inline_expires_at = expires_at
-                    value: R = run_inline(cell, handler, (msg, INLINE, None), task, scope)
-                    if value is PENDING:
-                        return cast("R", await self._ask_deferred())
-                    if is_new and slice_.dispatcher.has_waiting_receiver():  # The handler may have told that receiver.
-                        await cancel_shielded_checkpoint()
-                    return value
-        if (caller := uncancelled_task(box.slice.runner)) is None:  # It may be cancelled, or in another run.
+        slice_ = box.slice
+        if (caller := uncancelled_task(slice_.runner)) is None:  # It may be cancelled, or in another run.
             caller = current_task()
             await checkpoint_if_cancelled()
             cell.check_thread()
+        # A parked loop implies an empty mailbox and no running handler, so an inline call can neither overtake nor
+        # overlap another message.
+        if type(msg) in box.inline and box.waiter is not None:
+            slice_.left -= 1
+            is_new, may_run = False, True
+            if box.waiter is DORMANT and cell.spawn_step is caller.custom_sleep_data and not cell.handled:
+                # The first ask, in the step of the spawn. In a loop, it could outrun a receiver, unless the start of
+                # the actor's task paces the caller; see `_dormant`.
+                is_new, may_run = True, not slice_.dispatcher.has_waiting_receiver()
+            if may_run and (slice_.left < 0 or slice_.clock() > slice_.end):
+                if not slice_.dispatcher.skip_round():
+                    await checkpoint()
+                if timeout is not None and cell.system.clock_() >= expires_at:
+                    await raise_timeout(cell.path, msg)
+                slice_.renew()
+                # Check again: other tasks may have run during the checkpoint.
+                may_run = type(msg) in box.inline and box.waiter is not None  # pyright: ignore[reportUnnecessaryComparison]
+            if may_run:
+                cell.inline_expires_at = expires_at
+                scope = getattr(caller, INNERMOST_SCOPE, None)
+                value: R = run_inline(cell, box.inline[type(msg)], (msg, INLINE, None), caller, scope)
+                if value is PENDING:
+                    return cast("R", await self._ask_deferred())
+                if is_new and slice_.dispatcher.has_waiting_receiver():  # The handler may have told that receiver.
+                    await cancel_shielded_checkpoint()
+                return value
         asker = current_cell()
         ask = Ask(msg, asker, cell, expires_at)
         if not box.fast_path_limit and box.waiter is not None and box.waiter is not DORMANT:
@@ -272,9 +268,9 @@ class Ref(Generic[M_contra]):
         try:
             if box.waiter is None:
                 box.data.append((msg, asker, ask))
-            elif box.slice.dispatcher.deliver_ask(box, ask, caller) and ask.done:
+            elif slice_.dispatcher.deliver_ask(box, ask, caller) and ask.done:
                 await cancel_shielded_checkpoint()  # The handler has run, so the caller must get its reply.
-                box.slice.renew()
+                slice_.renew()
             reply: R = ask.value if ask.done and ask.error is None else await ask.wait()
             return reply
         finally:

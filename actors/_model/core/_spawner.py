@@ -17,9 +17,10 @@ from lifecycle._util._validation import is_integer
 
 from ._actor import is_actor
 from ._body import body_of
+from ._dormant_start import note_dormant, start_dormant
 from ._internals import cell_of
 from ._keywords import keyword_error
-from ._open_scopes import is_cancelled
+from ._open_scopes import uncancelled_task
 from ._start import await_ready, start_cell
 
 if TYPE_CHECKING:
@@ -110,10 +111,14 @@ class Spawner:
             if not slice_.dispatcher.skip_round():
                 await trio.lowlevel.checkpoint()
             slice_.renew()
-        elif is_cancelled():
+        if (task := uncancelled_task(slice_.runner)) is None:
             await trio.lowlevel.checkpoint_if_cancelled()
+        elif inline is None and not needs and (ref := start_dormant(namespace, body, args, name, mailbox, task)):
+            return ref
         cell = start_cell(namespace, body, args, name, mailbox, inline, needs)
-        if not cell.is_ready:
+        if cell.runner == "dormant":
+            note_dormant(cell)
+        elif not cell.is_ready:
             await await_ready(cell)
             slice_.renew()
         return cell.ref

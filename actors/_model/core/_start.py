@@ -84,7 +84,7 @@ def new_cell(
 ) -> Cell:
     """Create an actor that is not yet registered.
 
-    A supervisor must then call `enter_tree`, and `start_task` or `start_child_now`, while it is protected from
+    A supervisor must then call `ChildNamespace.add`, and `start_task` or `start_child_now`, while it is protected from
     `KeyboardInterrupt`.
     """
     system = namespace.system
@@ -102,22 +102,29 @@ def _begin_unsupervised(cell: Cell, needs: Iterable[AnyRef], context: Context) -
     try:
         cell.body.begin(cell)
     except BaseException as exc:
-        if not isinstance(exc := with_ordinary_errors(exc), Exception):
-            raise
-        cell.system.count_crash(cell, exc)
-        report_received(exc, spawner)
-        raise StartFailed(cell.path, exc) from exc  # noqa: ASYNC104 (a cancellation is no Exception)
+        raise_start_failed(cell, exc, spawner)
+        raise
     _register_and_start(cell, needs, context)
+
+
+def raise_start_failed(cell: Cell, raised: BaseException, spawner: Cell | None) -> None:
+    """Raise `StartFailed` for what a factory has raised, or return if that is no ordinary error."""
+    if isinstance(error := with_ordinary_errors(raised), Exception):
+        cell.system.count_crash(cell, error)
+        report_received(error, spawner)
+        raise StartFailed(cell.path, error) from error
 
 
 @enable_ki_protection
 def _register_and_start(cell: Cell, needs: Iterable[AnyRef], context: Context | None) -> None:
     """`context` is that of the instance, or None if the actor has none yet."""
-    enter_tree(cell, needs)
+    if needs:
+        declare_needs(cell, tuple(checked_cell_of(ref, "needs").stop_target for ref in needs))
+    cell.namespace.add(cell)
     if context is None:
         start_task(cell)
     else:
-        _continue_start(cell, context)
+        continue_start(cell, context)
 
 
 def _begin_supervised(cell: Cell, context: Context) -> None:
@@ -129,7 +136,7 @@ def _begin_supervised(cell: Cell, context: Context) -> None:
         cell.inline_error = cast("Exception", exc)
         start_task(cell)
     else:
-        _continue_start(cell, context)
+        continue_start(cell, context)
 
 
 @disable_ki_protection
@@ -138,7 +145,7 @@ def _run_factory(cell: Cell) -> None:
     cell.body.begin(cell)
 
 
-def _continue_start(cell: Cell, context: Context) -> None:
+def continue_start(cell: Cell, context: Context) -> None:
     """Start an actor that has its instance. Without a `started` hook, it is ready before any task of its own runs."""
     if cell.system.census is not None:
         cell.system.census.begun(cell)
@@ -148,16 +155,6 @@ def _continue_start(cell: Cell, context: Context) -> None:
     start_task(cell)
     if not cell.body.may_await_on_entry(cell, True):
         cell.ready()
-
-
-def enter_tree(cell: Cell, needs: Iterable[AnyRef] = ()) -> None:
-    """Register a new actor under its name and in its task group."""
-    if needs:
-        declare_needs(cell, tuple(checked_cell_of(ref, "needs").stop_target for ref in needs))
-    cell.namespace.take(cell)
-    cell.group.register(cell)
-    if cell.namespace.cell is not None and cell.namespace.cell.mailbox.is_gated:
-        cell.system.shutdown_.intake.gate(cell)
 
 
 async def await_ready(cell: Cell) -> None:

@@ -73,9 +73,9 @@ class SystemCore:
         "_owns_runtime", "_reason", "_report", "_token", "_tracebacks", "abandoned_calls_", "advises_wait_idle_",
         "block_", "body_scope_", "can_read_deadlines_", "census", "changes", "clock_", "components_", "control_types",
         "crashes", "dead_letters", "dormant_", "group", "handled_by_ended_", "has_failed_manager_", "inline",
-        "interrupted_errors", "interrupts", "is_worker_paused_", "late_replies", "nesting_", "node_id", "opened_at",
-        "public", "random", "resources_", "root", "service", "shutdown_", "slice", "starts_", "timers", "tracer",
-        "unseen_failures", "warning_for_service_", "warnings_", "within_",
+        "interrupted_errors", "interrupts", "is_worker_paused_", "late_replies", "nesting_", "new_context_", "node_id",
+        "opened_at", "public", "random", "resources_", "root", "service", "shutdown_", "slice", "starts_", "timers",
+        "tracer", "unseen_failures", "warning_for_service_", "warnings_", "within_",
     )  # fmt: skip
 
     def __init__(
@@ -104,6 +104,8 @@ class SystemCore:
         self.interrupts: CancellationQueue = CancellationQueue()
         self.shutdown_: Shutdown = Shutdown(self)
         self.starts_: SlowStarts = SlowStarts(self)
+        self.new_context_: Callable[[Cell], ActorContext[Any]] = ActorContext
+        """Creates an actor's context. `Cell` cannot import the class, because contexts create cells."""
         self.dormant_: DormantActors = DormantActors(is_allowed=self.inline and self.slice.is_timed)
         self.abandoned_calls_: dict[Cell, list[tuple[Call[Any], BlockingCall]]] = {}
         """The lane calls of each actor that may still be running, although their tasks no longer wait."""
@@ -154,10 +156,6 @@ class SystemCore:
         self._inner_reports: list[ShutdownReport] = []
         nesting.attach(self)
         self.group.at_stop(self._begin_shutdown)
-
-    def new_context_(self, cell: Cell) -> ActorContext[Any]:
-        """Create an actor's context. `Cell` cannot import the class, because contexts create cells."""
-        return ActorContext(cell)
 
     @property
     def name(self) -> str:

@@ -66,7 +66,7 @@ if TYPE_CHECKING:
     from actors._model.core._reply import Ask
 
     from ._envelopes import MessageEnvelope
-    from ._wakeups import DelayedWakeups
+    from ._wakeups import BulkSenders, DelayedWakeups
 
 NO_HANDLERS: dict[type[object], Any] = {}
 """The inline handler table of an actor that is closed, crashed or outside its loop. Compared by identity."""
@@ -91,10 +91,8 @@ class MessageQueue:
 
     __slots__ = (
         "abandoned_count",
-        "admitted_streak",
         "arrivals",
-        "bulk_seconds",
-        "bulk_sends",
+        "bulk",
         "can_pop",
         "cancelled_count",
         "cell",
@@ -135,11 +133,7 @@ class MessageQueue:
         """The reader instead of `waiter`, while a hand-off may process its messages; see `core._inline`."""
         self.inline: dict[type[object], Any] = NO_HANDLERS
         self.waiting: deque[BlockedSend] | None = None
-        self.admitted_streak: int = 0
-        """The blocked sends that the reader has admitted since a blocked sender last resumed; see `_wakeups`."""
-        self.bulk_seconds: float = 0.0
-        self.bulk_sends: float = 0.0
-        """The time that bulk senders have lately needed, and the messages that they have produced in it."""
+        self.bulk: BulkSenders | None = None
         self.held: HeldNotices | None = None
         self.cancelled_count: int = 0
         """An upper bound for the number of cancelled sends in `waiting`."""
@@ -206,7 +200,8 @@ class MessageQueue:
         """Wait for messages without a reader and return True, if handlers can run inline and nothing was queued."""
         if self.inline and self.data is _NO_ITEMS and self.control is _NO_ITEMS:
             self.waiter = DORMANT
-        return self.waiter is DORMANT
+            return True
+        return False
 
     def abort_park(self, _: object) -> Abort:
         self.waiter = self.postponed = None

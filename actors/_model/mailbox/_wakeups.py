@@ -57,6 +57,20 @@ MAX_SLICES: Final = 18
 """`MAX_DELAY` in time slices of the receivers, for a clock that a test has frozen."""
 
 
+@final
+class BulkSenders:
+    """What is known about the bulk senders of one mailbox. `MessageQueue.bulk` is None until it has had one."""
+
+    __slots__ = ("admitted_streak", "seconds", "sends")
+
+    def __init__(self) -> None:
+        self.admitted_streak: int = 0
+        """The blocked sends that the reader has admitted since a blocked sender last resumed."""
+        self.seconds: float = 0.0
+        self.sends: float = 0.0
+        """The time that they have lately needed, and the messages that they have produced in it."""
+
+
 class _Resumed(NamedTuple):
     """The state of a mailbox when a blocked sender resumed."""
 
@@ -71,7 +85,7 @@ class DelayedWakeups(trio.abc.Instrument):
 
     def __init__(self, clock: Callable[[], float]) -> None:
         self._clock = clock
-        self._senders: dict[Task, tuple[MessageQueue, list[Task]]] = {}
+        self._senders: dict[Task, tuple[MessageQueue, BulkSenders, list[Task]]] = {}
         """With their mailbox, by the task of its receiver."""
         self._runnable: set[Task] = set()
         """The receivers that have been scheduled during their current step."""
@@ -81,7 +95,8 @@ class DelayedWakeups(trio.abc.Instrument):
 
     def note_resumed(self, sender: Task, box: MessageQueue) -> None:
         """Record that `sender` runs again after its send to `box` was blocked."""
-        box.admitted_streak = 0
+        if box.bulk is not None:
+            box.bulk.admitted_streak = 0
         # Trio clears this attribute whenever it schedules the task, so it lasts for exactly this step.
         sender.custom_sleep_data = _Resumed(box, self._clock(), len(box.data))
 
@@ -90,8 +105,9 @@ class DelayedWakeups(trio.abc.Instrument):
         resumed = sender.custom_sleep_data
         if not isinstance(resumed, _Resumed) or resumed.box is not box:
             return False
-        box.bulk_seconds = box.bulk_seconds * DECAY + max(self._clock() - resumed.time - BLOCKING_COST, 0.0)
-        box.bulk_sends = box.bulk_sends * DECAY + max(len(box.data) - resumed.depth, 0) + 1
+        bulk = box.bulk = box.bulk or BulkSenders()
+        bulk.seconds = bulk.seconds * DECAY + max(self._clock() - resumed.time - BLOCKING_COST, 0.0)
+        bulk.sends = bulk.sends * DECAY + max(len(box.data) - resumed.depth, 0) + 1
         return True
 
     def delay(self, sender: Task, box: MessageQueue) -> bool:
@@ -101,16 +117,18 @@ class DelayedWakeups(trio.abc.Instrument):
         """
         receiver = current_task()
         if (delayed := self._senders.get(receiver)) is not None:
-            delayed[1].append(sender)
+            delayed[2].append(sender)
             return True
-        box.admitted_streak += 1
-        if box.admitted_streak < MIN_STREAK or box.bulk_seconds / box.bulk_sends > MAX_SEND_COST:
+        bulk = box.bulk
+        assert bulk is not None
+        bulk.admitted_streak += 1
+        if bulk.admitted_streak < MIN_STREAK or bulk.seconds / bulk.sends > MAX_SEND_COST:
             return False
         if not self._senders:
             self._deadline = self._clock() + MAX_DELAY
             self._slices_left = MAX_SLICES
             add_instrument(self)
-        self._senders[receiver] = box, [sender]
+        self._senders[receiver] = box, bulk, [sender]
         return True
 
     def task_scheduled(self, task: Task) -> None:
@@ -119,19 +137,19 @@ class DelayedWakeups(trio.abc.Instrument):
 
     def after_task_step(self, task: Task) -> None:
         if (delayed := self._senders.get(task)) is not None:
-            box, senders = delayed
+            box, bulk, senders = delayed
             self._slices_left -= 1
             is_suspended = task not in self._runnable  # One that has only yielded is scheduled already.
             self._runnable.discard(task)
             sends = box.spec.limit - len(box.data) + len(senders)
-            if is_suspended or sends * box.bulk_seconds / box.bulk_sends >= MAX_REFILL:
+            if is_suspended or sends * bulk.seconds / bulk.sends >= MAX_REFILL:
                 self._wake(task)
         if not self._slices_left or self._clock() >= self._deadline:
             for receiver in list(self._senders):
                 self._wake(receiver)
 
     def _wake(self, receiver: Task) -> None:
-        _, senders = self._senders.pop(receiver)
+        _, _, senders = self._senders.pop(receiver)
         # The first sender to run can fill the whole mailbox, so they take turns at being first.
         self._rotation += 1
         first = self._rotation % len(senders)

@@ -12,7 +12,7 @@ from actors._model.core._actor import Actor
 from actors._model.core._internals import cell_of, queue_of
 from actors._model.core._namespace import children_of
 from actors._model.core._runner._task import start_task
-from actors._model.core._start import enter_tree, new_cell, start_child_now
+from actors._model.core._start import new_cell, start_child_now
 
 from ._backlog import is_for_key
 from ._names import LabeledNames
@@ -106,7 +106,7 @@ class KeyTable:
         cell = new_cell(
             children_of(parent), settings.body, (key, *settings.args), name, settings.mailbox, settings.inline, actor
         )
-        enter_tree(cell)
+        cell.namespace.add(cell)
         actor.adopt(cell, previous)
         self.latest[key] = actor
         # The actor must not inherit the context variables of its first sender, such as the log fields of a request.

@@ -61,7 +61,7 @@ from actors._model.core._recovery import (
     wait_restarted,
 )
 from actors._model.core._runner._task import start_task
-from actors._model.core._start import await_ready, enter_tree, new_cell, start_child_now
+from actors._model.core._start import await_ready, new_cell, start_child_now
 from actors._model.mailbox._envelopes import needs_processing
 from actors._model.stopping._children import ChildShutdown, log_timeout
 from actors._model.stopping._ranks import StopRank
@@ -242,7 +242,7 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
         namespace = children_of(self.context.cell_)
         transparent = spec.name is None and spec.body is Supervisor
         cell = new_cell(namespace, spec.body, spec.args, spec.name, spec.mailbox, spec.inline, self, transparent)
-        enter_tree(cell)
+        namespace.add(cell)
         self._append(cell, spec)
         return cell
 

@@ -61,13 +61,15 @@ _HOOKS_WITH_TASK: Final = frozenset({"started", "stopping", "__call__"})
 class DormantActors:
     """The dormant actors of one system. `run` is the task that terminates them."""
 
-    __slots__ = ("_ending", "_idle", "_is_allowed")
+    __slots__ = ("_ending", "_idle", "_is_allowed", "plain_classes")
 
     def __init__(self, *, is_allowed: bool) -> None:
         self._is_allowed = is_allowed
         self._ending: deque[Cell] = deque()
         """Those that have been asked to stop."""
         self._idle = trio.lowlevel.ParkingLot()
+        self.plain_classes: dict[object, str] = {}
+        """The classes that `start_dormant` can start, each with the stem of its actors' names."""
 
     def suits(self, actor_class: type[Actor[Any]]) -> bool:
         """Return whether an actor of this class could live its whole life without a task."""
@@ -82,7 +84,7 @@ class DormantActors:
         if not cell.mailbox.make_dormant():
             return False
         cell.runner, cell.vars = "dormant", context
-        cell.spawn_step = _mark_step(uncancelled_task(cell.system.slice.runner))
+        cell.spawn_step = mark_step(uncancelled_task(cell.system.slice.runner))
         clear_trace_context()
         return True
 
@@ -121,12 +123,13 @@ class DormantActors:
         with suppress(trio.Cancelled):  # In the system's nursery, it would replace the error of the block.
             await trio.sleep_forever()
         self._is_allowed = False
+        self.plain_classes.clear()
         for record in [record for group in top.walk() for record in group.scan_tasks()]:
             if isinstance(record, Cell) and record.runner == "dormant":
                 record.mailbox.wake()
 
 
-def _mark_step(task: Task | None) -> object:
+def mark_step(task: Task | None) -> object:
     """Return an object that is the `custom_sleep_data` of the running task until Trio next schedules it."""
     if task is None:
         return object()

@@ -24,8 +24,11 @@ from actors import (
     ActorError,
     Call,
     Child,
+    InvalidSetting,
     Mailbox,
+    NameTaken,
     StartFailed,
+    SystemStopped,
     Terminated,
     handles,
     method,
@@ -323,6 +326,66 @@ async def test_the_task_keeps_the_trace_context_that_a_handler_has_attached(auto
         assert await ref.ask(Doer.wait(lambda _: dict(baggage.get_all()))) == {"tenant": "a"}
 
 
+def state_of(thing):
+    """Return the attributes of a cell or of one of its parts, with only the classes of those that are its own."""
+    names = [name for cls in type(thing).__mro__ for name in vars(cls).get("__slots__", ())]
+    own = {"__weakref__", "body", "cell", "context_", "mailbox", "name", "ref_", "spawn_step", "target", "vars"}
+    values = {name: getattr(thing, name, "unset") for name in names}
+    return {name: type(value) if name in own else value for name, value in values.items() if name != "__weakref__"}
+
+
+class NotInline(Doer):
+    def __init__(self, inline):
+        self.inline = inline
+
+
+@pytest.mark.parametrize("is_child", [False, True])
+@pytest.mark.parametrize("mailbox", [None, Mailbox(3, "drop_oldest")])
+@pytest.mark.parametrize(("body", "argument"), [(Doer, "key"), (NotInline, False)])
+async def test_both_forms_of_a_spawn_give_the_same_actor(autojump_clock, is_child, mailbox, body, argument):
+    async with open_system() as system:
+        spawner = await (await system.spawn(Doer)).ask(Doer.do(lambda actor: actor.context)) if is_child else system
+        await spawner.spawn(body, True)
+        assert body in system._core.dormant_.plain_classes
+        short = await spawner.spawn(body, argument, mailbox=mailbox)
+        long = await spawner.spawn(body, argument, mailbox=mailbox, inline=True)
+        await wait_all_tasks_blocked()
+        short_cell, long_cell = short._mailbox.cell, long._mailbox.cell
+        if body is NotInline:  # Each has its own task.
+            assert short_cell.task is short_cell.mailbox.waiter is not None
+            assert short_cell.mailbox.inline is long_cell.mailbox.inline
+        else:
+            assert state_of(short_cell) == state_of(long_cell)
+            assert state_of(short_cell.mailbox) == state_of(long_cell.mailbox)
+            assert state_of(short_cell.body) == state_of(long_cell.body)
+        stem, _, number = short.name.partition("-")
+        assert long.name == f"{stem}-{int(number) + 1}"
+        assert system.find(short.path, body) is short is await short.ask(Doer.do(lambda actor: actor.context.ref))
+
+
+async def test_a_later_actor_of_a_class_gets_the_checks_of_the_first(autojump_clock):
+    class Fussy(Doer):
+        def __init__(self, step=lambda actor: None):
+            step(self)
+
+    async with open_system() as system:
+        await system.spawn(Fussy, name="first")
+        with pytest.raises(StartFailed, match="Crash"):
+            await system.spawn(Fussy, crash)
+        with pytest.raises(StartFailed, match="its own attribute do"):
+            await system.spawn(Fussy, lambda actor: setattr(actor, "do", print))
+        with pytest.raises(NameTaken):
+            await system.spawn(Fussy, name="first")
+        with pytest.raises(InvalidSetting, match="must be a Mailbox"):
+            await system.spawn(Fussy, mailbox=10)
+        with trio.CancelScope() as scope:
+            scope.cancel()
+            await system.spawn(Fussy)
+        assert [actor.path for actor in system.dump().actors] == ["/first"]
+    with pytest.raises(SystemStopped):
+        await system.spawn(Fussy)
+
+
 async def read_all(inbox, *_):
     async for _ in inbox:
         pass
@@ -343,10 +406,12 @@ async def press_ctrl_c_in_a_start(kind, body, position):
     try:
         async with open_system() as system:
             supervision, keys = await system.supervise(one_for_one()), await system.per_key(body)
+            if kind == "second spawn":
+                await system.spawn(body)
             system._core.slice.left, system._core.slice.end = 10, float("inf")  # The start must not yield first.
             sys.setprofile(profile)
             try:
-                if kind == "spawn":
+                if kind.endswith("spawn"):
                     await system.spawn(body)
                 elif kind == "child":
                     await supervision.start(Child(body))
@@ -368,7 +433,7 @@ async def press_ctrl_c_in_a_start(kind, body, position):
 # Ctrl-C can come between the call of any async function and its `await`.
 @pytest.mark.filterwarnings("ignore:coroutine 'read_all' was never awaited")
 @pytest.mark.parametrize("body", [Doer, read_all])
-@pytest.mark.parametrize("kind", ["spawn", "child", "key"])
+@pytest.mark.parametrize("kind", ["spawn", "second spawn", "child", "key"])
 def test_ctrl_c_anywhere_in_a_start_ends_the_system(kind, body):
     position = 0
     gc.disable()  # Python ignores a `KeyboardInterrupt` in a callback of the collector.

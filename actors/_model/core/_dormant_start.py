@@ -1,0 +1,94 @@
+"""The short form of `start_cell`, for the dormant actors of which a program may spawn thousands.
+
+Most steps of `start_cell` serve another kind of actor or an optional feature, and calling them only to find that out
+is a third of the cost of this spawn. So once it has started a dormant actor, `start_dormant` skips those steps for the
+other actors of that class. The cell is the same (`test_both_forms_of_a_spawn_give_the_same_actor`).
+"""
+
+from __future__ import annotations
+
+from contextvars import copy_context
+from typing import TYPE_CHECKING, Any, Final
+
+from trio.lowlevel import enable_ki_protection
+
+from actors._mailbox._settings import Mailbox
+from actors._model.telemetry._tracing import clear_trace_context
+
+from ._body import ClassBody, check_no_handler_is_replaced
+from ._cell import Cell
+from ._current import CURRENT, current_cell
+from ._ref import Ref
+from ._runner._dormant import mark_step
+from ._start import continue_start, raise_start_failed
+
+if TYPE_CHECKING:
+    from trio.lowlevel import Task
+
+    from ._actor import Actor
+    from ._namespace import ChildNamespace
+
+MAX_CLASSES: Final = 256
+"""The size of `DormantActors.plain_classes`, for a program that keeps creating classes."""
+
+
+def note_dormant(cell: Cell) -> None:
+    """Record that `start_cell` has made this actor dormant, so that its class may be able to use the short form."""
+    factory, classes = cell.body.factory, cell.system.dormant_.plain_classes
+    is_plain_class = type(factory) is type and cell.body.factory.__new__ is object.__new__
+    if is_plain_class and cell.system.tracer is None:  # A tracer wraps the handlers.
+        if len(classes) >= MAX_CLASSES:
+            classes.clear()
+        classes[factory] = cell.body.name
+
+
+def start_dormant(
+    namespace: ChildNamespace, what: Any, args: tuple[Any, ...], name: str | None, mailbox: Mailbox | None, task: Task
+) -> Ref[Any] | None:
+    """Start an actor from the running `task` and return its ref, or do nothing if it needs `start_cell`."""
+    system = namespace.system
+    if type(what) is not type or (stem := system.dormant_.plain_classes.get(what)) is None:
+        return None
+    spec = what.mailbox if mailbox is None else mailbox
+    if type(spec) is not Mailbox or spec.budget is not None:
+        return None
+    if namespace.cell is not None or (group := system.group).state != "open":
+        group = namespace.group()
+    cell = Cell(namespace.free_name(name, stem), namespace, body := ClassBody(what, args, True), spec, None, group)
+    cell.spawn_step = mark_step(task)
+    cell.vars = context = copy_context()
+    context.run(_begin, cell, body)
+    if cell.ref_ is None:  # `Cell.ref`, inlined to save a call
+        cell.ref_ = Ref(cell.mailbox)
+    return cell.ref_
+
+
+def _begin(cell: Cell, body: ClassBody) -> None:
+    """Do the work of `ClassBody.begin`, as the new actor."""
+    spawner = current_cell()
+    CURRENT.set(cell)
+    cell.generation = 1
+    try:
+        cell.target = target = body.factory(*body.args)
+        check_no_handler_is_replaced(target)
+        body.actor_class, table = type(target), target.handlers_
+        cell.sync_handlers, cell.async_handlers = table.sync_handlers, table.async_handlers
+        target.context = cell.context_ = cell.system.new_context_(cell)
+    except BaseException as exc:
+        raise_start_failed(cell, exc, spawner)
+        raise
+    _register(cell, target)
+
+
+@enable_ki_protection
+def _register(cell: Cell, target: Actor[Any]) -> None:
+    """Do the work of `DormantActors.adopt`, or leave that to `continue_start` if it has more to consider."""
+    box, namespace = cell.mailbox, cell.namespace
+    namespace.add(cell)
+    if target.inline and not box.is_gated and namespace.term is None and cell.system.census is None:
+        box.inline = cell.sync_handlers
+        if box.make_dormant():
+            clear_trace_context()
+            cell.runner, cell.instance, cell.state = "dormant", "started", "running"
+            return
+    continue_start(cell, cell.vars)
