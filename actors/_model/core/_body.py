@@ -216,6 +216,8 @@ class ClassBody(Body):
     def run(self, cell: Cell, fresh: bool) -> Awaitable[None]:
         if cell.state == "running" and fresh:  # The spawner has made the actor ready, so it has no start of its own.
             return serve(cell, is_new_task=True)
+        if cell.state == "running" and not cell.reads_own_inbox:  # Each wakeup would pass through another coroutine.
+            return serve(cell)
         return self._start_and_serve(cell, fresh)
 
     async def _start_and_serve(self, cell: Cell, fresh: bool) -> None:

@@ -259,9 +259,9 @@ class Dispatcher:
                 break
             task = take()
             box, task.custom_sleep_data = task.custom_sleep_data, None
-            if box is not _QUEUED:  # `has_backlog` has set its mailbox aside until this step.
-                box.note_backlog()
             step(task, own)
+            if box is not _QUEUED and box.data:  # `has_backlog` has set its mailbox aside until the end of this step.
+                box.note_backlog()
         if steps.instruments:
             self._announce_return(own)
 

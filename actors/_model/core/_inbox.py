@@ -109,7 +109,9 @@ class Inbox(Generic[M_co]):
                 if not (box.data or box.control):
                     if box.is_gated:
                         cell.system.shutdown_.note_change(cell)
-                    box.set_waiter()  # `MessageQueue.park`, inlined to save a coroutine
+                    if box.waiter is not None:
+                        raise box.busy_error()
+                    box.waiter = current_task()  # `MessageQueue.park`, inlined to save a coroutine
                     await wait_again(self._parking)
                 elif not slice_.dispatcher.skip_round():
                     await checkpoint()

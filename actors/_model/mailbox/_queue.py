@@ -210,14 +210,14 @@ class MessageQueue:
     @trio.lowlevel.enable_ki_protection
     async def park(self) -> None:
         """Wait for the next call of `wake`. Cancellable."""
-        self.set_waiter()
+        if self.waiter is not None:
+            raise self.busy_error()
+        self.waiter = current_task()
         await wait_task_rescheduled(self.abort_park)
 
-    def set_waiter(self) -> None:
-        """Make the running task the one that `wake` resumes. It must then wait, with `abort_park`."""
-        if self.waiter is not None:
-            raise trio.BusyResourceError(f"Another task is already reading the inbox of {self.cell.path}")
-        self.waiter = current_task()
+    def busy_error(self) -> trio.BusyResourceError:
+        """Return the error for a second reader."""
+        return trio.BusyResourceError(f"Another task is already reading the inbox of {self.cell.path}")
 
     # -- enqueuing
 
