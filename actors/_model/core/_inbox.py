@@ -101,12 +101,15 @@ class Inbox(Generic[M_co]):
                     await wait_before_message(cell)
                 if cell.supervision == "halting":
                     raise StopAsyncIteration
-            if not (box.data or box.control) or self._left <= 0 or (now := slice_.clock()) >= self._end:
+            is_empty = not box.data and not box.control
+            if is_empty or self._left <= 0 or (now := slice_.clock()) >= self._end:
                 cell.outer_nurseries = len(self._nurseries)
-                if cell.ending is not None and cell.advance_drain():
-                    cell.end_inbox()
-                    raise StopAsyncIteration
-                if not (box.data or box.control):
+                if cell.ending is not None:
+                    if cell.advance_drain():
+                        cell.end_inbox()
+                        raise StopAsyncIteration
+                    is_empty = not box.depth
+                if is_empty:
                     if box.is_gated:
                         cell.system.shutdown_.note_change(cell)
                     if box.waiter is not None:
