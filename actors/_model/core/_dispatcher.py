@@ -31,6 +31,8 @@ Rejected:
 - Taking woken tasks from Trio's own queue when an actor parks. That saves the round, but not the cost of `reschedule`.
 - Saving all rounds of a start or a stop. They pace a loop of spawns, whose actors would otherwise overflow a small
   mailbox (`test_a_loop_of_spawns_does_not_outrun_a_receiver`).
+- Keeping the wake-ups in the queue during a backlog, with one step of each task for a round. A hub with many clients
+  gains a fifth, but actors that ask each other lose a seventh.
 - A longer time slice, which would save more than the empty rounds. It would delay every other task.
 """
 

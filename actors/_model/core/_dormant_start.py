@@ -44,8 +44,8 @@ def note_dormant(cell: Cell) -> None:
 
 def start_dormant(
     namespace: ChildNamespace, what: Any, args: tuple[Any, ...], name: str | None, mailbox: Mailbox | None, task: Task
-) -> Ref[Any] | None:
-    """Start an actor from the running `task` and return its ref, or do nothing if it needs `start_cell`."""
+) -> Cell | None:
+    """Start an actor from the running `task`, or do nothing and return None if it needs `start_cell`."""
     system = namespace.system
     if type(what) is not type or (stem := system.dormant_.plain_classes.get(what)) is None:
         return None
@@ -57,10 +57,9 @@ def start_dormant(
     cell = Cell(namespace.free_name(name, stem), namespace, body := ClassBody(what, args, True), spec, None, group)
     cell.spawn_step = mark_step(task)
     cell.vars = context = copy_context()
+    cell.ref_ = Ref(cell.mailbox)
     context.run(_begin, cell, body)
-    if cell.ref_ is None:  # `Cell.ref`, inlined to save a call
-        cell.ref_ = Ref(cell.mailbox)
-    return cell.ref_
+    return cell
 
 
 def _begin(cell: Cell, body: ClassBody) -> None:
@@ -85,7 +84,8 @@ def _register(cell: Cell, target: Actor[Any]) -> None:
     """Do the work of `DormantActors.adopt`, or leave that to `continue_start` if it has more to consider."""
     box, namespace = cell.mailbox, cell.namespace
     namespace.add(cell)
-    if target.inline and not box.is_gated and namespace.term is None and cell.system.census is None:
+    is_ordinary = type(target) is cell.body.factory and target.inline  # Its initializer can change both.
+    if is_ordinary and not box.is_gated and namespace.term is None and cell.system.census is None:
         box.inline = cell.sync_handlers
         if box.make_dormant():
             clear_trace_context()

@@ -111,17 +111,22 @@ class Spawner:
             if not slice_.dispatcher.skip_round():
                 await trio.lowlevel.checkpoint()
             slice_.renew()
+        if slice_.backlogs and slice_.is_timed:
+            # Use half of the slice, however fast this is. A loop could otherwise outrun a receiver that it tells.
+            slice_.left -= slice_.messages // 2
+        cell = None
         if (task := uncancelled_task(slice_.runner)) is None:
             await trio.lowlevel.checkpoint_if_cancelled()
-        elif inline is None and not needs and (ref := start_dormant(namespace, body, args, name, mailbox, task)):
-            return ref
-        cell = start_cell(namespace, body, args, name, mailbox, inline, needs)
-        if cell.runner == "dormant":
-            note_dormant(cell)
-        elif not cell.is_ready:
+        elif inline is None and not needs:
+            cell = start_dormant(namespace, body, args, name, mailbox, task)
+        if cell is None:
+            cell = start_cell(namespace, body, args, name, mailbox, inline, needs)
+            if cell.runner == "dormant":
+                note_dormant(cell)
+        if cell.runner != "dormant" and not cell.is_ready:
             await await_ready(cell)
             slice_.renew()
-        return cell.ref
+        return cell.ref_ or cell.ref  # The slot saves a call once the ref exists.
 
     async def supervise(
         self,

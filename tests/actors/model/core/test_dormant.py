@@ -386,6 +386,24 @@ async def test_a_later_actor_of_a_class_gets_the_checks_of_the_first(autojump_cl
         await system.spawn(Fussy)
 
 
+async def test_an_actor_that_changes_its_class_gets_the_hooks_of_that_class(autojump_clock):
+    class Started(Doer):
+        async def started(self):
+            await trio.sleep(1)
+            self.total = 10
+
+    class Changing(Doer):
+        def __init__(self, is_changed):
+            super().__init__()
+            if is_changed:
+                self.__class__ = Started
+
+    async with open_system() as system:
+        refs = [await system.spawn(Changing, is_changed) for is_changed in (False, True, False)]
+        assert trio.current_time() == 1
+        assert [await ref.ask(Doer.do(add)) for ref in refs] == [1, 11, 1]
+
+
 async def read_all(inbox, *_):
     async for _ in inbox:
         pass
@@ -606,6 +624,19 @@ async def test_a_loop_over_new_actors_does_not_outrun_a_receiver(use, checkpoint
             receiver.tell(number)
             await use(system, keys, supervision, number)
     assert seen == list(range(200))
+
+
+@pytest.mark.parametrize("is_child", [False, True])
+async def test_a_loop_of_spawns_lets_a_receiver_keep_up_on_any_machine(is_child, monkeypatch):
+    monkeypatch.setattr("actors._model.core._loop.MAX_SECONDS", 100)  # No slice ends by the clock.
+    async with open_system() as system:
+        spawner = await (await system.spawn(Doer)).ask(Doer.do(lambda actor: actor.context)) if is_child else system
+        receiver = await system.spawn(Doer, mailbox=Mailbox(16))
+        for _ in range(100):
+            for _ in range(4):  # Two rounds, which suffice for a message.
+                await spawner.spawn(Doer)
+            receiver.tell(Doer.wait(add))
+        assert await receiver.ask(Doer.wait(add)) == 101
 
 
 def test_the_first_ask_of_an_old_actor_does_not_wait_for_the_backlog_of_another():
