@@ -47,9 +47,10 @@ def start_dormant(
 ) -> Cell | None:
     """Start an actor from the running `task`, or do nothing and return None if it needs `start_cell`."""
     system = namespace.system
-    if type(what) is not type or (stem := system.dormant_.plain_classes.get(what)) is None:
+    is_class = type(what) is type  # Another object may be unhashable.
+    if not is_class or (stem := system.dormant_.plain_classes.get(what)) is None:
         return None
-    spec = what.mailbox if mailbox is None else mailbox
+    spec: object = what.mailbox if mailbox is None else mailbox
     if type(spec) is not Mailbox or spec.budget is not None:
         return None
     if namespace.cell is not None or (group := system.group).state != "open":

@@ -92,7 +92,7 @@ class MessageQueue:
     __slots__ = (
         "abandoned_count",
         "arrivals",
-        "bulk",
+        "bulk_senders",
         "can_pop",
         "cancelled_count",
         "cell",
@@ -133,7 +133,7 @@ class MessageQueue:
         """The reader instead of `waiter`, while a hand-off may process its messages; see `core._inline`."""
         self.inline: dict[type[object], Any] = NO_HANDLERS
         self.waiting: deque[BlockedSend] | None = None
-        self.bulk: BulkSenders | None = None
+        self.bulk_senders: BulkSenders | None = None
         self.held: HeldNotices | None = None
         self.cancelled_count: int = 0
         """An upper bound for the number of cancelled sends in `waiting`."""

@@ -59,7 +59,7 @@ MAX_SLICES: Final = 18
 
 @final
 class BulkSenders:
-    """What is known about the bulk senders of one mailbox. `MessageQueue.bulk` is None until it has had one."""
+    """What is known about the bulk senders of one mailbox, from its first one on."""
 
     __slots__ = ("admitted_streak", "seconds", "sends")
 
@@ -95,8 +95,8 @@ class DelayedWakeups(trio.abc.Instrument):
 
     def note_resumed(self, sender: Task, box: MessageQueue) -> None:
         """Record that `sender` runs again after its send to `box` was blocked."""
-        if box.bulk is not None:
-            box.bulk.admitted_streak = 0
+        if box.bulk_senders is not None:
+            box.bulk_senders.admitted_streak = 0
         # Trio clears this attribute whenever it schedules the task, so it lasts for exactly this step.
         sender.custom_sleep_data = _Resumed(box, self._clock(), len(box.data))
 
@@ -105,7 +105,7 @@ class DelayedWakeups(trio.abc.Instrument):
         resumed = sender.custom_sleep_data
         if not isinstance(resumed, _Resumed) or resumed.box is not box:
             return False
-        bulk = box.bulk = box.bulk or BulkSenders()
+        bulk = box.bulk_senders = box.bulk_senders or BulkSenders()
         bulk.seconds = bulk.seconds * DECAY + max(self._clock() - resumed.time - BLOCKING_COST, 0.0)
         bulk.sends = bulk.sends * DECAY + max(len(box.data) - resumed.depth, 0) + 1
         return True
@@ -119,7 +119,7 @@ class DelayedWakeups(trio.abc.Instrument):
         if (delayed := self._senders.get(receiver)) is not None:
             delayed[2].append(sender)
             return True
-        bulk = box.bulk
+        bulk = box.bulk_senders
         assert bulk is not None
         bulk.admitted_streak += 1
         if bulk.admitted_streak < MIN_STREAK or bulk.seconds / bulk.sends > MAX_SEND_COST:

@@ -161,9 +161,10 @@ def _sorted_parts(
     if len(occupied) > MAX_MERGED:
         yield newest_query(_SORTED_SUMMARIES, state), parameters
         return
+    kinds = _ranges_of(state)
     for number, (index, queue_id, state_number, state_name, rank) in enumerate(occupied):
         keys = {"queue": queue_id, "state": state_number, "state_name": state_name, "rank": rank}
-        yield _range_query(_ranges_of(state)[index], number), parameters | keys
+        yield _range_query(kinds[int(index)], number), parameters | keys
 
 
 @cache
