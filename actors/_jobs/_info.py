@@ -104,7 +104,7 @@ def job_infos(job: JobDefinition, rows: Sequence[JobSummary]) -> list[JobInfo]:
         for name, data in stored_arguments(row.arguments).items():
             try:
                 arguments[name] = readers[name](data)
-            except Exception:
+            except Exception:  # The slower way converts the value or shows it as plain data.
                 arguments[name] = _other_argument(name, data, row.secret, job.arguments)
         enqueued_at, attempts = utc_time(row.enqueued_at), row.attempts()
         # The initializer of a frozen dataclass would take three times as long, and `dict.update` twice.

@@ -303,7 +303,7 @@ class ArgumentCodec:
             name: partial(self.decode_argument, name) if name in self._optional else codec.reader
             for name, codec in self._codecs.items()
         }
-        """For each parameter, a function that returns what `decode_argument` does, or else raises any exception."""
+        """For each parameter, a faster form of `decode_argument`. If one raises any exception, call that method."""
         self._is_plain = all(each.kind in (each.POSITIONAL_OR_KEYWORD, each.KEYWORD_ONLY) for each in self._parameters)
 
     def _codec(self, parameter: inspect.Parameter, function: Callable[..., object]) -> ValueCodec:

@@ -216,7 +216,7 @@ class ClassBody(Body):
     def run(self, cell: Cell, fresh: bool) -> Awaitable[None]:
         if cell.state == "running" and fresh:  # The spawner has made the actor ready, so it has no start of its own.
             return serve(cell, is_new_task=True)
-        if cell.state == "running" and not cell.reads_own_inbox:  # Each wakeup would pass through another coroutine.
+        if cell.state == "running" and not cell.reads_own_inbox:  # This saves a coroutine in each wakeup.
             return serve(cell)
         return self._start_and_serve(cell, fresh)
 

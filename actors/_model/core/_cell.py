@@ -126,7 +126,7 @@ class Cell(TaskRecord):
     remains: tuple[Mailbox, weakref.ref[Ref[Any]] | None]
     """The mailbox settings and the ref of an `EndedCell`."""
     vars: contextvars.Context
-    """The context variables of its handlers. It is set with `runner`, before anything reads it."""
+    """The context variables of its handlers. It is set before the actor can run one."""
     inline_expires_at: float
     """The `Ask.expires_at` of the current inline ask, which has no `Ask` object. Each such ask sets it."""
     spawn_step: object

@@ -111,7 +111,9 @@ class Dispatcher:
 
     def has_waiting_receiver(self, woken: Task | None = None) -> bool:
         """Return whether an actor other than `woken` needs a round to get on with its messages."""
-        return bool(self._queue or (self._slice.backlogs and self.has_backlog(woken)))
+        if self._queue:
+            return True
+        return self.has_backlog(woken) if self._slice.backlogs else False
 
     def has_backlog(self, woken: Task | None) -> bool:
         """Return whether one of `TimeSlice.backlogs` waits for a round. Remove those that are sure not to.

@@ -7,6 +7,7 @@ other actors of that class. The cell is the same (`test_both_forms_of_a_spawn_gi
 
 from __future__ import annotations
 
+import weakref
 from contextvars import copy_context
 from typing import TYPE_CHECKING, Any, Final
 
@@ -29,7 +30,7 @@ if TYPE_CHECKING:
     from ._namespace import ChildNamespace
 
 MAX_CLASSES: Final = 256
-"""The size of `DormantActors.plain_classes`, for a program that keeps creating classes."""
+"""The maximum size of `DormantActors.plain_classes`, for a program that keeps creating classes."""
 
 
 def note_dormant(cell: Cell) -> None:
@@ -39,7 +40,7 @@ def note_dormant(cell: Cell) -> None:
     if is_plain_class and cell.system.tracer is None:  # A tracer wraps the handlers.
         if len(classes) >= MAX_CLASSES:
             classes.clear()
-        classes[factory] = cell.body.name
+        classes[weakref.ref(factory)] = cell.body.name
 
 
 def start_dormant(
@@ -47,10 +48,10 @@ def start_dormant(
 ) -> Cell | None:
     """Start an actor from the running `task`, or do nothing and return None if it needs `start_cell`."""
     system = namespace.system
-    is_class = type(what) is type  # Another object may be unhashable.
-    if not is_class or (stem := system.dormant_.plain_classes.get(what)) is None:
+    if type(what) is not type or (stem := system.dormant_.plain_classes.get(weakref.ref(what))) is None:
         return None
-    spec: object = what.mailbox if mailbox is None else mailbox
+    actor_class: type[Actor[Any]] = what
+    spec = actor_class.mailbox if mailbox is None else mailbox
     if type(spec) is not Mailbox or spec.budget is not None:
         return None
     if namespace.cell is not None or (group := system.group).state != "open":
@@ -85,9 +86,9 @@ def _register(cell: Cell, target: Actor[Any]) -> None:
     """Do the work of `DormantActors.adopt`, or leave that to `continue_start` if it has more to consider."""
     box, namespace = cell.mailbox, cell.namespace
     namespace.add(cell)
-    is_ordinary = type(target) is cell.body.factory and target.inline  # Its initializer can change both.
-    if is_ordinary and not box.is_gated and namespace.term is None and cell.system.census is None:
-        box.inline = cell.sync_handlers
+    if not box.is_gated and namespace.term is None and cell.system.census is None:
+        if type(target) is cell.body.factory and target.inline:  # Its initializer can change both.
+            box.inline = cell.sync_handlers
         if box.make_dormant():
             clear_trace_context()
             cell.runner, cell.instance, cell.state = "dormant", "started", "running"

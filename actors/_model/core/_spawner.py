@@ -111,8 +111,8 @@ class Spawner:
             if not slice_.dispatcher.skip_round():
                 await trio.lowlevel.checkpoint()
             slice_.renew()
-        if slice_.backlogs and slice_.is_timed:
-            # Use half of the slice, however fast this is. A loop could otherwise outrun a receiver that it tells.
+        if slice_.dispatcher.has_waiting_receiver() and slice_.is_timed:
+            # A loop then yields after every second spawn. On a fast machine, it would outrun a receiver that it tells.
             slice_.left -= slice_.messages // 2
         cell = None
         if (task := uncancelled_task(slice_.runner)) is None:
@@ -123,7 +123,7 @@ class Spawner:
             cell = start_cell(namespace, body, args, name, mailbox, inline, needs)
             if cell.runner == "dormant":
                 note_dormant(cell)
-        if cell.runner != "dormant" and not cell.is_ready:
+        if cell.instance == "never_started":  # `is_ready`, inlined to save a call
             await await_ready(cell)
             slice_.renew()
         return cell.ref_ or cell.ref  # The slot saves a call once the ref exists.

@@ -69,7 +69,7 @@ class DormantActors:
         """Those that have been asked to stop."""
         self._idle = trio.lowlevel.ParkingLot()
         self.plain_classes: dict[object, str] = {}
-        """The classes that `start_dormant` can start, each with the stem of its actors' names."""
+        """Weak references to the classes that `start_dormant` can start, each with the stem of its actors' names."""
 
     def suits(self, actor_class: type[Actor[Any]]) -> bool:
         """Return whether an actor of this class could live its whole life without a task."""

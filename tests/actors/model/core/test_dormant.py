@@ -64,6 +64,21 @@ class Doer(Actor[Call["Doer"] | Terminated]):
         self.log.append(msg.reason.kind)
 
 
+class Recorder(Actor[int]):
+    def __init__(self, log):
+        self.log = log
+
+    @handles(int)
+    async def record(self, msg):
+        self.log.append(msg)
+
+
+async def count_rounds(rounds):
+    while True:
+        rounds.append(None)
+        await trio.lowlevel.checkpoint()
+
+
 def add(actor):
     actor.total += 1
     return actor.total
@@ -346,7 +361,7 @@ async def test_both_forms_of_a_spawn_give_the_same_actor(autojump_clock, is_chil
     async with open_system() as system:
         spawner = await (await system.spawn(Doer)).ask(Doer.do(lambda actor: actor.context)) if is_child else system
         await spawner.spawn(body, True)
-        assert body in system._core.dormant_.plain_classes
+        assert weakref.ref(body) in system._core.dormant_.plain_classes
         short = await spawner.spawn(body, argument, mailbox=mailbox)
         long = await spawner.spawn(body, argument, mailbox=mailbox, inline=True)
         await wait_all_tasks_blocked()
@@ -384,6 +399,21 @@ async def test_a_later_actor_of_a_class_gets_the_checks_of_the_first(autojump_cl
         assert [actor.path for actor in system.dump().actors] == ["/first"]
     with pytest.raises(SystemStopped):
         await system.spawn(Fussy)
+
+
+async def test_a_class_is_freed_after_its_last_actor(autojump_clock):
+    async def use_a_class(system):
+        class Temporary(Doer):
+            pass
+
+        for _ in range(2):
+            await (await system.spawn(Temporary)).stop()
+        return weakref.ref(Temporary)
+
+    async with open_system() as system:
+        weak = await use_a_class(system)
+        gc.collect()
+        assert weak() is None
 
 
 async def test_an_actor_that_changes_its_class_gets_the_hooks_of_that_class(autojump_clock):
@@ -637,6 +667,25 @@ async def test_a_loop_of_spawns_lets_a_receiver_keep_up_on_any_machine(is_child,
                 await spawner.spawn(Doer)
             receiver.tell(Doer.wait(add))
         assert await receiver.ask(Doer.wait(add)) == 101
+
+
+async def test_a_loop_of_spawns_is_paced_from_the_first_tell_until_the_receiver_is_idle(monkeypatch):
+    monkeypatch.setattr("actors._model.core._loop.MAX_SECONDS", 100)
+    async with open_system() as system:
+        receiver = await system.spawn(Recorder, log := [], mailbox=Mailbox(2))
+        await wait_all_tasks_blocked()
+        for number in range(50):
+            for _ in range(3):
+                await system.spawn(Doer)
+            receiver.tell(number)
+        await system.wait_idle()
+        assert log == list(range(50))
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(count_rounds, rounds := [])
+            for _ in range(200):
+                await system.spawn(Doer)
+            nursery.cancel_scope.cancel()
+        assert 0 < len(rounds) < 10
 
 
 def test_the_first_ask_of_an_old_actor_does_not_wait_for_the_backlog_of_another():
