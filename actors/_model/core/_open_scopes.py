@@ -32,9 +32,6 @@ POLL_INTERVAL: Final = 0.01
 INNERMOST_SCOPE: Final = "_cancel_status"
 """The attribute of a task that `innermost_scope` returns, for code that cannot afford the call."""
 
-IS_CANCELLED: Final = "effectively_cancelled"
-"""The attribute of that object that says whether the task's next checkpoint raises `trio.Cancelled`."""
-
 _THREAD_STATE: Final = find_internal("trio._core._run.GLOBAL_RUN_CONTEXT")
 
 
@@ -45,7 +42,7 @@ def innermost_scope(task: trio.lowlevel.Task) -> object:
 
 def is_cancelled() -> bool:
     """Return whether a checkpoint may raise `trio.Cancelled`. This is cheaper than `checkpoint_if_cancelled`."""
-    return getattr(getattr(current_task(), INNERMOST_SCOPE, None), IS_CANCELLED, True)
+    return getattr(getattr(current_task(), INNERMOST_SCOPE, None), "effectively_cancelled", True)
 
 
 def current_runner() -> object:
