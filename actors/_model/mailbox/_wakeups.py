@@ -59,7 +59,7 @@ MAX_SLICES: Final = 18
 
 @final
 class BulkSenders:
-    """What is known about the bulk senders of one mailbox, from its first one on."""
+    """Statistics of the bulk senders of one mailbox, created when the first one blocks."""
 
     __slots__ = ("admitted_streak", "seconds", "sends")
 
