@@ -104,7 +104,8 @@ async def test_an_actor_with_a_mock_on_its_instance_does_not_start(system, name)
             await system.spawn(body)
 
 
-async def test_a_mock_is_found_after_an_instance_without_one_has_started(system):
+@pytest.mark.parametrize("is_own_class", [False, True])
+async def test_a_mock_is_found_after_an_instance_without_one_has_started(system, is_own_class):
     class Clock(Actor):
         def __init__(self, fake=None):
             if fake is not None:
@@ -116,7 +117,7 @@ async def test_a_mock_is_found_after_an_instance_without_one_has_started(system)
 
     await system.spawn(Clock)
     with pytest.raises(StartFailed, match="has its own attribute now"):
-        await system.spawn(Clock, mock.Mock())
+        await system.spawn(Clock, Clock if is_own_class else mock.Mock())
 
 
 async def test_an_attribute_that_is_no_function_can_have_the_name_of_a_method(system):
