@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from actors._model.core._message import Exit
 
 
+@trio.lowlevel.disable_ki_protection
 async def run_incarnation(cell: Cell, fresh: bool) -> Exit:
     """Run the body and return its exit. Only cancellations and requests to stop the program propagate.
 

@@ -18,6 +18,7 @@ from ._termination import finish, publish_exit
 
 if TYPE_CHECKING:
     from actors._model.core._cell import Cell
+    from actors._model.core._cell_state import SupervisorDecision
     from actors._model.core._message import Exit
 
 
@@ -48,7 +49,11 @@ async def run(cell: Cell) -> None:
     is_interrupted = True
     try:
         try:
-            exit_ = await _run_incarnations(cell)
+            # The loop is not in a helper, because each coroutine above the body costs time at every wakeup.
+            following: Exit | SupervisorDecision = "restart"
+            while isinstance(following, str):
+                following = await _decide_what_follows(cell, await run_incarnation(cell, following == "restart"))
+            exit_ = following
         finally:
             exit_ = await finish(cell, exit_)  # noqa: ASYNC102 (`finish` shields its waits)
         is_interrupted = False
@@ -58,29 +63,25 @@ async def run(cell: Cell) -> None:
 
 
 @disable_ki_protection
-async def _run_incarnations(cell: Cell) -> Exit:
-    """Run incarnations until one is not followed by a restart, and return its exit."""
-    fresh = True
-    while True:
-        exit_ = await run_incarnation(cell, fresh)
-        if cell.resources is not None and cell.resources.has_failed:
-            await exit_failed_resources(cell)
-            exit_ = exit_with_failures(cell, exit_)
-        if cell.supervisor is None or not cell.is_ready:  # The spawner gets the failure of a first start.
-            return exit_
+async def _decide_what_follows(cell: Cell, exit_: Exit) -> Exit | SupervisorDecision:
+    """Return "restart" or "resume" if another incarnation follows the one that has ended, or else the actor's exit."""
+    if cell.resources is not None and cell.resources.has_failed:
+        await exit_failed_resources(cell)
+        exit_ = exit_with_failures(cell, exit_)
+    if cell.supervisor is None or not cell.is_ready:  # The spawner gets the failure of a first start.
+        return exit_
 
-        has_crashed = exit_.failed
-        if has_crashed:
-            recovery_of(cell).restart_log.crashed(cell, in_handler=failed_in_handler(cell))
-        if cell.stop_requested:
-            decision, exit_ = await decide_after_stop_request(cell, exit_)
-        else:
-            decision, exit_ = await wait_for_supervisor(cell, exit_)
-        if decision == "end":
-            # A stop that replaces the restart also replaces the exit, but a transaction must still roll back
-            # (`test_transaction_rolls_back_if_a_stop_replaces_the_restart_after_a_crash`).
-            if has_crashed and cell.resources is not None:
-                cell.resources.is_interrupted = True
-            return exit_
-        fresh = decision == "restart"
-        del exit_  # Its traceback refers to the crashed instance.
+    has_crashed = exit_.failed
+    if has_crashed:
+        recovery_of(cell).restart_log.crashed(cell, in_handler=failed_in_handler(cell))
+    if cell.stop_requested:
+        decision, exit_ = await decide_after_stop_request(cell, exit_)
+    else:
+        decision, exit_ = await wait_for_supervisor(cell, exit_)
+    if decision != "end":
+        return decision  # The exit must not outlive this call, because its traceback refers to the crashed instance.
+    # A stop that replaces the restart also replaces the exit, but a transaction must still roll back
+    # (`test_transaction_rolls_back_if_a_stop_replaces_the_restart_after_a_crash`).
+    if has_crashed and cell.resources is not None:
+        cell.resources.is_interrupted = True
+    return exit_
