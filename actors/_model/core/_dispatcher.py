@@ -170,13 +170,15 @@ class Dispatcher:
             return False
         # A caller that has run past its slice may have run past a deadline too. If any is due, Trio's next round must
         # be able to cancel the ask before the handler starts.
-        steps, left, end = self._steps, slice_.left, slice_.end
-        is_late = caller is not None and slice_.clock() > end and steps.has_due_deadline()
+        steps, now, end = self._steps, slice_.clock(), slice_.end
+        is_late = now > end and caller is not None and steps.has_due_deadline()
         if is_late or not steps.claim_for_nested_step(task):
             self.wake_in_thread(task)
             return False
         ask.task, ask.is_caller_running = caller, True
+        left, slice_.step_began = slice_.left, now
         steps.step(task, caller)
+        slice_.step_began = None
         must_wait = not ask.done and not self._continue_step(task, ask, caller)
         if steps.instruments and caller is not None:  # The handler has added one.
             self._announce_return(caller)

@@ -106,6 +106,7 @@ class TimeSlice:
         "runner",
         "seconds",
         "skips_yields",
+        "step_began",
         "thread",
         "told",
         "trio_counter",
@@ -126,6 +127,8 @@ class TimeSlice:
         self.runner: object = current_runner()
         self.left: int = 0
         self.end: float = 0.0
+        self.step_began: float | None = None
+        """The reading of `clock` by the ask that is taking a step, if any. It saves the receiver a reading."""
         self.dropping_sends: int = 0
         """The sends that have dropped a message since one of them yielded."""
         self.skips_yields: bool = True
@@ -216,11 +219,13 @@ async def serve(cell: Cell, is_new_task: bool = False) -> None:
             is_new_task = False
             if term is not None and term.has_expired():  # Once for each slice is enough, because a pause ends one.
                 await wait_for_kill(cell)
-            # Other tasks ran during the wait, which the type checkers do not know.
-            if cell.signal == "leave":  # type: ignore[comparison-overlap]  # pyright: ignore[reportUnnecessaryComparison]
+            # Other tasks ran during the wait, which the type checkers do not know. `None == str` is slow.
+            if cell.signal is not None and cell.signal == "leave":  # type: ignore[comparison-overlap]  # pyright: ignore[reportUnnecessaryComparison]
                 return
             slice_.left = left = slice_.messages
-            slice_.end = end = (now := clock()) + slice_.seconds
+            if (now := slice_.step_began) is None:
+                now = clock()
+            slice_.end = end = now + slice_.seconds
             data = box.data
             # After a `def` handler, the loop must make the postponed wake-ups and check the scopes before it awaits.
             has_run_def = False

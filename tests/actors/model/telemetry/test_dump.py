@@ -8,7 +8,7 @@ import trio.testing
 from freezegun import freeze_time
 
 from actors import Backoff, Child, Inbox, NoReply, Request, System, TreeDump, one_for_one, open_system
-from tests.actors._systems import Crash, Doer, Note, Recorder, busy, supervised
+from tests.actors._systems import Crash, Doer, Note, Recorder, busy, outcome_of, supervised
 from tests.actors._trees import Member, calls, crash, settled, sleeps, spawns, supervises
 
 
@@ -74,6 +74,25 @@ def test_the_age_of_a_message_follows_the_clock_of_the_run(is_function, rate):
 
     pause = 0.01 * (rate or 1)
     trio.run(main, clock=rate and trio.testing.MockClock(rate))
+
+
+@pytest.mark.parametrize("is_function", [False, True])
+@pytest.mark.parametrize("is_asked", [False, True])
+async def test_the_age_of_a_message_does_not_count_from_an_earlier_ask(is_function, is_asked):
+    async def function(inbox):
+        async for message in inbox:
+            inbox.reply(message, await message.fn(None))
+
+    async with open_system() as system, trio.open_nursery() as nursery:
+        ref = await system.spawn(function if is_function else Doer)
+        for _ in range(3):
+            await ref.ask(sleeps(0))
+            await trio.sleep(0.01)
+        sent_at = trio.current_time()
+        nursery.start_soon(outcome_of, ref.ask if is_asked else ref.send, sleeps(1e9))
+        await trio.testing.wait_all_tasks_blocked()
+        assert 0 < system.dump().actors[0].age <= trio.current_time() - sent_at
+        await ref.kill()
 
 
 @pytest.mark.parametrize("is_function", [False, True])
