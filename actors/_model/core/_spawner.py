@@ -112,7 +112,7 @@ class Spawner:
                 await trio.lowlevel.checkpoint()
             slice_.renew()
         if slice_.dispatcher.has_waiting_receiver() and slice_.is_timed:
-            # A loop then yields after every second spawn. Otherwise it could outrun a receiver that it tells.
+            # A loop then yields after every second spawn. Otherwise faster spawns would give a receiver fewer turns.
             slice_.left -= slice_.messages // 2
         cell = None
         if (task := uncancelled_task(slice_.runner)) is None:
