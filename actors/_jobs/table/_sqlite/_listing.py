@@ -58,9 +58,9 @@ _FAILED: Final = f"""FROM tenure_jobs INDEXED BY tenure_jobs_failed
 _KEPT: Final = f"""FROM tenure_jobs INDEXED BY tenure_jobs_kept
     WHERE queue = {{queue}} AND state = {{state}} AND result_expires_at IS NOT NULL AND +result_expires_at > :now
     {_BY_AT.format(":below")}"""
-_WITHOUT_RESULT: Final = f"""FROM tenure_jobs INDEXED BY tenure_jobs_finished
-    WHERE state >= {SUCCEEDED} AND result_expires_at IS NULL AND app = :app AND queue IN queues
-    {_BY_AT.format(":below")}"""
+_ALL_WITHOUT_RESULT: Final = f"""FROM tenure_jobs INDEXED BY tenure_jobs_finished
+    WHERE state >= {SUCCEEDED} AND result_expires_at IS NULL AND app = :app"""
+_WITHOUT_RESULT: Final = f"{_ALL_WITHOUT_RESULT} AND queue IN queues {_BY_AT.format(':below')}"
 
 # The columns are the fields of `JobSummary`, in order.
 _SUMMARY: Final = """SELECT id, {state_name}, {time}, at, enqueued_at, scheduled_at, -rank, secret, arguments, worker,
@@ -80,6 +80,8 @@ class _Ranges(NamedTuple):
     """The clauses that select a page from one range, with the fields `queue`, `state` and `rank` to format."""
     time: str = "at"
     """The column for `Position.time`."""
+    superset: str = ""
+    """Clauses for a superset of the range, if finding its first job would mean reading those of other queues."""
 
     @property
     def correlated_jobs(self) -> str:
@@ -108,7 +110,7 @@ def _ranges_of(state: JobState | None) -> list[_Ranges]:
             else:
                 found.append(_Ranges(keys, _FAILED if one == FAILED else _KEPT))
             if one == SUCCEEDED:  # One range serves all queues. If none exists, it must not be read to its end.
-                found.append(_Ranges(f"{keys} LIMIT 1", _WITHOUT_RESULT))
+                found.append(_Ranges(f"{keys} LIMIT 1", _WITHOUT_RESULT, superset=_ALL_WITHOUT_RESULT))
         found += [_Ranges(_UNRANKED.format(SCHEDULED, name), _not_due(cause), "enqueued_at") for cause in causes]
     if active:
         found.append(_Ranges(_RANKS.format(", ".join(active)), _OF_RANK))
@@ -169,9 +171,9 @@ def _sorted_parts(
 
 @cache
 def _occupied_query(state: JobState | None) -> str:
-    """Return a query for the ranges that have a job for the page, each as its index in `_ranges_of` and its keys."""
+    """Return a query for the ranges that may have a job for the page, as their indexes in `_ranges_of` and keys."""
     parts = (
-        f"SELECT {index}, * FROM ({ranges.keys}) WHERE EXISTS (SELECT 1 {ranges.correlated_jobs})"
+        f"SELECT {index}, * FROM ({ranges.keys}) WHERE EXISTS (SELECT 1 {ranges.superset or ranges.correlated_jobs})"
         for index, ranges in enumerate(_ranges_of(state))
     )
     return f"{_WITH_QUEUES} {' UNION ALL '.join(parts)} LIMIT {MAX_MERGED + 1}"

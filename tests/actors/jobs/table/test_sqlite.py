@@ -211,6 +211,25 @@ async def test_a_worker_from_before_a_reboot_is_dead_even_without_presence_locks
     assert await table.rescue(rescuer) == 1
 
 
+@pytest.mark.parametrize("state", [None, "succeeded"])
+@pytest.mark.parametrize("own", [[], [1], [2500], [4999], [4999, 4998]], ids=str)
+async def test_a_listing_reads_no_more_succeeded_jobs_of_other_queues_than_one_query(table, path, state, own):
+    await table.jobs.declare([QueueDeclaration(name, 10**6, None, True) for name in ("q", "other")])
+    queues, steps = await table.jobs.queue_ids(), []
+    jobs = [(str(at), queues["q" if at in own else "other"], at) for at in range(1, 5000)]
+    with closing(sqlite3.connect(path)) as db, db:
+        db.executemany(
+            "INSERT INTO tenure_jobs (app, id, queue, state, rank, at, enqueued_at, scheduled_at, arguments) "
+            f"VALUES ('shop', ?, ?, {State.SUCCEEDED.value}, 0, ?, 1, 1, x'')",
+            jobs,
+        )
+    await table.store.run_sql_("test", lambda db: db.set_progress_handler(lambda: steps.append(None), 10))
+    await table.jobs.control.newest("q", state, 2, START)
+    in_one_query = len(steps)
+    assert [job.at for job in await table.jobs.control.summaries("q", state, 2, START)] == own
+    assert 0 < len(steps) - in_one_query < in_one_query + 100
+
+
 async def test_no_call_reads_the_jobs_that_it_does_not_need(table, path):
     """Count SQLite's instructions, which do not depend on the machine's load."""
     worker, steps = await table.worker(), [0]
