@@ -121,8 +121,7 @@ class Inbox(Generic[M_co]):
                 if (term := cell.namespace.term) is not None and term.has_expired():
                     await wait_for_kill(cell)
                 slice_.left = self._left = slice_.messages
-                if (now := slice_.step_began) is None:
-                    now = slice_.clock()
+                now = slice_.step_began or slice_.clock()
                 slice_.end = self._end = now + slice_.seconds
             if box.can_pop and box.data:
                 item = box.data.popleft()

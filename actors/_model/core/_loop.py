@@ -223,8 +223,7 @@ async def serve(cell: Cell, is_new_task: bool = False) -> None:
             if cell.signal is not None and cell.signal == "leave":  # type: ignore[comparison-overlap]  # pyright: ignore[reportUnnecessaryComparison]
                 return
             slice_.left = left = slice_.messages
-            if (now := slice_.step_began) is None:
-                now = clock()
+            now = slice_.step_began or clock()
             slice_.end = end = now + slice_.seconds
             data = box.data
             # After a `def` handler, the loop must make the postponed wake-ups and check the scopes before it awaits.
