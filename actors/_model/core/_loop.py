@@ -219,8 +219,8 @@ async def serve(cell: Cell, is_new_task: bool = False) -> None:
             is_new_task = False
             if term is not None and term.has_expired():  # Once for each slice is enough, because a pause ends one.
                 await wait_for_kill(cell)
-            # Other tasks ran during the wait, which the type checkers do not know. `None == str` is slow.
-            if cell.signal is not None and cell.signal == "leave":  # type: ignore[comparison-overlap]  # pyright: ignore[reportUnnecessaryComparison]
+            # Other tasks ran during the wait, which the type checkers do not know.
+            if cell.signal == "leave":  # type: ignore[comparison-overlap]  # pyright: ignore[reportUnnecessaryComparison]
                 return
             slice_.left = left = slice_.messages
             now = slice_.step_began or clock()
