@@ -278,7 +278,7 @@ def _check_context(cell: Cell, target: Actor[Any]) -> None:
 def check_no_handler_is_replaced(target: Actor[Any]) -> None:
     """Refuse a mock or another function on the instance, because a message would run the real handler anyway."""
     # Reading `__dict__` creates it, for the life of the instance. Until then, the referents include the attributes.
-    # The last one is its class. Were it not, the class would only cause the full check.
+    # The last referent is usually the class. If the class comes earlier, it only causes the full check.
     for each in get_referents(target)[:-1]:
         if callable(each) or type(each) is dict:
             break
