@@ -12,12 +12,13 @@ from itertools import chain
 from operator import attrgetter
 from typing import Any, Final
 
-from ._annotations import class_of, sent_fields
+from ._annotations import class_of, declared_fields, sent_fields
 from ._builtins import SEQUENCES, type_of
 from ._custom import nearest
 from ._pydantic import is_model
 
 NUMBERS: Final = frozenset({int, float, bool, type(None)})
+_NUMBER_ANNOTATIONS: Final = (int, float, bool, "int", "float", "bool")
 _STRINGS: Final = (str, bytes, bytearray, memoryview)
 _MANY_ITEMS: Final = 32
 
@@ -43,9 +44,9 @@ def _subtract_items(items: Collection[Any], left: int) -> int:
             return left
         if classes.issubset((str, bytes)):
             return left - sum(map(len, items))
-        if len(classes) == 1 and (names := _counted_fields(classes.pop())):
+        if len(classes) == 1 and _counted_fields(cls := classes.pop()):
             left -= len(items)
-            for name in names:
+            for name in _fields_with_size(cls):
                 if left >= 0:
                     left = _subtract_items([*map(attrgetter(name), items)], left)
             return left
@@ -90,6 +91,13 @@ def _counted_fields(cls: Any) -> list[str]:
     """Return the fields that are serialized as they are. Only a class without a serializer of its own has any."""
     has_serializer = nearest(cls) is not None or (is_model(cls) and _has_serializer(cls.__pydantic_core_schema__))
     return sent_fields(cls) if class_of(cls) and not has_serializer else []
+
+
+@lru_cache(maxsize=1024)
+def _fields_with_size(cls: Any) -> list[str]:
+    """Return the `_counted_fields` that are not declared as a number, and so can add to the count."""
+    numbers = {field.name for field in declared_fields(cls) if field.type in _NUMBER_ANNOTATIONS}
+    return [name for name in _counted_fields(cls) if name not in numbers]
 
 
 def _has_serializer(node: Any) -> bool:

@@ -93,6 +93,16 @@ def test_a_field_is_written_even_if_only_the_class_has_its_value(kind):
             assert codec.encode_state(wrapped(row)) == codec.encode_state(wrapped(Row(row.id, row.name))), names
 
 
+def test_a_field_without_a_default_must_be_set():
+    @dataclasses.dataclass
+    class Point:
+        x: int
+
+    vars(point := object.__new__(Point)).update(__library__=1)
+    with pytest.raises(ValueError, match="'x'"):
+        ValueCodec(Point, LIMIT).encode_state(point)
+
+
 def test_a_message_that_arrived_without_a_field_is_forwarded_with_it():
     codec = _codec.build_codec("row", Row)
     received = codec.read(msgspec.msgpack.encode({"id": 2}), b"")
