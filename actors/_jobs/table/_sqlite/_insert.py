@@ -2,22 +2,22 @@
 
 from __future__ import annotations
 
-import json
 import re
 from collections import Counter
-from itertools import groupby
+from itertools import batched, chain, groupby
 from operator import itemgetter
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from actors._jobs.table._commit_waits import RANK_IN_INSERT
 from actors._jobs.table._values import CLOCK_STEP, FORMAT, TIE_GAP, Inserted
+from leases._sql.sqlite._connection import execute_rows
 
 from ._locks import LAST_BLOCKED, LAST_BLOCKED_BY, MUST_WAIT, NEEDS_PLACE, NEWLY_DUE_STATE, admit, pass_on
 from ._schema import BLOCKED, READY, SCHEDULED
 from ._transaction import TICK
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Callable, Iterable, Sequence
 
     from actors._jobs.table._control import Release
     from actors._jobs.table._values import NewJob, QueueDeclaration
@@ -25,18 +25,18 @@ if TYPE_CHECKING:
     from ._transaction import JobTransaction
 
 HAS_ROOM: Final = " AND waiting + scheduled + running < capacity"
-# Without room, the queue is NULL, and the row is ignored like a repeat. A SELECT would need a temporary table, and a
-# function such as nullif a statement journal.
-_TEMPLATE: Final = f"""
+_INSERT: Final = """
     INSERT OR IGNORE INTO tenure_jobs (
         app, lock_key, enqueued_at, queue, id, rank, at, scheduled_at, secret, module, trace, unique_key, arguments,
-        notify, state, holds)
-    VALUES (:app, CASE WHEN :lock_key != '' THEN :lock_key END, :now, (
+        notify, state, holds)"""
+# Without room, the queue is NULL, and the row is ignored like a repeat. A SELECT would need a temporary table, and a
+# function such as nullif a statement journal.
+_TEMPLATE: Final = f""":app, CASE WHEN :lock_key != '' THEN :lock_key END, :now, (
         SELECT id FROM tenure_job_queues WHERE app = :app AND name = :queue{HAS_ROOM}
             AND (SELECT format FROM tenure_job_meta) = {FORMAT}
     ), :id, :rank, {{}}, :scheduled_at, :secret, :module, :trace,
         CASE WHEN :unique_key != '' THEN :unique_key END, :arguments,
-        CASE WHEN :notify != '' THEN :notify END, {{}}, {{}})"""
+        CASE WHEN :notify != '' THEN :notify END, {{}}, {{}}"""
 # The ties can have become due while the insert waited for the file.
 _AFTER_TIES: Final = f"""(
     WITH RECURSIVE ties(next) AS (
@@ -53,12 +53,26 @@ INSERT_PARAMETERS: Final = (
     "arguments", "notify",
 )  # fmt: skip
 """The order in which `insert_statement` returns the values."""
+_ARGUMENTS: Final[Callable[[tuple[Any, ...]], bytes]] = itemgetter(INSERT_PARAMETERS.index("arguments"))
+
+_BATCH_ROWS: Final = 32
+_MAX_BATCHED_BYTES: Final = 8192
+"""The largest arguments in a statement for several jobs. Its temporary table could otherwise spill to a file."""
 
 
 def _statement(at: str, state: int | str, holds: int | str = 0) -> str:
     """Fill in `_TEMPLATE`, and number its parameters, because binding them by name slows each insert."""
-    named = _TEMPLATE.format(at, state, holds)
-    return re.sub(r":(\w+)", lambda name: f"?{INSERT_PARAMETERS.index(name[1]) + 1}", named)
+    return f"{_INSERT} VALUES ({_numbered(_TEMPLATE.format(at, state, holds), '?')})"
+
+
+def _batch_statement(state: int) -> str:
+    """Return a statement for `_BATCH_ROWS` jobs. It opens the indexes once, which is half the cost of one insert."""
+    rows = ", ".join([f"({', '.join('?' * len(INSERT_PARAMETERS))})"] * _BATCH_ROWS)
+    return f"{_INSERT} SELECT {_numbered(_TEMPLATE.format(':at', state, 0), 'column')} FROM (VALUES {rows})"
+
+
+def _numbered(text: str, prefix: str) -> str:
+    return re.sub(r":(\w+)", lambda name: f"{prefix}{INSERT_PARAMETERS.index(name[1]) + 1}", text)
 
 
 _INSERT_READY: Final = _statement(":at", READY)
@@ -69,6 +83,8 @@ _INSERT_LOCKED: Final = _statement(
 _INSERT_AT: Final = _statement(_AFTER_TIES, SCHEDULED)
 INSERTS: Final = _INSERT_READY, _INSERT_DELAYED, _INSERT_LOCKED, _INSERT_AT
 """The statements that `insert_statement` can return."""
+_BATCH_STATEMENTS: Final = {_INSERT_READY: _batch_statement(READY), _INSERT_DELAYED: _batch_statement(SCHEDULED)}
+"""The other statements must see the jobs before their own, which those of one SELECT do not."""
 
 _EXISTS: Final = "SELECT 1 FROM tenure_jobs WHERE app = ? AND id = ?"
 
@@ -138,7 +154,7 @@ def insert_all(tx: JobTransaction, jobs: Sequence[NewJob]) -> Inserted:
         ensure_queue(tx, queue, capacities[queue])
     statements = (insert_statement(tx.app, job, tx.now, tx.take_at()) for job in missing.values())
     runs = groupby(statements, itemgetter(0))
-    added = sum(tx.connection.executemany(statement, map(itemgetter(1), run)).rowcount for statement, run in runs)
+    added = sum(_insert_rows(tx, statement, map(itemgetter(1), run)) for statement, run in runs)
     assert added == len(missing)
     for job, id in zip(jobs, ids, strict=True):
         if id == job.id:
@@ -146,10 +162,21 @@ def insert_all(tx: JobTransaction, jobs: Sequence[NewJob]) -> Inserted:
     return Inserted(ids)
 
 
+def _insert_rows(tx: JobTransaction, statement: str, rows: Iterable[tuple[object, ...]]) -> int:
+    """Run one of `INSERTS` for each row of parameters, and return the number of new jobs."""
+    added, for_batch = 0, _BATCH_STATEMENTS.get(statement)
+    for batch in batched(rows, _BATCH_ROWS, strict=False):
+        if for_batch and len(batch) == _BATCH_ROWS and max(map(len, map(_ARGUMENTS, batch))) <= _MAX_BATCHED_BYTES:
+            added += tx.connection.execute(for_batch, [*chain.from_iterable(batch)]).rowcount
+        else:
+            added += tx.connection.executemany(statement, batch).rowcount
+    return added
+
+
 def _stored_ids(tx: JobTransaction, jobs: Sequence[NewJob]) -> set[str]:
     """Return the ids of those `jobs` that an earlier try has stored."""
-    query = "SELECT id FROM tenure_jobs WHERE app = ? AND id IN (SELECT value FROM json_each(?))"
-    return {id for (id,) in tx.connection.execute(query, (tx.app, json.dumps([job.id for job in jobs])))}
+    query = "SELECT id FROM (VALUES {}) CROSS JOIN tenure_jobs ON app = column1 AND id = column2"
+    return {id for (id,) in execute_rows(tx.connection, query, [(tx.app, job.id) for job in jobs])}
 
 
 def release(tx: JobTransaction, jobs: Sequence[Release]) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from contextlib import closing
+from operator import attrgetter
 
 import pytest
 import trio
@@ -41,6 +42,20 @@ async def test_jobs_are_stored_in_order_and_only_once(table, insert_all):
         assert await insert_all(*jobs) == Inserted(ids(jobs))
     assert (await table.listed(State.READY), await table.listed(State.SCHEDULED)) == (["c", "b", "a"], ["later"])
     assert await table.listed(State.READY, "r") == ["r"]
+
+
+@pytest.mark.parametrize(("delay", "state"), [(0.0, State.READY), (HOUR, State.SCHEDULED)])
+async def test_a_long_batch_keeps_its_order_and_fields_up_to_the_capacity(table, insert_all, delay, state):
+    fields = {"module": "shop.tâches", "headers": '{"a": "b"}', "secret": "x", "priority": 2}
+    jobs = [new(f"{-n}", capacity=300, delay=delay, unique_key=f"u{n}" * (n % 2), **fields) for n in range(300)]
+    jobs[40] = jobs[40]._replace(arguments=bytes(50_000))
+    assert await insert_all(*jobs[:100]) == Inserted(ids(jobs[:100]))
+    assert await insert_all(*jobs, new("extra")) == Inserted([], "q")
+    assert await insert_all(*jobs) == Inserted(ids(jobs))
+    names = ("id", "arguments", "unique_key", "lock_key", *fields)
+    found = await table.jobs.page("q", state, 1000)
+    assert [*map(attrgetter(*names), found)] == [*map(attrgetter(*names), jobs)]
+    assert await insert_all(new("extra")) == Inserted([], "q")
 
 
 @pytest.mark.parametrize("count", [1, 2])

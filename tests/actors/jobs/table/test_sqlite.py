@@ -59,6 +59,11 @@ async def selects_of(table, call):
     return sum(each.lstrip().startswith("SELECT") for each in statements)
 
 
+async def test_a_batch_needs_no_json_functions(table):
+    await table.store.run_sql_("test", lambda db: db.execute("CREATE TEMP TABLE json_each (hidden)").close())
+    assert (await table.jobs.insert_all([new("a"), new("b")])).ids == ["a", "b"]
+
+
 async def test_a_batch_and_a_page_of_jobs_need_no_query_for_each_job(table):
     assert 0 < await selects_of(table, table.jobs.insert_all([new(str(number)) for number in range(200)])) < 30
     assert 0 < await selects_of(table, table.jobs.control.newest("q", None, 200, START)) < 30
