@@ -13,13 +13,14 @@ from __future__ import annotations
 import inspect
 import reprlib
 from contextlib import contextmanager, suppress
+from types import CoroutineType
 from typing import TYPE_CHECKING, Any, Final, final
 
 import trio
 
 from actors._model.core._current import current_cell
 from actors._model.core._internals import cell_of
-from actors._model.core._open_scopes import is_cancelled
+from actors._model.core._open_scopes import uncancelled_task
 from actors._model.mailbox._envelopes import is_abandoned
 from actors._model.stopping._refusals import has_only_refusals
 from lifecycle._util._callables import name_of
@@ -108,7 +109,7 @@ class Batch[T]:
                 if not slice_.dispatcher.skip_round():
                     await trio.lowlevel.checkpoint()
                 slice_.renew()
-            elif is_cancelled():
+            elif uncancelled_task(slice_.runner) is None:
                 await trio.lowlevel.checkpoint_if_cancelled()
             if self._group.may_be_held_up_ and not self._has_free_slot():
                 await self._waiting.park()
@@ -153,12 +154,12 @@ class Batch[T]:
         if not self._group.members:  # The function may catch this error, and would then do so for every item.
             raise self._group.no_members_()
         call: object = self._function(item)
-        if not inspect.isawaitable(call):
+        if type(call) is not CoroutineType and not inspect.isawaitable(call):
             raise TypeError(
                 f"for_each() requires an async function, but {name_of(self._function)}() returned"
                 f" {type(call).__qualname__}. Use map() to ask with its result."
             )
-        if inspect.iscoroutine(result := await call):
+        if isinstance(result := await call, CoroutineType):
             result.close()
             raise TypeError(f"{name_of(self._function)}() returned a coroutine that would never run. Add an await.")
         self._finished += 1

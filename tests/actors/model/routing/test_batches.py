@@ -162,6 +162,13 @@ def test_ctrl_c_under_a_plain_trio_run_is_not_wrapped():
         trio.run(main)
 
 
+async def test_a_plain_function_that_raises_stop_iteration_has_its_item_noted(system):
+    pool, seconds = await system.pool(Worker, size=1, name="workers"), iter([1, 2])
+    with pytest.raises(RuntimeError, match="StopIteration") as caught:
+        await pool.for_each(lambda _: pool.ask(Worker.work(next(seconds))), range(5))
+    assert caught.value.__notes__ == ["Pool 'workers' failed at item 2: 2"]
+
+
 async def test_an_error_during_the_cancellation_is_noted(system):
     async def work(seconds):
         try:
