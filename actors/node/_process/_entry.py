@@ -19,10 +19,18 @@ def main(link: int, setup: Setup) -> None:
     from actors.node._process._main import run
 
     gc.freeze()
-    # Frozen objects would keep the application's globals alive at the exit, so its open files would not be flushed.
-    atexit.register(gc.unfreeze)
+    atexit.register(_prepare_exit)
     gc.enable()
     run(link, setup)
+
+
+def _prepare_exit() -> None:
+    """Frozen objects would keep the application's globals alive at the exit, so its open files would not be flushed."""
+    gc.unfreeze()
+    # Unfreezing reorders the objects, and the last collection could then close a file before flushing its buffer.
+    # Python's own collection at this point restores their order, but not if the application has disabled it.
+    if not gc.isenabled():
+        gc.collect()
 
 
 def set_process_name(name: str) -> None:

@@ -87,6 +87,7 @@ class Writer(Actor[Call["Writer"]]):
     def write(self, text: str) -> None:
         RESULTS.write(text)
         log_file().write(text)
+        TUNING
 
 async def main():
     async with open_system() as system:
@@ -99,8 +100,9 @@ if __name__ == "__main__":
 
 
 @pytest.mark.system
-def test_child_flushes_the_files_of_its_modules_when_it_exits(tmp_path):
-    (tmp_path / "script.py").write_text(WRITES_TO_GLOBAL_FILES)
+@pytest.mark.parametrize("tuning", ["pass", "gc.freeze()", "gc.disable()", "gc.freeze(); gc.disable()"])
+def test_child_flushes_the_files_of_its_modules_when_it_exits(tmp_path, tuning):
+    (tmp_path / "script.py").write_text(WRITES_TO_GLOBAL_FILES.replace("TUNING", f"import gc; {tuning}"))
     assert run(tmp_path, "script.py") == (0, "", "")
     assert [(tmp_path / name).read_text() for name in ("results.txt", "log.txt")] == ["saved", "saved"]
 
