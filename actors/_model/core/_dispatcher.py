@@ -64,6 +64,10 @@ SMALL_MAILBOX: Final = 8
 """Up to this limit, a backlog counts even if its reader runs next. That reader may suspend in its first message, and
 its senders are then a round ahead, for which only a larger mailbox has room."""
 
+SLOW_STEP: Final = 500e-6
+"""Seconds of a handler's step after which its asker yields twice, as for an ask without that shortcut. A task whose
+timer has expired meanwhile then runs before the next handler, and a round costs little beside such a step."""
+
 
 @final
 class Dispatcher:
@@ -154,10 +158,10 @@ class Dispatcher:
             reschedule(task, RESUME)
 
     @enable_ki_protection
-    def deliver_ask(self, box: MessageQueue, ask: Ask, caller: Task | None) -> bool:
+    def deliver_ask(self, box: MessageQueue, ask: Ask, caller: Task | None) -> int:
         """Add a request to the mailbox of an idle actor, and take that actor's step now if possible.
 
-        `caller` is the running task, or None in a task of asyncio. Return whether it must yield even if it has its
+        `caller` is the running task, or None in a task of asyncio. Return how often it must yield even if it has its
         reply, as when it has used up its slice in that step.
         """
         task, slice_ = box.waiter, self._slice
@@ -167,14 +171,14 @@ class Dispatcher:
         # A nested step would overtake other receivers. This is `has_waiting_receiver`, inlined to save a call.
         if self._queue or (slice_.backlogs and self.has_backlog(task)) or not self._is_open:
             self.wake_in_thread(task)
-            return False
+            return 0
         # A caller that has run past its slice may have run past a deadline too. If any is due, Trio's next round must
         # be able to cancel the ask before the handler starts.
         steps, now, end = self._steps, slice_.clock(), slice_.end
         is_late = now > end and caller is not None and steps.has_due_deadline()
         if is_late or not steps.claim_for_nested_step(task):
             self.wake_in_thread(task)
-            return False
+            return 0
         ask.task, ask.is_caller_running = caller, True
         left, slice_.step_began = slice_.left, now
         steps.step(task, caller)
@@ -183,16 +187,16 @@ class Dispatcher:
         if steps.instruments and caller is not None:  # The handler has added one.
             self._announce_return(caller)
         if must_wait:  # That ends the caller's slice.
-            return False
+            return 0
         slice_.left, slice_.end = left - 1, end  # The actor has begun a slice of its own.
         if slice_.backlogs and self.has_backlog(task):  # The handler has sent a message that must get its round first.
-            return True
+            return 1
         if left > 0 and slice_.clock() <= end:
-            return False
+            return 0
         if not self.skip_round():
-            return True
+            return 2 if slice_.clock() - now > SLOW_STEP else 1
         slice_.renew()
-        return False
+        return 0
 
     def _continue_step(self, task: Task, ask: Ask, caller: Task | None) -> bool:
         """Step the receiver of `ask` while it only yields. Return whether the ask is over."""
