@@ -48,9 +48,12 @@ def layers(fn: Any, *, guess: bool = False) -> list[Any]:
 
 def is_async(fn: object) -> bool:
     """Return whether a call of `fn` enters an `async def`, and so always returns a coroutine."""
-    if type(fn) is FunctionType and fn.__code__.co_flags & inspect.CO_COROUTINE:  # Each spawn of a function asks.
-        return True
-    return inspect.iscoroutinefunction(call_target(fn))
+    return is_async_def(fn) or inspect.iscoroutinefunction(call_target(fn))
+
+
+def is_async_def(fn: object) -> bool:
+    """Return whether `fn` itself is an `async def`. A compiled or marked function may return another awaitable."""
+    return type(fn) is FunctionType and bool(fn.__code__.co_flags & inspect.CO_COROUTINE)
 
 
 def wraps_async(fn: object, *, guess: bool = False) -> bool:

@@ -12,7 +12,7 @@ import trio
 
 from actors._errors import ActorError, HandlerMissing
 from lifecycle._util._annotations import runtime_class, union_members
-from lifecycle._util._callables import call_target, is_async, is_lambda, layers, resolved, wraps_async
+from lifecycle._util._callables import call_target, is_async_def, is_lambda, layers, resolved, wraps_async
 
 from ._message import is_shielded
 from ._methods._decorator import Method
@@ -213,7 +213,7 @@ def compile_handlers(cls: type[object]) -> HandlerTable:
         table.names.append(name)
         fn = derived[message_type].handler if message_type in derived else _as_function(name, method)
         if wraps_async(method, guess=True) or is_lambda(method) or _returns_awaitable(method):
-            fn = fn if is_async(method) else _awaiting(fn)
+            fn = fn if is_async_def(method) else _awaiting(fn)
             table.async_handlers[message_type] = catching_async(fn, raises) if raises else fn
         else:
             table.sync_handlers[message_type] = catching_sync(fn, raises) if raises else fn
@@ -301,7 +301,10 @@ def _returns_awaitable(method: object) -> bool:
 
 
 def _awaiting(fn: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Coroutine[Any, Any, Any]]:
-    """Adapt a handler that need not return a coroutine each time, such as one behind a cache."""
+    """Adapt a handler that need not return a coroutine each time, such as one behind a cache.
+
+    The message loop is a generator, which cannot await any other kind of awaitable.
+    """
 
     @trio.lowlevel.disable_ki_protection
     async def call(actor: object, message: object) -> Any:

@@ -31,6 +31,7 @@ Rejected:
 
 from __future__ import annotations
 
+import types
 from collections import deque
 from inspect import isbuiltin
 from math import inf
@@ -52,11 +53,12 @@ from ._dispatcher import Dispatcher
 from ._handlers import COROUTINE, PLAIN_HANDLER
 from ._inline import hand_off, raise_inline_error, wake_told
 from ._open_scopes import INNERMOST_SCOPE, close_open_scopes, current_runner, handler_of, innermost_scope, is_cancelled
-from ._waits import prepare_wait, wait_again
+from ._waits import RESUME, prepare_wait
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Generator
 
+    from outcome import Outcome
     from trio.lowlevel import Task
 
     from actors._model.mailbox._envelopes import MessageEnvelope
@@ -168,14 +170,16 @@ async def wait_for_kill(cell: Cell) -> None:
 
 
 @trio.lowlevel.enable_ki_protection
-async def serve(cell: Cell, is_new_task: bool = False) -> None:
+@types.coroutine
+def serve(cell: Cell, is_new_task: bool = False) -> Generator[object, Outcome[None]]:
     """Process messages until the actor is asked to stop and its mailbox is empty.
 
     Return early on the `leave` signal, or with `needs_scope` before the first async handler. A task that
     `is_new_task` has just come from the scheduler, so its first slice needs no yield.
 
     This function stays in one piece, because it is the hot path. A call for each message would cost about as much as
-    a small handler, and a coroutine for each slice would add to every wakeup.
+    a small handler, and a coroutine for each slice would add to every wakeup. It is a generator, in which
+    `yield from` means `await`, because an `async def` would need such a coroutine to park.
     """
     box = cell.mailbox
     slice_ = box.slice
@@ -195,7 +199,7 @@ async def serve(cell: Cell, is_new_task: bool = False) -> None:
         while True:
             if cell.signal is not None:
                 if cell.signal == "blocked":
-                    await wait_before_message(cell)
+                    yield from wait_before_message(cell)
                 if cell.signal == "leave":
                     return
             if cell.ending is not None and cell.advance_drain():
@@ -204,7 +208,7 @@ async def serve(cell: Cell, is_new_task: bool = False) -> None:
             if box.data or box.control:
                 is_slice_new = is_new_task and slice_.skips_yields and not is_cancelled()
                 if not (is_slice_new or slice_.dispatcher.skip_round()):
-                    await checkpoint()
+                    yield from checkpoint()  # noqa: ASYNC105
             else:
                 if box.is_gated:
                     cell.system.shutdown_.note_change(cell)
@@ -213,12 +217,16 @@ async def serve(cell: Cell, is_new_task: bool = False) -> None:
                     box.release()
                     data = box.data  # It still referred to the queue.
                 box.waiter = task  # `MessageQueue.park`, inlined to save a coroutine
-                await wait_again(parking)
+                if (result := (yield parking)) is not RESUME:  # `wait_again`, inlined too
+                    try:
+                        result.unwrap()
+                    finally:
+                        del result
                 if cell.inline_error is not None:
                     raise_inline_error(cell)
             is_new_task = False
             if term is not None and term.has_expired():  # Once for each slice is enough, because a pause ends one.
-                await wait_for_kill(cell)
+                yield from wait_for_kill(cell)
             # Other tasks ran during the wait, which the type checkers do not know.
             if cell.signal == "leave":  # type: ignore[comparison-overlap]  # pyright: ignore[reportUnnecessaryComparison]
                 return
@@ -285,9 +293,9 @@ async def serve(cell: Cell, is_new_task: bool = False) -> None:
                         cell.since = now + slice_.trio_offset
                     else:
                         cell.since = cell.system.clock_()
-                    value = await handler(cell.target, message)
+                    value = yield from handler(cell.target, message)
                     if getattr(task, INNERMOST_SCOPE, None) is not scope:
-                        await close_open_scopes(cell, scope, handler_of(message))
+                        yield from close_open_scopes(cell, scope, handler_of(message))
                     if ask is not None and cell.current is item:
                         ask.settle(value)
                     if cell.signal is not None:  # halted, interrupted or stopped during the await
@@ -303,10 +311,10 @@ async def serve(cell: Cell, is_new_task: bool = False) -> None:
             if has_run_def:
                 wake_told(slice_)
                 if getattr(task, INNERMOST_SCOPE, None) is not scope:  # once per slice for `def` handlers
-                    await close_open_scopes(cell, scope, handler_of(None))
+                    yield from close_open_scopes(cell, scope, handler_of(None))
     except BaseException as raised:
         if not isinstance(raised, GeneratorExit):  # which can come from any task or thread
             wake_told(slice_)
         if innermost_scope(task) is not scope and not isinstance(raised, GeneratorExit):
-            await close_open_scopes(cell, scope, handler_of((cell.current or NO_ITEM)[0]), raised)  # noqa: ASYNC102
+            yield from close_open_scopes(cell, scope, handler_of((cell.current or NO_ITEM)[0]), raised)
         raise

@@ -26,19 +26,30 @@ if TYPE_CHECKING:
 def unwinding_errors(task: trio.lowlevel.Task, callers: tuple[FrameType, ...] = ()) -> Iterator[tuple[Exception, bool]]:
     """Yield the exceptions that will end `task` with True, and assertions that only Tenure will catch with False."""
     frames = callers
-    awaitable: Any = task.coro
-    while (frame := getattr(awaitable, "cr_frame", None)) is not None:
+    for awaitable, frame in _suspended(task.coro):
         frames = (*frames, frame)
         for error in _held_errors(awaitable, frame):
             if not _is_handling(frame):
                 yield from _uncaught(error, frames)
-        awaitable = awaitable.cr_await
     for nursery in task.child_nurseries:
         # A nursery's errors pass only through the frames around it, but counting more frames errs toward passing.
         for error in getattr(nursery, "_pending_excs", ()):
             yield from _uncaught(error, frames)
         for child in sorted(nursery.child_tasks, key=lambda child: getattr(child, "_counter", 0)):
             yield from unwinding_errors(child, frames)
+
+
+def _suspended(awaitable: Any) -> Iterator[tuple[object, FrameType]]:
+    """Yield a coroutine and those that it awaits, with their frames. The message loop of an actor is a generator."""
+    while True:
+        if (frame := getattr(awaitable, "cr_frame", None)) is not None:
+            yield awaitable, frame
+            awaitable = awaitable.cr_await
+        elif (frame := getattr(awaitable, "gi_frame", None)) is not None:
+            yield awaitable, frame
+            awaitable = awaitable.gi_yieldfrom
+        else:
+            return
 
 
 def _held_errors(coroutine: object, frame: FrameType) -> list[BaseException]:

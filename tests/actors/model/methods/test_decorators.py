@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import doctest
+import inspect
 import pickle
 import sys
 from functools import update_wrapper, wraps
@@ -10,8 +11,9 @@ from types import ModuleType
 from unittest import mock
 
 import pytest
+import trio
 
-from actors import Actor, StartFailed, handles, method
+from actors import Actor, Call, StartFailed, handles, method
 
 
 class Named:
@@ -159,3 +161,23 @@ class Item: ...
 """
     shop = module_with(monkeypatch, source)
     assert [*map(type, await (await system.spawn(shop.Cart)).ask(shop.Cart.list()))] == [shop.Item]
+
+
+async def test_a_function_that_is_marked_as_async_can_return_any_awaitable(system):
+    """A compiled `async def` does too."""
+
+    class Doubling:
+        def __init__(self, number):
+            self.number = number
+
+        def __await__(self):
+            yield from trio.lowlevel.checkpoint().__await__()  # noqa: ASYNC105
+            return 2 * self.number
+
+    class Doubler(Actor[Call["Doubler"]]):
+        @method
+        @inspect.markcoroutinefunction
+        def double(self, number):
+            return Doubling(number)
+
+    assert await (await system.spawn(Doubler)).ask(Doubler.double(4)) == 8
