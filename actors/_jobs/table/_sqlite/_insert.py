@@ -29,8 +29,8 @@ _INSERT: Final = """
     INSERT OR IGNORE INTO tenure_jobs (
         app, lock_key, enqueued_at, queue, id, rank, at, scheduled_at, secret, module, trace, unique_key, arguments,
         notify, state, holds)"""
-# Without room, the queue is NULL, and the row is ignored like a repeat. A SELECT would need a temporary table, and a
-# function such as nullif a statement journal.
+# Without room, the queue is NULL, and the row is ignored like a repeat. A WHERE clause would need a temporary table
+# even for one job, and a function such as nullif would need a statement journal.
 _TEMPLATE: Final = f""":app, CASE WHEN :lock_key != '' THEN :lock_key END, :now, (
         SELECT id FROM tenure_job_queues WHERE app = :app AND name = :queue{HAS_ROOM}
             AND (SELECT format FROM tenure_job_meta) = {FORMAT}
@@ -66,7 +66,7 @@ def _statement(at: str, state: int | str, holds: int | str = 0) -> str:
 
 
 def _batch_statement(state: int) -> str:
-    """Return a statement for `_BATCH_ROWS` jobs. It opens the indexes once, which is half the cost of one insert."""
+    """Return a statement for `_BATCH_ROWS` jobs, each of which then costs about half as much as by itself."""
     rows = ", ".join([f"({', '.join('?' * len(INSERT_PARAMETERS))})"] * _BATCH_ROWS)
     return f"{_INSERT} SELECT {_numbered(_TEMPLATE.format(':at', state, 0), 'column')} FROM (VALUES {rows})"
 
@@ -84,7 +84,7 @@ _INSERT_AT: Final = _statement(_AFTER_TIES, SCHEDULED)
 INSERTS: Final = _INSERT_READY, _INSERT_DELAYED, _INSERT_LOCKED, _INSERT_AT
 """The statements that `insert_statement` can return."""
 _BATCH_STATEMENTS: Final = {_INSERT_READY: _batch_statement(READY), _INSERT_DELAYED: _batch_statement(SCHEDULED)}
-"""The other statements must see the jobs before their own, which those of one SELECT do not."""
+"""The other statements read the jobs before their own, which the rows of one SELECT cannot see."""
 
 _EXISTS: Final = "SELECT 1 FROM tenure_jobs WHERE app = ? AND id = ?"
 
