@@ -293,11 +293,11 @@ def serve(cell: Cell, is_new_task: bool = False) -> Generator[object, Outcome[No
                         cell.since = now + slice_.trio_offset
                     else:
                         cell.since = cell.system.clock_()
-                    value = yield from handler(cell.target, message)
+                    value = yield from handler(cell.target, message)  # pyright: ignore[reportUnknownVariableType]
                     if getattr(task, INNERMOST_SCOPE, None) is not scope:
                         yield from close_open_scopes(cell, scope, handler_of(message))
                     if ask is not None and cell.current is item:
-                        ask.settle(value)
+                        ask.settle(value)  # pyright: ignore[reportUnknownArgumentType]
                     if cell.signal is not None:  # halted, interrupted or stopped during the await
                         cell.handled += 1
                         break

@@ -154,7 +154,7 @@ class Batch[T]:
         if not self._group.members:  # The function may catch this error, and would then do so for every item.
             raise self._group.no_members_()
         call: object = self._function(item)
-        if type(call) is not CoroutineType and not inspect.isawaitable(call):
+        if not inspect.isawaitable(call):
             raise TypeError(
                 f"for_each() requires an async function, but {name_of(self._function)}() returned"
                 f" {type(call).__qualname__}. Use map() to ask with its result."
