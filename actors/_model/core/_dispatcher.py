@@ -33,6 +33,8 @@ Rejected:
   mailbox (`test_a_loop_of_spawns_does_not_outrun_a_receiver`).
 - Keeping the wake-ups in the queue during a backlog, with one step of each task for a round. A hub with many clients
   gains a fifth, but actors that ask each other lose a seventh.
+- A second yield after a slow step, so that a timer that has expired fires before the next handler. The asker would get
+  its reply later than with Trio's scheduler, and only at times (`test_a_room_keeps_its_members_after_crashes`).
 - A longer time slice, which would save more than the empty rounds. It would delay every other task.
 """
 
@@ -63,10 +65,6 @@ _QUEUED: Final = object()
 SMALL_MAILBOX: Final = 8
 """Up to this limit, a backlog counts even if its reader runs next. That reader may suspend in its first message, and
 its senders are then a round ahead, for which only a larger mailbox has room."""
-
-SLOW_STEP: Final = 500e-6
-"""Seconds of a handler's step after which its asker yields twice, as for an ask without that shortcut. A task whose
-timer has expired meanwhile then runs before the next handler, and a round costs little beside such a step."""
 
 
 @final
@@ -158,10 +156,10 @@ class Dispatcher:
             reschedule(task, RESUME)
 
     @enable_ki_protection
-    def deliver_ask(self, box: MessageQueue, ask: Ask, caller: Task | None) -> int:
+    def deliver_ask(self, box: MessageQueue, ask: Ask, caller: Task | None) -> bool:
         """Add a request to the mailbox of an idle actor, and take that actor's step now if possible.
 
-        `caller` is the running task, or None in a task of asyncio. Return how often it must yield even if it has its
+        `caller` is the running task, or None in a task of asyncio. Return whether it must yield even if it has its
         reply, as when it has used up its slice in that step.
         """
         task, slice_ = box.waiter, self._slice
@@ -171,14 +169,14 @@ class Dispatcher:
         # A nested step would overtake other receivers. This is `has_waiting_receiver`, inlined to save a call.
         if self._queue or (slice_.backlogs and self.has_backlog(task)) or not self._is_open:
             self.wake_in_thread(task)
-            return 0
+            return False
         # A caller that has run past its slice may have run past a deadline too. If any is due, Trio's next round must
         # be able to cancel the ask before the handler starts.
         steps, now, end = self._steps, slice_.clock(), slice_.end
         is_late = now > end and caller is not None and steps.has_due_deadline()
         if is_late or not steps.claim_for_nested_step(task):
             self.wake_in_thread(task)
-            return 0
+            return False
         ask.task, ask.is_caller_running = caller, True
         left, slice_.step_began = slice_.left, now
         steps.step(task, caller)
@@ -187,16 +185,16 @@ class Dispatcher:
         if steps.instruments and caller is not None:  # The handler has added one.
             self._announce_return(caller)
         if must_wait:  # That ends the caller's slice.
-            return 0
+            return False
         slice_.left, slice_.end = left - 1, end  # The actor has begun a slice of its own.
         if slice_.backlogs and self.has_backlog(task):  # The handler has sent a message that must get its round first.
-            return 1
+            return True
         if left > 0 and slice_.clock() <= end:
-            return 0
+            return False
         if not self.skip_round():
-            return 2 if slice_.clock() - now > SLOW_STEP else 1
+            return True
         slice_.renew()
-        return 0
+        return False
 
     def _continue_step(self, task: Task, ask: Ask, caller: Task | None) -> bool:
         """Step the receiver of `ask` while it only yields. Return whether the ask is over."""

@@ -268,9 +268,8 @@ class Ref(Generic[M_contra]):
         try:
             if box.waiter is None:
                 box.data.append((msg, asker, ask))
-            elif (rounds := slice_.dispatcher.deliver_ask(box, ask, caller)) and ask.done:
-                for _ in range(rounds):
-                    await cancel_shielded_checkpoint()  # The handler has run, so the caller must get its reply.
+            elif slice_.dispatcher.deliver_ask(box, ask, caller) and ask.done:
+                await cancel_shielded_checkpoint()  # The handler has run, so the caller must get its reply.
                 slice_.renew()
             reply: R = ask.value if ask.done and ask.error is None else await ask.wait()
             return reply

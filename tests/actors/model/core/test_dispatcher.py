@@ -389,31 +389,6 @@ async def test_a_loop_of_spawns_does_not_outrun_a_receiver(sender, checkpoints, 
     assert len(seen) == 200
 
 
-async def test_a_timer_that_expires_in_a_slow_handler_fires_before_the_next_one():
-    started, seen = [], []
-
-    class Slow(Actor[Call["Slow"]]):
-        @method
-        async def compute(self, timer: trio.CancelScope) -> None:
-            started.append(timer)
-            timer.deadline = trio.current_time() + 0.001
-            time.sleep(0.002)  # noqa: ASYNC251
-
-    async def wait_for(timer):
-        with timer:
-            await trio.sleep_forever()
-        seen.append(started[-1] is timer)
-
-    async with open_system() as system, trio.open_nursery() as nursery:
-        ref, timers = await system.spawn(Slow), [trio.CancelScope() for _ in range(20)]
-        for timer in timers:
-            nursery.start_soon(wait_for, timer)
-        await trio.testing.wait_all_tasks_blocked()
-        for timer in timers:
-            await ref.ask(Slow.compute(timer))
-    assert seen[1:] == [True] * 19  # The first ask starts the actor's task.
-
-
 async def test_a_busy_receiver_is_released_when_it_stops():
     async with open_system() as system:
         ref = await started(system)
