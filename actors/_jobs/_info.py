@@ -6,13 +6,13 @@ import re
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, ClassVar, Final
+from typing import TYPE_CHECKING, Any, ClassVar, Final
 
 import attrs
 import msgspec
 
 from actors._errors import ActorError
-from actors._jobs.table._control import UNFINISHED_STATES, JobState as JobState
+from actors._jobs.table._control import STATES_WITH_WORKER, UNFINISHED_STATES, JobState as JobState
 from actors._model.core._current import current_cell
 from lifecycle._util._error_classes import exported_from
 from lifecycle._util._error_observers import NOT_THE_TEST, is_observed, report_job_read
@@ -100,25 +100,26 @@ def job_infos(job: JobDefinition, rows: Sequence[JobSummary]) -> list[JobInfo]:
             report_job_read(row.id, current_cell() if row.state == "failed" else NOT_THE_TEST)
     readers, infos = job.arguments.readers, list[JobInfo]()
     for row in rows:
-        arguments: dict[str, object] = {}
-        for name, data in stored_arguments(row.arguments).items():
+        arguments: dict[str, Any] = stored_arguments(row.arguments)
+        for name, data in arguments.items():
             try:
                 arguments[name] = readers[name](data)
             except Exception:  # The slower way converts the value or shows it as plain data.
                 arguments[name] = _other_argument(name, data, row.secret, job.arguments)
-        enqueued_at, attempts = utc_time(row.enqueued_at), row.attempts()
+        enqueued_at, state = utc_time(row.enqueued_at), row.state
+        has_attempts = row.failed_attempts or state in STATES_WITH_WORKER
         # The initializer of a frozen dataclass would take three times as long, and `dict.update` twice.
         fields = (info := object.__new__(JobInfo)).__dict__
         fields["id"] = row.id
         fields["name"] = job.name
-        fields["state"] = row.state
+        fields["state"] = state
         fields["arguments"] = arguments
         fields["priority"] = row.priority
         fields["enqueued_at"] = enqueued_at
         fields["scheduled_at"] = enqueued_at if row.scheduled_at == row.enqueued_at else utc_time(row.scheduled_at)
-        fields["finished_at"] = None if row.state in UNFINISHED_STATES else utc_time(row.at)
-        fields["attempts"] = tuple(map(_attempt_info, attempts)) if attempts else ()
-        fields["position_"] = row.time, row.at, row.id
+        fields["finished_at"] = None if state in UNFINISHED_STATES else utc_time(row.at)
+        fields["attempts"] = tuple(map(_attempt_info, row.attempts())) if has_attempts else ()
+        fields["position_"] = row.place()
         infos.append(info)
     return infos
 

@@ -24,6 +24,8 @@ JobState: TypeAlias = Literal["waiting", "scheduled", "retrying", "running", "su
 """The state of a stored job; see `JobInfo.state`."""
 JOB_STATES: Final[tuple[JobState, ...]] = get_args(JobState)
 UNFINISHED_STATES: Final = JOB_STATES[:4]
+STATES_WITH_WORKER: Final = ("running", "succeeded")
+"""The states in which the last attempt of a job has not failed, so that it is not among the stored attempts."""
 
 Action: TypeAlias = Literal["retry", "discard", "cancel"]
 
@@ -91,30 +93,37 @@ OLDEST: Final = Position(-1e300, -1e300, "")
 class JobSummary(Struct, gc=False):
     """The fields of a job that `JobInfo` needs. SQLite reads them faster than all those of `JobDetails`."""
 
-    id: str
     state: JobState
-    time: float
-    """As in `Position`."""
+    is_delayed: bool
+    """Whether its `Position.time` is `enqueued_at`."""
+    priority: int
+    id: str
     at: float
     enqueued_at: float
     scheduled_at: float
-    priority: int
     secret: str
     arguments: bytes
-    worker: str
-    started_at: float | None
-    failed_attempts: tuple[AttemptRecord, ...]
+    failed_attempts: tuple[AttemptRecord, ...] | None
+    """None if there are none."""
+    worker: str = ""
+    """This and `started_at` matter only in the `STATES_WITH_WORKER`."""
+    started_at: float | None = None
 
     @property
     def position(self) -> Position:
-        return Position(self.time, self.at, self.id)
+        return Position(*self.place())
+
+    def place(self) -> tuple[float, float, str]:
+        """Return `position` as a plain tuple, which is much faster to create."""
+        return self.enqueued_at if self.is_delayed else self.at, self.at, self.id
 
     def attempts(self) -> tuple[AttemptRecord, ...]:
         """Return the failed attempts, and the one that is running or has succeeded."""
-        if self.state not in ("running", "succeeded"):
-            return self.failed_attempts
+        failed = self.failed_attempts or ()
+        if self.state not in STATES_WITH_WORKER:
+            return failed
         ended_at = None if self.state == "running" else self.at
-        return *self.failed_attempts, AttemptRecord(worker=self.worker, started_at=self.started_at, ended_at=ended_at)
+        return *failed, AttemptRecord(worker=self.worker, started_at=self.started_at, ended_at=ended_at)
 
 
 class JobDetails(Struct, frozen=True, kw_only=True):
@@ -157,7 +166,7 @@ class JobDetails(Struct, frozen=True, kw_only=True):
         return JobSummary(
             id=job.id,
             state=self.state,
-            time=self.position.time,
+            is_delayed=self.is_delayed,
             at=job.at,
             enqueued_at=job.enqueued_at,
             scheduled_at=job.scheduled_at,
@@ -166,7 +175,7 @@ class JobDetails(Struct, frozen=True, kw_only=True):
             arguments=job.arguments,
             worker=self.worker,
             started_at=self.started_at,
-            failed_attempts=job.attempts,
+            failed_attempts=job.attempts or None,
         )
 
 

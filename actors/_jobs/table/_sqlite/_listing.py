@@ -9,20 +9,20 @@ return, apart from one in each range.
 
 from __future__ import annotations
 
-from functools import cache
+from functools import cache, partial
 from heapq import merge
 from itertools import islice, starmap
 from operator import attrgetter
 from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
-from actors._jobs.table._control import DELAY_CAUSE, JOB_STATES, SELECTIONS, JobSummary
+from actors._jobs.table._control import DELAY_CAUSE, JOB_STATES, SELECTIONS, STATES_WITH_WORKER, JobSummary
 from actors._jobs.table._values import decode_attempts
 
 from ._rows import page_of
 from ._schema import FAILED, IS_ACTIVE, SCHEDULED, SUCCEEDED
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterator
     from sqlite3 import Cursor
 
     from actors._jobs.table._control import JobState, Position
@@ -62,13 +62,14 @@ _ALL_WITHOUT_RESULT: Final = f"""FROM tenure_jobs INDEXED BY tenure_jobs_finishe
     WHERE state >= {SUCCEEDED} AND result_expires_at IS NULL AND app = :app"""
 _WITHOUT_RESULT: Final = f"{_ALL_WITHOUT_RESULT} AND queue IN queues {_BY_AT.format(':below')}"
 
-# The columns are the fields of `JobSummary`, in order.
-_SUMMARY: Final = """SELECT id, {state_name}, {time}, at, enqueued_at, scheduled_at, -rank, secret, arguments, worker,
-    started_at, nullif(attempts, '[]')"""
-_SORTED_SUMMARIES: Final = f"""{_SUMMARY.format(state_name="state_name", time="time")}
+# These are the fields of `JobSummary`, in order. Each column adds a fortieth to the time of a listing, so the query for
+# a range omits those that all its jobs share.
+_SUMMARY: Final = "id, at, enqueued_at, scheduled_at, secret, arguments, nullif(attempts, '[]')"
+_LAST_ATTEMPT: Final = ", worker, started_at"
+_SORTED_SUMMARIES: Final = f"""SELECT state_name, time != at, -rank, {_SUMMARY}{_LAST_ATTEMPT}
     FROM ({{}}) CROSS JOIN tenure_jobs ON tenure_jobs.rowid = wanted"""
 
-_POSITION: Final = attrgetter("time", "at", "id")
+_FAILED_ATTEMPTS: Final = attrgetter("failed_attempts")
 
 
 class _Ranges(NamedTuple):
@@ -142,31 +143,39 @@ def newest_parameters(tx: JobTransaction, queue: str | None, limit: int, after: 
 def summaries(tx: JobTransaction, queue: str, state: JobState | None, limit: int, after: Position) -> list[JobSummary]:
     """See `JobControl.summaries`."""
     cursors: list[Cursor] = []
+    parts: list[Iterator[JobSummary]] = []
     try:
-        for query, parameters in _sorted_parts(tx, state, newest_parameters(tx, queue, limit, after)):
-            cursors.append(tx.connection.execute(query, parameters))
-        parts = [starmap(JobSummary, cursor) for cursor in cursors]
-        page = page_of(parts[0] if len(parts) == 1 else islice(merge(*parts, key=_POSITION, reverse=True), limit))
+        for query, parameters, make_summary in _sorted_parts(tx, state, newest_parameters(tx, queue, limit, after)):
+            cursors.append(cursor := tx.connection.execute(query, parameters))
+            parts.append(starmap(make_summary, cursor))
+        merged = parts[0] if len(parts) == 1 else islice(merge(*parts, key=JobSummary.place, reverse=True), limit)
+        page = page_of(merged)
     finally:
         for cursor in cursors:
             cursor.close()
-    for job in page:  # Decoding the JSON in place is faster than copying each row.
-        job.failed_attempts = decode_attempts(cast("str", job.failed_attempts)) if job.failed_attempts else ()
+    for job in filter(_FAILED_ATTEMPTS, page):  # Decoding the JSON in place is faster than copying each row.
+        job.failed_attempts = decode_attempts(cast("str", job.failed_attempts))
     return page
 
 
 def _sorted_parts(
     tx: JobTransaction, state: JobState | None, parameters: dict[str, object]
-) -> Iterator[tuple[str, dict[str, object]]]:
-    """Yield queries with their parameters. Each is in the order of the listing, and together they cover its page."""
+) -> Iterator[tuple[str, dict[str, object], Callable[..., JobSummary]]]:
+    """Yield queries, each with its parameters and the function that converts its rows.
+
+    Each is in the order of the listing, and together they cover its page.
+    """
     occupied = tx.connection.execute(_occupied_query(state), parameters).fetchall()
     if len(occupied) > MAX_MERGED:
-        yield newest_query(_SORTED_SUMMARIES, state), parameters
+        yield newest_query(_SORTED_SUMMARIES, state), parameters, JobSummary
         return
     kinds = _ranges_of(state)
     for number, (index, queue_id, state_number, state_name, rank) in enumerate(occupied):
-        keys = {"queue": queue_id, "state": state_number, "state_name": state_name, "rank": rank}
-        yield _range_query(kinds[int(index)], number), parameters | keys
+        ranges = kinds[int(index)]
+        query = _range_query(ranges, number, rank is None, state_name in STATES_WITH_WORKER)
+        keys = {"queue": queue_id, "state": state_number, "rank": rank}
+        make_summary = partial(JobSummary, state_name, ranges.time != "at")
+        yield query, parameters | keys, make_summary if rank is None else partial(make_summary, -rank)
 
 
 @cache
@@ -180,12 +189,12 @@ def _occupied_query(state: JobState | None) -> str:
 
 
 @cache
-def _range_query(ranges: _Ranges, number: int) -> str:
+def _range_query(ranges: _Ranges, number: int, with_priority: bool, with_worker: bool) -> str:
     """Return a query for the summaries in one range.
 
     Those that are open together need different numbers, because `sqlite3` caches only one statement for each text.
     """
-    columns = _SUMMARY.format(state_name=":state_name", time=ranges.time)
+    columns = ("-rank, " if with_priority else "") + _SUMMARY + (_LAST_ATTEMPT if with_worker else "")
     # Without the plus, SQLite would compile the statement again for each state, to choose a partial index.
     jobs = ranges.jobs.format(queue=":queue", state="+:state", rank=":rank")
-    return f"{_WITH_QUEUES} {columns} {jobs} -- {number}"
+    return f"{_WITH_QUEUES} SELECT {columns} {jobs} -- {number}"
