@@ -142,11 +142,12 @@ def execute_rows(connection: sqlite3.Connection, template: str, rows: Sequence[t
     while remaining := len(rows) - start:
         count = min(1 << remaining.bit_length() - 1, _MAX_ROWS)
         parameters = rows[start] if count == 1 else [*chain.from_iterable(rows[start : start + count])]
-        results += connection.execute(_statement(template, count, len(rows[0])), parameters).fetchall()
+        results += connection.execute(with_rows(template, count, len(rows[0])), parameters).fetchall()
         start += count
     return results
 
 
 @cache
-def _statement(template: str, rows: int, columns: int) -> str:
+def with_rows(template: str, rows: int, columns: int) -> str:
+    """Return a statement that has the placeholders of `rows` rows instead of `{}`."""
     return template.format(",".join([f"({','.join('?' * columns)})"] * rows))

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from actors._jobs.table._commit_waits import RANK_IN_INSERT
 from actors._jobs.table._values import CLOCK_STEP, FORMAT, TIE_GAP, Inserted
-from leases._sql.sqlite._connection import execute_rows
+from leases._sql.sqlite._connection import execute_rows, with_rows
 
 from ._locks import LAST_BLOCKED, LAST_BLOCKED_BY, MUST_WAIT, NEEDS_PLACE, NEWLY_DUE_STATE, admit, pass_on
 from ._schema import BLOCKED, READY, SCHEDULED
@@ -67,8 +67,8 @@ def _statement(at: str, state: int | str, holds: int | str = 0) -> str:
 
 def _batch_statement(state: int) -> str:
     """Return a statement for `_BATCH_ROWS` jobs, each of which then costs about half as much as by itself."""
-    rows = ", ".join([f"({', '.join('?' * len(INSERT_PARAMETERS))})"] * _BATCH_ROWS)
-    return f"{_INSERT} SELECT {_numbered(_TEMPLATE.format(':at', state, 0), 'column')} FROM (VALUES {rows})"
+    columns = _numbered(_TEMPLATE.format(":at", state, 0), "column")
+    return with_rows(f"{_INSERT} SELECT {columns} FROM (VALUES {{}})", _BATCH_ROWS, len(INSERT_PARAMETERS))
 
 
 def _numbered(text: str, prefix: str) -> str:
