@@ -7,6 +7,7 @@ import gc
 import itertools
 import os
 import threading
+import tracemalloc
 from pathlib import Path
 from typing import ClassVar, TypedDict
 
@@ -101,6 +102,30 @@ def test_a_field_without_a_default_must_be_set():
     vars(point := object.__new__(Point)).update(__library__=1)
     with pytest.raises(ValueError, match="'x'"):
         ValueCodec(Point, LIMIT).encode_state(point)
+
+
+def test_a_default_that_a_class_gains_later_does_not_hide_an_extra_attribute():
+    @dataclasses.dataclass
+    class Point:
+        x: int
+
+    codec = ValueCodec(Point, LIMIT)
+    Point.x = 0
+    vars(point := object.__new__(Point)).update(y=1)
+    with pytest.raises(ValueError, match="'y'"):
+        codec.encode_state(point)
+
+
+@pytest.mark.parametrize("wrap", [lambda text: text, lambda text: [text], lambda text: Row(1, text)])
+def test_a_huge_value_in_a_field_for_numbers_is_refused_without_a_copy(wrap):
+    codec, rows = ValueCodec(list[Row], LIMIT), [Row()] * 100 + [Row(wrap("x" * 2 * LIMIT))]
+    tracemalloc.start()
+    try:
+        with pytest.raises(ValueError, match="cannot be serialized exactly as int"):
+            codec.encode(rows)
+        assert tracemalloc.get_traced_memory()[1] < LIMIT
+    finally:
+        tracemalloc.stop()
 
 
 def test_a_message_that_arrived_without_a_field_is_forwarded_with_it():
