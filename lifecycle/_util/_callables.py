@@ -47,7 +47,7 @@ def layers(fn: Any, *, guess: bool = False) -> list[Any]:
 
 
 def is_async(fn: object) -> bool:
-    """Return whether a call of `fn` enters an `async def`, and so always returns a coroutine."""
+    """Return whether a call of `fn` enters an `async def`, or a compiled or marked equivalent of one."""
     return is_async_def(fn) or inspect.iscoroutinefunction(call_target(fn))
 
 
