@@ -26,6 +26,7 @@ from ._recovery import cleanup_timed_out
 from ._ref import checked_cell_of
 from ._resources import enter
 from ._spawner import Spawner
+from ._timers import Repetition
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Generator
@@ -298,9 +299,8 @@ class ActorContext(Spawner, Generic[M_contra]):
         first = to_optional_seconds(first)
         cell = self.cell_
         delay = period if first is None else first
-        return cell.system.timers.start(
-            cell, cell if to is None else checked_cell_of(to, "to"), msg, delay, period, mode
-        )
+        recipient = cell if to is None else checked_cell_of(to, "to")
+        return cell.system.timers.start(cell, recipient, msg, delay, Repetition(period, mode))
 
     def start_soon[*Ts](
         self, fn: Callable[[*Ts], Awaitable[object]], /, *args: *Ts, name: str | None = None

@@ -36,39 +36,61 @@ Mode = Literal["fixed_delay", "fixed_rate"]
 
 
 @final
+class Repetition:
+    """The schedule of a periodic timer. The constructor raises `InvalidSetting`."""
+
+    __slots__ = ("_mode", "_number", "first", "latest", "period", "turn")
+
+    def __init__(self, period: float, mode: Mode) -> None:
+        check_period(period)
+        if mode not in ("fixed_delay", "fixed_rate"):
+            raise InvalidSetting(f"Timer mode must be 'fixed_delay' or 'fixed_rate' (got {mode!r})")
+        self.period: float = period
+        self._mode: Mode = mode
+        self._number = 0
+        self.first: float = 0.0
+        """The time of the first tick."""
+        self.latest: weakref.ref[TickMark] | None = None
+        self.turn: int = 0
+        """The value of the reader's `handled` at which it reaches the latest tick."""
+
+    def advance(self, now: float) -> tuple[float, int]:
+        """Return the time of the next tick, and the number of ticks that are skipped before it."""
+        if self._mode == "fixed_delay":
+            return now + self.period, 0
+        tick = fixed_rate(self.first, self.period, self._number, now)
+        self._number = tick.number
+        return tick.due, tick.missed
+
+
+@final
 class Timer:
     """A one-shot or periodic timer that sends a message. It is cancelled when its actor stops or restarts."""
 
     __slots__ = (
-        "_blocked", "_cell", "_counted_in", "_entry", "_first", "_latest", "_message", "_mode", "_number", "_period",
-        "_reader", "_timers", "_to", "_turn", "_uses", "missed",
+        "_blocked", "_cell", "_counted_in", "_entry", "_message", "_reader", "_repetition", "_timers", "_to", "_uses",
+        "missed",
     )  # fmt: skip
 
     def __init__(
-        self, counted_in: set[Timer], cell: Cell, to: Cell, message: Any, delay: float, period: float | None, mode: Mode
+        self, counted_in: set[Timer], cell: Cell, to: Cell, message: Any, due: float, repetition: Repetition | None
     ) -> None:
         self._counted_in = counted_in
         """The active timers of its actor."""
         self._timers = cell.system.timers
         self._cell = cell
         self._message = message
-        self._period = period
-        self._mode: Mode = mode
-        self._number = 0
-        self._first = cell.system.clock_() + delay
+        self._repetition = repetition
         self._to = to
-        self._latest: weakref.ref[TickMark] | None = None
         self._reader = to
         """The actor that has the latest tick, which for a pool is one of its members."""
         self._uses = self._count_uses() if cell.mailbox.is_gated else 0
         """The value of `Intake.timer_uses` when a shutdown last checked this timer."""
-        self._turn = 0
-        """The value of the reader's `handled` at which it reaches that tick."""
         self._blocked: BlockedSend | None = None
         """The tick that waits for mailbox space."""
         self.missed: int = 0
         """The number of ticks skipped because the previous one was unread or the timer fired late."""
-        self._entry: TimerEntry[Callable[[], None]] | None = self._timers.add(self._first, self.fire_)
+        self._entry: TimerEntry[Callable[[], None]] | None = self._timers.add(due, self.fire_)
         counted_in.add(self)
 
     def __repr__(self) -> str:
@@ -93,28 +115,23 @@ class Timer:
 
     def fire_(self) -> None:
         """Send the message and schedule the next tick."""
-        period = self._period
+        repetition = self._repetition
         if self._entry is None:
             return  # cancelled by a timer that was due at the same time
         if self._cell.mailbox.is_gated and not self._may_fire_in_shutdown():
-            self._entry = self._timers.call_after(max(PAUSE, min(period or 0, 1)), self.fire_)
+            pause = PAUSE if repetition is None else max(PAUSE, min(repetition.period, 1))
+            self._entry = self._timers.call_after(pause, self.fire_)
             return
-        if period is None or self._to.exit is not None:
+        if repetition is None or self._to.exit is not None:
             self._entry = None
             self._send()
             return
-        if self._is_unread():
+        if self._is_unread(repetition):
             self.missed += 1  # at most one tick is pending
         else:
             self._send()
-        now = trio.current_time()
-        if self._mode == "fixed_delay":
-            due = now + period
-        else:
-            tick = fixed_rate(self._first, period, self._number, now)
-            self._number = tick.number
-            self.missed += tick.missed
-            due = tick.due
+        due, skipped = repetition.advance(trio.current_time())
+        self.missed += skipped
         self._entry = self._timers.add(due, self.fire_)
 
     def _count_uses(self) -> float:
@@ -125,26 +142,26 @@ class Timer:
         earlier, self._uses = self._uses, self._count_uses()
         return self._uses == inf or self._uses not in (0, earlier)
 
-    def _is_unread(self) -> bool:
+    def _is_unread(self, repetition: Repetition) -> bool:
         """Return whether the latest tick is still waiting.
 
         Searching the mailbox at each tick would take quadratic time for many timers. So a tick that has been freed
         counts as read, and one whose turn has not come as unread. The search decides the rest, such as a tick that is
         stashed, or that only a traceback still refers to.
         """
-        mark = None if self._latest is None else self._latest()
+        mark = None if repetition.latest is None else repetition.latest()
         reader = self._reader
         if mark is None or (reader.current is not None and timer_of(reader.current) is mark):
             return False
-        if self._blocked is not None or (reader.handled < self._turn and reader.mailbox.data):
+        if self._blocked is not None or (reader.handled < repetition.turn and reader.mailbox.data):
             return True
         return any(timer_of(item) is mark for item in reader.undelivered())
 
     def _send(self) -> None:
         tick = TimerEnvelope((self._message, self._cell, None))
-        if self._period is not None:
+        if self._repetition is not None:
             tick.timer = TickMark(self)
-            self._latest = weakref.ref(tick.timer)
+            self._repetition.latest = weakref.ref(tick.timer)
         try:
             box = self._to.mailbox.route(self._message)
             self._reader = box.cell
@@ -162,11 +179,11 @@ class Timer:
     def _sent(self) -> None:
         # A one-shot timer counts toward MAX_TIMERS until now, which bounds the number of blocked ticks.
         self._blocked = None
-        if self._entry is None:
+        if self._entry is None or self._repetition is None:
             self._counted_in.discard(self)
         else:  # A control message overtakes the queue.
             ahead = 0 if is_control(self._message.__class__) else len(self._reader.mailbox.data) - 1
-            self._turn = self._reader.handled + ahead
+            self._repetition.turn = self._reader.handled + ahead
 
 
 @final
@@ -180,6 +197,8 @@ class Timers:
         self._until = inf
         self._scope = trio.CancelScope()
         self.asks: AskTimeouts = AskTimeouts(self._wake_at)
+        self.cancel: Callable[[TimerEntry[Callable[[], None]]], bool] = self._queue.cancel
+        """Cancel a scheduled call, and return whether it was still pending."""
 
     def __len__(self) -> int:
         return len(self._queue)
@@ -195,23 +214,13 @@ class Timers:
         """Schedule `call()` to run after `delay` seconds."""
         return self.add(trio.current_time() + delay, call)
 
-    def cancel(self, entry: TimerEntry[Callable[[], None]]) -> bool:
-        """Cancel a scheduled call, and return whether it was still pending."""
-        return self._queue.cancel(entry)
-
     def withdraw(self, entry: TimerEntry[Callable[[], None]]) -> None:
         """Like `cancel`, but also keep the timer task from waking up for the call, which costs more."""
         if self._queue.cancel(entry) and self._until == entry.due:
             self._scope.deadline = self._until = min(self._queue.next_due(), self.asks.next_due)
 
     def start(
-        self,
-        cell: Cell,
-        to: Cell,
-        message: Any,
-        delay: float | timedelta,
-        period: float | None = None,
-        mode: Mode = "fixed_delay",
+        self, cell: Cell, to: Cell, message: Any, delay: float | timedelta, repetition: Repetition | None = None
     ) -> Timer:
         """Start a timer owned by `cell`. Raise `InvalidSetting`, `ActorStopped`, or `ActorError` at the limit."""
         cell.check_thread()
@@ -219,11 +228,9 @@ class Timers:
             to.check_thread()
         if cell.exit is not None:
             raise cell.cannot_start_error()
-        delay = check_delay(delay)
-        if period is not None:
-            check_period(period)
-        if mode not in ("fixed_delay", "fixed_rate"):
-            raise InvalidSetting(f"Timer mode must be 'fixed_delay' or 'fixed_rate' (got {mode!r})")
+        due = cell.system.clock_() + check_delay(delay)
+        if repetition is not None:
+            repetition.first = due
         timers = self._by_owner.get(cell)
         if timers is None:
             timers = self._by_owner[cell] = set()
@@ -232,7 +239,7 @@ class Timers:
                 f"Actor {cell.path} reached its limit of {MAX_TIMERS} timers. Call cancel() on timers that are no "
                 "longer needed."
             )
-        return Timer(timers, cell, to, message, delay, period, mode)
+        return Timer(timers, cell, to, message, due, repetition)
 
     def count_of(self, cell: Cell) -> int:
         """Return the number of active timers that `cell` owns."""
