@@ -213,11 +213,11 @@ class Router[M]:
 
     def pick(self, msg: object, /) -> Ref[M]:
         """Return the member for `msg` without sending it. This advances the rotation."""
-        members = self.group.members
-        if not members:
-            raise self.group.no_members_()
-        ref = self._route.pick(msg, members)
+        ref = self._route.pick(msg, self.group.members or self._raise_no_members())
         return ref if ref._mailbox.is_available and not ref._mailbox.closed else self._pick_alternative(ref, msg)
+
+    def _raise_no_members(self) -> NoReturn:
+        raise self.group.no_members_()
 
     def _pick_alternative(self, ref: Ref[M], msg: object) -> Ref[M]:
         """Return the best replacement for the unavailable member `ref`, or `ref` if there is none."""
@@ -245,10 +245,7 @@ class Router[M]:
     async def send(self, msg: M, /) -> None:
         """See `Ref.send`."""
         # This is `pick`, inlined so that the common case checks availability only once.
-        members = self.group.members
-        if not members:
-            raise self.group.no_members_()
-        ref = self._route.pick(msg, members)
+        ref = self._route.pick(msg, self.group.members or self._raise_no_members())
         if not ref._mailbox.is_available or ref._mailbox.closed:
             ref = self._pick_alternative(ref, msg)
             if not ref._mailbox.is_available and self._should_wait(ref, msg):
@@ -257,13 +254,15 @@ class Router[M]:
 
     async def ask[R](self, msg: Asked[M, R], /, *, timeout: float | timedelta | None = None) -> R:  # noqa: ASYNC109
         """See `Ref.ask`. `timeout` includes the wait for an available member."""
-        ref = self.pick(msg)
-        if not ref._mailbox.is_available and self._should_wait(ref, msg):
-            with trio.move_on_after(inf if timeout is None else check_timeout(timeout)) as scope:
-                ref = await self.group.backpressure_.wait_for_member() or ref
-            if scope.cancelled_caught:
-                await raise_timeout(f"group {self.group.name!r}", msg)
-            timeout = max(0.0, scope.deadline - trio.current_time())
+        ref = self._route.pick(msg, self.group.members or self._raise_no_members())  # as in `send`
+        if not ref._mailbox.is_available or ref._mailbox.closed:
+            ref = self._pick_alternative(ref, msg)
+            if not ref._mailbox.is_available and self._should_wait(ref, msg):
+                with trio.move_on_after(inf if timeout is None else check_timeout(timeout)) as scope:
+                    ref = await self.group.backpressure_.wait_for_member() or ref
+                if scope.cancelled_caught:
+                    await raise_timeout(f"group {self.group.name!r}", msg)
+                timeout = max(0.0, scope.deadline - trio.current_time())
         try:
             return await ref.ask(msg, timeout=timeout)
         except trio.Cancelled, trio.TooSlowError, ActorCrashed:
