@@ -205,7 +205,7 @@ class JobDefinition:
         """The mean seconds between starts under `rate_limit`, or 0 without one."""
         return start_gap(self.rate_limit) or 0.0
 
-    @property
+    @cached_property
     def channel(self) -> str:
         """The name of its queue, and of its channel in the cluster that has the app's name."""
         return self.name if self.cron is None else CRON_PREFIX + self.name

@@ -133,18 +133,20 @@ def insert_all(tx: JobTransaction, jobs: Sequence[NewJob]) -> Inserted:
     by_key: dict[tuple[str, str], str] = {}
     stored = _stored_ids(tx, jobs)
     for job in jobs:
-        id, key = job.id, (job.queue, job.unique_key)
-        if id not in missing and id not in stored:
-            if job.unique_key:
+        id = job.id
+        is_new = id not in missing and id not in stored
+        if job.unique_key:
+            key = job.queue, job.unique_key
+            if is_new:
                 id = by_key.get(key) or _duplicate(tx, job) or id
-            if id == job.id:
-                missing[id] = job
-        by_key.setdefault(key, id)
+            by_key.setdefault(key, id)
+        if is_new and id == job.id:
+            missing[id] = job
         ids.append(id)
     query = "SELECT capacity - waiting - scheduled - running FROM tenure_job_queues WHERE app = ? AND name = ?"
     capacities = {job.queue: job.capacity for job in reversed(missing.values())}
     new_queues: list[str] = []
-    for queue, count in Counter(job.queue for job in missing.values()).items():
+    for queue, count in Counter([job.queue for job in missing.values()]).items():
         if (found := execute(query, (tx.app, queue)).fetchone()) is None:
             new_queues.append(queue)
         (room,) = found or (capacities[queue],)
@@ -156,9 +158,8 @@ def insert_all(tx: JobTransaction, jobs: Sequence[NewJob]) -> Inserted:
     runs = groupby(statements, itemgetter(0))
     added = sum(_insert_rows(tx, statement, map(itemgetter(1), run)) for statement, run in runs)
     assert added == len(missing)
-    for job, id in zip(jobs, ids, strict=True):
-        if id == job.id:
-            tx.hint(job.due_hint)  # also for a repeat
+    # A repeat sends its hint too.
+    tx.hints |= {job.due_hint: None for job, id in zip(jobs, ids, strict=True) if id == job.id}
     return Inserted(ids)
 
 
