@@ -76,7 +76,7 @@ class MetadataReceipt:
     async def _wait(self) -> None:
         if self.outcome is None:
             event = trio.Event()
-            unsubscribe = self.notify(lambda _: event.set())
+            unsubscribe = self._write.watch(self.generation, lambda _: event.set())
             try:
                 await event.wait()
             finally:
