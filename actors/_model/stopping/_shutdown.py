@@ -88,8 +88,9 @@ class Shutdown:
 
     def will_ask(self, cell: Cell) -> bool:
         """Return whether the actor must wait for its step, instead of obeying its group's request to drain."""
-        is_planned = self._plan is not None and cell in self._plan.step_of
-        return self._is_running and (cell.namespace.cell is None or is_planned)
+        if not self._is_running:
+            return False
+        return cell.namespace.cell is None or (self._plan is not None and cell in self._plan.step_of)
 
     def is_open_for(self, cell: Cell, waiter: Cell | None) -> bool:
         """Return whether the step of `cell` has yet to come, and cannot be waiting for the actor `waiter`."""
