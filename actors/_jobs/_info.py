@@ -107,7 +107,7 @@ def job_infos(job: JobDefinition, rows: Sequence[JobSummary]) -> list[JobInfo]:
             except Exception:  # The slower way converts the value or shows it as plain data.
                 arguments[name] = _other_argument(name, data, row.secret, job.arguments)
         enqueued_at, state = utc_time(row.enqueued_at), row.state
-        has_attempts = row.failed_attempts or state in STATES_WITH_WORKER
+        has_attempts = row.failed_attempts or state in STATES_WITH_WORKER  # This saves a call for most rows.
         # The initializer of a frozen dataclass would take three times as long, and `dict.update` twice.
         fields = (info := object.__new__(JobInfo)).__dict__
         fields["id"] = row.id
@@ -119,7 +119,7 @@ def job_infos(job: JobDefinition, rows: Sequence[JobSummary]) -> list[JobInfo]:
         fields["scheduled_at"] = enqueued_at if row.scheduled_at == row.enqueued_at else utc_time(row.scheduled_at)
         fields["finished_at"] = None if state in UNFINISHED_STATES else utc_time(row.at)
         fields["attempts"] = tuple(map(_attempt_info, row.attempts())) if has_attempts else ()
-        fields["position_"] = row.place()
+        fields["position_"] = row.position_tuple()
         infos.append(info)
     return infos
 

@@ -91,11 +91,14 @@ OLDEST: Final = Position(-1e300, -1e300, "")
 
 
 class JobSummary(Struct, gc=False):
-    """The fields of a job that `JobInfo` needs. SQLite reads them faster than all those of `JobDetails`."""
+    """The fields of a job that `JobInfo` needs. SQLite reads them faster than all those of `JobDetails`.
+
+    Its listing passes them by position, and those that a range of an index shares come first.
+    """
 
     state: JobState
     is_delayed: bool
-    """Whether its `Position.time` is `enqueued_at`."""
+    """Whether it is not yet due."""
     priority: int
     id: str
     at: float
@@ -111,9 +114,9 @@ class JobSummary(Struct, gc=False):
 
     @property
     def position(self) -> Position:
-        return Position(*self.place())
+        return Position(*self.position_tuple())
 
-    def place(self) -> tuple[float, float, str]:
+    def position_tuple(self) -> tuple[float, float, str]:
         """Return `position` as a plain tuple, which is much faster to create."""
         return self.enqueued_at if self.is_delayed else self.at, self.at, self.id
 

@@ -37,7 +37,7 @@ Mode = Literal["fixed_delay", "fixed_rate"]
 
 @final
 class Repetition:
-    """The schedule of a periodic timer. The constructor raises `InvalidSetting`."""
+    """The schedule and the latest tick of a periodic timer. The constructor raises `InvalidSetting`."""
 
     __slots__ = ("_mode", "_number", "first", "latest", "period", "turn")
 
@@ -49,8 +49,9 @@ class Repetition:
         self._mode: Mode = mode
         self._number = 0
         self.first: float = 0.0
-        """The time of the first tick."""
+        """The time of the first tick, which `Timers.start` sets."""
         self.latest: weakref.ref[TickMark] | None = None
+        """The mark of the latest tick, which dies with its message."""
         self.turn: int = 0
         """The value of the reader's `handled` at which it reaches the latest tick."""
 
@@ -179,7 +180,7 @@ class Timer:
     def _sent(self) -> None:
         # A one-shot timer counts toward MAX_TIMERS until now, which bounds the number of blocked ticks.
         self._blocked = None
-        if self._entry is None or self._repetition is None:
+        if self._repetition is None or self._entry is None:  # No further tick follows.
             self._counted_in.discard(self)
         else:  # A control message overtakes the queue.
             ahead = 0 if is_control(self._message.__class__) else len(self._reader.mailbox.data) - 1

@@ -158,7 +158,7 @@ def insert_all(tx: JobTransaction, jobs: Sequence[NewJob]) -> Inserted:
     runs = groupby(statements, itemgetter(0))
     added = sum(_insert_rows(tx, statement, map(itemgetter(1), run)) for statement, run in runs)
     assert added == len(missing)
-    # A repeat sends its hint too.
+    # A repeat sends its hint too, because its first call may have sent none.
     tx.hints |= {job.due_hint: None for job, id in zip(jobs, ids, strict=True) if id == job.id}
     return Inserted(ids)
 

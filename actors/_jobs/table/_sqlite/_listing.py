@@ -62,8 +62,8 @@ _ALL_WITHOUT_RESULT: Final = f"""FROM tenure_jobs INDEXED BY tenure_jobs_finishe
     WHERE state >= {SUCCEEDED} AND result_expires_at IS NULL AND app = :app"""
 _WITHOUT_RESULT: Final = f"{_ALL_WITHOUT_RESULT} AND queue IN queues {_BY_AT.format(':below')}"
 
-# These are the fields of `JobSummary`, in order. Each column adds a fortieth to the time of a listing, so the query for
-# a range omits those that all its jobs share.
+# These are the fields of `JobSummary` from `id` on, in order. Reading columns is the largest cost of a listing, so the
+# query for a range omits those that all its jobs share or that none needs.
 _SUMMARY: Final = "id, at, enqueued_at, scheduled_at, secret, arguments, nullif(attempts, '[]')"
 _LAST_ATTEMPT: Final = ", worker, started_at"
 _SORTED_SUMMARIES: Final = f"""SELECT state_name, time != at, -rank, {_SUMMARY}{_LAST_ATTEMPT}
@@ -148,8 +148,8 @@ def summaries(tx: JobTransaction, queue: str, state: JobState | None, limit: int
         for query, parameters, make_summary in _sorted_parts(tx, state, newest_parameters(tx, queue, limit, after)):
             cursors.append(cursor := tx.connection.execute(query, parameters))
             parts.append(starmap(make_summary, cursor))
-        merged = parts[0] if len(parts) == 1 else islice(merge(*parts, key=JobSummary.place, reverse=True), limit)
-        page = page_of(merged)
+        key = JobSummary.position_tuple
+        page = page_of(parts[0] if len(parts) == 1 else islice(merge(*parts, key=key, reverse=True), limit))
     finally:
         for cursor in cursors:
             cursor.close()
@@ -172,7 +172,7 @@ def _sorted_parts(
     kinds = _ranges_of(state)
     for number, (index, queue_id, state_number, state_name, rank) in enumerate(occupied):
         ranges = kinds[int(index)]
-        query = _range_query(ranges, number, rank is None, state_name in STATES_WITH_WORKER)
+        query = _range_query(ranges, number, with_priority=rank is None, with_worker=state_name in STATES_WITH_WORKER)
         keys = {"queue": queue_id, "state": state_number, "rank": rank}
         make_summary = partial(JobSummary, state_name, ranges.time != "at")
         yield query, parameters | keys, make_summary if rank is None else partial(make_summary, -rank)
@@ -189,7 +189,7 @@ def _occupied_query(state: JobState | None) -> str:
 
 
 @cache
-def _range_query(ranges: _Ranges, number: int, with_priority: bool, with_worker: bool) -> str:
+def _range_query(ranges: _Ranges, number: int, *, with_priority: bool, with_worker: bool) -> str:
     """Return a query for the summaries in one range.
 
     Those that are open together need different numbers, because `sqlite3` caches only one statement for each text.

@@ -190,9 +190,10 @@ async def test_invalid_timer_is_rejected(actor_system: System) -> None:
             await outcome_of(call, context.send_every, 0, Note(1)),
             await outcome_of(lambda: call(context.send_every, 1, Note(1), mode="sometimes")),
             await outcome_of(lambda: call(context.send_every, 1, Note(1), first=-1)),
+            await outcome_of(lambda: call(context.send_every, None, Note(1), first=1)),
         ]
 
-    assert [(type(error), str(error)[:5]) for error in await ref.ask(Do(tries))] == [(InvalidSetting, "Timer")] * 5
+    assert [(type(error), str(error)[:5]) for error in await ref.ask(Do(tries))] == [(InvalidSetting, "Timer")] * 6
 
     def floods(actor: Doer) -> int:
         for n in range(20_000):
