@@ -30,7 +30,8 @@ Rejected:
 - Running an async handler in the caller's task. Its cancel scopes, nurseries and locks would belong to the caller.
 - Taking woken tasks from Trio's own queue when an actor parks. That saves the round, but not the cost of `reschedule`.
 - Saving all rounds of a start or a stop. They pace a loop of spawns, whose actors would otherwise overflow a small
-  mailbox (`test_a_loop_of_spawns_does_not_outrun_a_receiver`).
+  mailbox (`test_a_loop_of_spawns_does_not_outrun_a_receiver`). Saving only those that would run a single task keeps
+  that pace, but gains less than a tenth.
 - Keeping the wake-ups in the queue during a backlog, with one step of each task for a round. A hub with many clients
   gains a fifth, but actors that ask each other lose a seventh.
 - A second yield after a slow step, so that a timer that has expired fires before the next handler. The asker would get
